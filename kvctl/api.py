@@ -29,6 +29,7 @@ from kvctl.cluster.repair import Replicas
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.engine.base import Engine, EngineOptions
 from kvctl.engine.caller import Caller
+from kvctl.engine.capabilities import Capability
 from kvctl.engine.change_request import (
     MembershipChange,
     bootstrap_request,
@@ -36,7 +37,7 @@ from kvctl.engine.change_request import (
     replacement_request,
 )
 from kvctl.engine.execute_change import execute_change
-from kvctl.engine.faults import FaultOptions, Healed, Injected
+from kvctl.engine.faults import FaultOptions, Healed, Injected, disk_effect
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import select_nodes
 from kvctl.engine.registry import open_engine
@@ -52,6 +53,7 @@ from kvctl.schemas.cluster import DownDocument, GatewayDocument, PlaceDocument
 from kvctl.schemas.data import BackupDocument
 from kvctl.schemas.settings import QuorumChange
 from kvctl.schemas.storage import StorageDocument
+from kvctl.text.durations import parse_milliseconds, parse_offset
 from kvctl.transfer import backup as backups
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import Quorum
@@ -576,17 +578,53 @@ class Cluster:
         effect = parse_link_options(options)
         return self._inject(LinkSelector.parse("link", [links]), effect)
 
-    def _inject(self, links: LinkSelector, options: FaultOptions) -> Injected:
+    def clock(self, *nodes: str, skew: str, for_s: float | None = None) -> Injected:
+        """Set the wall clock of nodes ahead or back.
+
+        Args:
+            skew: The offset, such as `"1h"` or `"-30s"`. Skews on the same node add up.
+            for_s: Seconds after which the fault heals automatically.
+
+        Raises:
+            `InvalidRequestError`: An argument is invalid, or the engine is Cassandra.
+        """
+        effect = FaultOptions(skew_ms=parse_offset(skew, option="skew"), for_s=for_s)
+        return self._inject(LinkSelector.parse("clock", [nodes]), effect, Capability.HOST_FAULTS)
+
+    def disk(
+        self, *nodes: str, full: bool = False, delay: str | None = None, for_s: float | None = None
+    ) -> Injected:
+        """Simulate a full or slow disk on nodes.
+
+        Args:
+            full: Whether the nodes reject writes for lack of space.
+            delay: The latency to add to each commit instead, such as `"200ms"`.
+            for_s: Seconds after which the fault heals automatically.
+
+        Raises:
+            `InvalidRequestError`: An argument is invalid, or the engine is Cassandra.
+        """
+        delay_ms = 0 if delay is None else parse_milliseconds(delay, option="delay")
+        effect = disk_effect(full=bool(full), delay_ms=delay_ms, for_s=for_s)
+        return self._inject(LinkSelector.parse("disk", [nodes]), effect, Capability.HOST_FAULTS)
+
+    def _inject(
+        self,
+        links: LinkSelector,
+        options: FaultOptions,
+        needs: Capability = Capability.NETWORK_FAULTS,
+    ) -> Injected:
         with self._open() as engine:
+            engine.require(needs)
             return engine.inject_fault(links, options)
 
     def faults(self) -> tuple[LinkFault, ...]:
-        """Return the active network faults, oldest first, with hits summed over all nodes."""
+        """Return the active faults, oldest first, with hits summed over all nodes."""
         with self._open() as engine:
             return engine.faults()
 
     def heal(self, fault_id: str = "") -> Healed:
-        """Heal the network fault `fault_id`, or all of them. This does not start or resume nodes.
+        """Heal the fault `fault_id`, or all of them. This does not start or resume nodes.
 
         Raises:
             `InvalidRequestError`: No fault has that ID.

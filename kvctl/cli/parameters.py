@@ -21,6 +21,7 @@ The type determines how the text is converted, so commands receive typed values:
     Literal, an Enum   one of the choices; `Unlisted` choices are not advertised
     str, Path, bytes   unchanged; bytes are exactly what the shell passed, in any locale
     Seconds            200ms, 5s, 1h30m; Milliseconds requires a unit
+    Offset             like Milliseconds, but may be negative
     Ttl                like Seconds, but may exceed one year
     Percentage         10%
     Quorum             a number of replicas, or one, quorum or all
@@ -47,7 +48,13 @@ from types import NoneType
 from typing import Any, Literal, NamedTuple, NewType, get_args, get_origin
 
 from kvctl.engine.capabilities import Capability
-from kvctl.text.durations import parse_duration, parse_percentage, parse_ttl
+from kvctl.text.durations import (
+    parse_duration,
+    parse_milliseconds,
+    parse_offset,
+    parse_percentage,
+    parse_ttl,
+)
 from kvctl.text.node_names import split_list
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.errors import InvalidRequestError
@@ -55,6 +62,7 @@ from kvctl_node.errors import InvalidRequestError
 Seconds = NewType("Seconds", float)
 Ttl = NewType("Ttl", float)
 Milliseconds = NewType("Milliseconds", int)
+Offset = NewType("Offset", int)
 Percentage = NewType("Percentage", float)
 Names = tuple[str, ...]
 RawValues = dict[str, list[str]]
@@ -75,6 +83,7 @@ _DEFAULT_METAVARS = {
     Seconds: "DURATION",
     Ttl: "DURATION",
     Milliseconds: "DURATION",
+    Offset: "DURATION",
     Percentage: "P%",
 }
 
@@ -96,9 +105,8 @@ _PARSERS: dict[Any, Callable[[str, str], Any]] = {
     bytes: lambda word, _: os.fsencode(word),
     Seconds: lambda word, label: parse_duration(word, option=label),
     Ttl: lambda word, label: parse_ttl(word, option=label),
-    Milliseconds: lambda word, label: max(
-        1, round(parse_duration(word, option=label, bare=False) * 1000)
-    ),
+    Milliseconds: lambda word, label: parse_milliseconds(word, option=label),
+    Offset: lambda word, label: parse_offset(word, option=label),
     Percentage: lambda word, label: parse_percentage(word, option=label),
 }
 

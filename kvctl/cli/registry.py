@@ -48,7 +48,7 @@ Nodes
 Data
     put         put          Store a value under a key.
     get*        get          Print the value of a key.
-    del         put          Delete a key.
+    del         put          Delete a key, or all keys with a prefix.
     incr        incr         Add to a counter, and print the new total.
     set         sets/        Add elements to a set, or remove them.
     scan*       scan         List keys and values, optionally by prefix.
@@ -58,10 +58,12 @@ Data
     dump*       load_dump    Export all records as JSON Lines or CSV.
     backup      backup       Back up all records, including siblings, to a directory.
     restore     backup       Restore a backup into a cluster.
-Network
+Faults
     partition   faults       Partition the network between groups of nodes.
     isolate     faults       Disconnect a node from its peers, in one or both directions.
     link        faults       Delay, drop or duplicate messages on individual network links.
+    clock       faults       Set the wall clock of nodes ahead or back.
+    disk        faults       Simulate a full or slow disk on nodes.
     faults*     faults       List active faults and how many messages each affected.
     heal        faults       Remove one or all injected faults.
 Replication

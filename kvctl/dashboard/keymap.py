@@ -38,7 +38,7 @@ GLOBAL_KEYS = (
         "L", "link", "link", "Add latency or message loss to network links.", priority=True
     ),
     cluster_key("T", "traffic", "traffic", "Start or stop a light background workload."),
-    cluster_key("H", "heal", "act('heal')", "Remove all network faults."),
+    cluster_key("H", "heal", "act('heal')", "Remove all injected faults."),
     cluster_key(
         "F", "repair", "to_node('repair')", "Run anti-entropy repair on the selected node."
     ),

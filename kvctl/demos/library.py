@@ -14,7 +14,7 @@ COURSE = (
     *("clocks", "partition", "data-centers", "truncation"),
     *("handoff", "merkle", "deletes", "two-observers"),
     *("cart", "counting"),
-    *("race", "fencing"),
+    *("race", "fencing", "bad-hosts"),
 )
 """The bundled scenarios that need no Java, in the order of the lessons in `kvctl help learn`."""
 _FOLDER = Path(__file__).parent / "scenarios"

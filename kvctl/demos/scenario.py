@@ -77,7 +77,8 @@ RECORDED_COMMANDS = (
         "scan",
         "bench",
     ),
-    *("partition", "isolate", "link", "faults", "hints", "merkle", "repair", "node"),
+    *("partition", "isolate", "link", "clock", "disk", "faults"),
+    *("hints", "merkle", "repair", "node"),
 )
 """Commands that support `check_json`, because they report their results to `Output.record`."""
 ENDLESS_OPTIONS = ("-f", "--follow", "--watch")

@@ -251,7 +251,7 @@ class Engine(ABC):
     # ------------------------------------------------------------------ network faults
 
     def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
-        """Apply a fault to the selected links. This serves `partition`, `isolate` and `link`."""
+        """Apply a fault to the selected links or, with `HOST_FAULTS`, to clocks and disks."""
         raise self._missing(Capability.NETWORK_FAULTS)
 
     def faults(self) -> tuple[LinkFault, ...]:

@@ -68,6 +68,7 @@ class Capability(Enum):
     """`inject_fault`, `faults` and `heal`."""
     LINK_DELAY = "delaying messages"
     MESSAGE_FAULTS = "faults on individual messages"
+    HOST_FAULTS = "clock and disk faults"
 
     HINTS = "hint inspection"
     """`hints`."""

@@ -1,4 +1,4 @@
-"""The options and results of injecting and healing network faults."""
+"""The options and results of injecting and healing faults."""
 
 from __future__ import annotations
 
@@ -10,6 +10,9 @@ from msgspec import UNSET
 
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import Link, LinkFault
+
+HOST_EFFECTS = ("skew_ms", "disk_delay_ms", "disk_full")
+"""The fields of `FaultOptions` that apply to nodes instead of links."""
 
 
 class FaultOptions(NamedTuple):
@@ -24,6 +27,9 @@ class FaultOptions(NamedTuple):
     first: int = 0
     for_s: float | None = None
     reset: bool = False
+    skew_ms: int = 0
+    disk_delay_ms: int = 0
+    disk_full: bool = False
 
     def normalized(self) -> FaultOptions:
         """Return the options with their implied effect filled in.
@@ -38,11 +44,28 @@ class FaultOptions(NamedTuple):
         return self
 
 
+def disk_effect(*, full: bool, delay_ms: int, for_s: float | None = None) -> FaultOptions:
+    """Return the effect of a disk fault. Raises `InvalidRequestError` unless it has exactly one."""
+    if full == bool(delay_ms):
+        raise InvalidRequestError(
+            "--full and --delay cannot be used together"
+            if full
+            else "no effect specified for the disk",
+            hint="use either --full or --delay DURATION",
+        )
+    return FaultOptions(disk_full=full, disk_delay_ms=delay_ms, for_s=for_s)
+
+
 def new_fault(
-    options: FaultOptions, fault_id: str, kind: str, links: tuple[Link, ...]
+    options: FaultOptions,
+    fault_id: str,
+    kind: str,
+    links: tuple[Link, ...],
+    nodes: tuple[str, ...] = (),
 ) -> LinkFault:
     """Return a fault with the given effect that starts now. Raises `InvalidRequestError`."""
-    effect = options._asdict() | {"reset": options.reset or UNSET}
+    effect = options._asdict() | {"nodes": nodes}
+    effect |= {name: effect[name] or UNSET for name in ("reset", "nodes", *HOST_EFFECTS)}
     for_s = effect.pop("for_s")
     expires_ms = None if for_s is None else time.time_ns() // 1_000_000 + round(for_s * 1000)
     fault = LinkFault(id=fault_id, kind=kind, links=links, expires_ms=expires_ms, **effect)
@@ -51,14 +74,14 @@ def new_fault(
 
 
 class Injected(str):
-    """The ID of a network fault that has taken effect, as a `str` that `Cluster.heal` accepts.
+    """The ID of a fault that has taken effect, as a `str` that `Cluster.heal` accepts.
 
     As a context manager, it heals only this fault on exit, even after an exception. It is not an
     error if the fault has expired or has been healed by then.
     """
 
     fault: LinkFault
-    """The fault's links and effect."""
+    """The fault's links or nodes, and its effect."""
     told: tuple[str, ...]
     """The nodes on which the fault is already active."""
     later: tuple[str, ...]

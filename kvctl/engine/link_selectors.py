@@ -12,6 +12,7 @@ These examples show which links each command selects:
 * `link '*<>*'` selects all links between nodes, and `link '@a<>@a'` those within a data center.
 * `link 'client<>*'` selects the links between the applications and every node. Only `link` accepts
   `client`, and `*` never matches it.
+* `clock n1` and `disk @b` select nodes, and no links.
 
 A node in no group is a bridge: each side sees the bridge as up and the other side as down. The
 command prints which nodes are bridges. With a single group, all other nodes form the second one.
@@ -32,16 +33,17 @@ from kvctl_node.protocol.link_fault import CLIENT, Link
 NodesByDc = Mapping[str, Sequence[str]]
 NO_DCS: NodesByDc = MappingProxyType({})
 WILDCARD = "*"
+_HOST_KINDS = ("clock", "disk")
 
 
 class LinkSelector(msgspec.Struct, frozen=True):
-    """The patterns that select a fault's links, such as `@a>*`.
+    """The patterns that select a fault's links or nodes, such as `@a>*`.
 
     They also match nodes that join later.
     """
 
     kind: str
-    """One of `partition`, `isolate` or `link`."""
+    """One of `partition`, `isolate`, `link`, `clock` or `disk`."""
     words: tuple[tuple[str, ...], ...] = ()
     """The node or link selectors, in groups. For a partition, each group is one side."""
     inward: bool = True
@@ -56,6 +58,8 @@ class LinkSelector(msgspec.Struct, frozen=True):
 
     def resolve(self, names: Sequence[str], dc_nodes: NodesByDc) -> tuple[Link, ...]:
         """Return the matching links among the given nodes. Raises `InvalidRequestError`."""
+        if self.kind in _HOST_KINDS:
+            return ()
         if self.kind == "partition":
             sides = [expand_selectors(dc_nodes, group) for group in self.words]
             return partition_links(names, sides)[0]
@@ -65,6 +69,16 @@ class LinkSelector(msgspec.Struct, frozen=True):
                 names, selectors, dc_nodes, inward=self.inward, outward=self.outward
             )
         return parse_links(names, selectors, dc_nodes)
+
+    def resolve_hosts(self, names: Sequence[str], dc_nodes: NodesByDc) -> tuple[str, ...]:
+        """Return the nodes whose clock or disk is selected. Raises `InvalidRequestError`."""
+        if self.kind not in _HOST_KINDS:
+            return ()
+        selected = expand_selectors(dc_nodes, [word for group in self.words for word in group])
+        if not selected:
+            raise InvalidRequestError(f"a {self.kind} fault needs at least one node")
+        check_names(names, selected)
+        return tuple(sorted(set(selected)))
 
 
 def partition_links(

@@ -141,6 +141,19 @@ class SetUpdateDocument(PutDocument, kw_only=True):
     """The number of elements that were added or removed."""
 
 
+class DeletePrefixDocument(Document):
+    """The output of `kvctl del --prefix`, even if it fails partway."""
+
+    matched: int
+    """Number of keys that the scan found."""
+    deleted: int
+    """Number of keys that were deleted, which is 0 with `--dry-run`."""
+    unknown: int
+    """Number of deletes whose outcome is unknown."""
+    scan_complete: bool
+    """False if the scan failed, so that more keys may match."""
+
+
 class KeyDocument(Document):
     """One line of `kvctl scan --keys-only`."""
 

@@ -1,4 +1,4 @@
-"""JSON documents for injected network faults and their predicted effect on availability."""
+"""JSON documents for injected faults and their predicted effect on availability."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ class FaultsDocument(Document):
     """The output of `kvctl faults`."""
 
     faults: tuple[LinkFault, ...]
-    """The active network faults."""
+    """The active faults."""
 
 
 class InjectedDocument(LinkFault, frozen=True, kw_only=True):
-    """The network fault injected by `kvctl partition`, `isolate` or `link`."""
+    """The fault injected by `kvctl partition`, `isolate`, `link`, `clock` or `disk`."""
 
     told: tuple[str, ...]
     """Nodes that have applied the fault."""

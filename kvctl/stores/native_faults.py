@@ -37,8 +37,6 @@ CRASH_TIMEOUT_S = 2.0
 OPEN_TIMEOUT_S = 15.0
 """The time for a restarted node to open its storage or reject it as corrupt."""
 POLL_INTERVAL_S = 0.05
-HEAL_TIMEOUT_S = 15.0
-"""The time to retry clearing a fault, since a node with a slow disk can miss a request timeout."""
 
 
 def fault_lifecycle(cluster: BuiltinEngine, fault: PlannedFault) -> FaultLifecycle:
@@ -122,37 +120,26 @@ class TemporaryNodes:
 
 def _simulate(cluster: BuiltinEngine, fault: PlannedFault) -> FaultLifecycle:
     """Inject and then heal clock skew, a slow disk or a full disk."""
-    [node] = fault.nodes
-    host_fault = MachineFault(
-        clock_offset_ms=fault.offset_ms,
-        commit_delay_ms=fault.delay_ms,
+    effect = FaultOptions(
+        skew_ms=fault.offset_ms,
+        disk_delay_ms=fault.delay_ms,
         disk_full=fault.disk_fault == DiskFault.FULL,
     )
-    _set_host_fault(cluster, node, host_fault)
+    injected = cluster.inject_fault(LinkSelector.parse(fault.kind.value, [fault.nodes]), effect)
     yield 0
-    hits = 0
-    for _ in poll(HEAL_TIMEOUT_S, every_s=POLL_INTERVAL_S):
-        try:
-            hits = _set_host_fault(cluster, node, MachineFault())
-        except ClusterUnreachableError:
-            if node in cluster.running_pids():
-                continue
-            break  # Another fault stopped the node, which also cleared this fault.
-        hits = 1 if fault.kind is FaultKind.CLOCK else hits
-        break
-    yield hits
+    hits = sum(healed.hits for healed in cluster.heal(injected))
+    yield len(injected.told) if fault.kind is FaultKind.CLOCK else hits
 
 
-def _set_host_fault(cluster: BuiltinEngine, node: str, fault: MachineFault) -> int:
-    """Replace the node's host fault, and return how many times the previous fault was hit."""
+def _crash_after_next_commit(cluster: BuiltinEngine, node: str) -> None:
     with cluster.admin_client() as nodes:
-        return nodes.query_one(node, MACHINE_FAULT, fault).hits
+        nodes.query_one(node, MACHINE_FAULT, MachineFault(dies_at=AFTER_COMMIT_CRASH_POINT))
 
 
 def _corrupt_disk(cluster: BuiltinEngine, fault: PlannedFault) -> FaultLifecycle:
     [node] = fault.nodes
     with suppress(ClusterUnreachableError):  # A busy node can crash before it replies.
-        _set_host_fault(cluster, node, MachineFault(dies_at=AFTER_COMMIT_CRASH_POINT))
+        _crash_after_next_commit(cluster, node)
     for _ in poll(CRASH_TIMEOUT_S, every_s=POLL_INTERVAL_S):
         if not cluster.status(timeout_s=STATUS_TIMEOUT_S).node(node).pid:
             break

@@ -31,6 +31,17 @@ def parse_duration(text: str, *, option: str, bare: bool = True) -> float:
     return seconds
 
 
+def parse_milliseconds(text: str, *, option: str) -> int:
+    """Parse a duration that must have a unit into a positive number of milliseconds."""
+    return max(1, round(parse_duration(text, option=option, bare=False) * 1000))
+
+
+def parse_offset(text: str, *, option: str) -> int:
+    """Like `parse_milliseconds`, but accept a sign, as in `-5m` or `+1h`."""
+    magnitude = parse_milliseconds(re.sub(r"^\s*[+-](?=\d)", "", text), option=option)
+    return -magnitude if text.lstrip().startswith("-") else magnitude
+
+
 def parse_ttl(text: str, *, option: str) -> float:
     """Parse a TTL into seconds, as `parse_duration` does, but leave the maximum to the client."""
     seconds = _to_seconds(text, option, bare=True)

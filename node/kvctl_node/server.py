@@ -162,7 +162,9 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
             node_dir, node=identity.name, generation=identity.generation, publish=transport.publish
         )
         resources.callback(event_log.close)
-        fault_control = FaultControl(faults, options.name, node_dir, record=node.outbox.record)
+        fault_control = FaultControl(
+            faults, options.name, node_dir, host=host_faults, record=node.outbox.record
+        )
         fault_control.load()
         fault_control.register(node.admin)
         host_faults.register(node.admin)

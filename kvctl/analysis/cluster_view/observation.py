@@ -94,6 +94,8 @@ class NodeSilent(msgspec.Struct, frozen=True, tag="silent"):
     process: ProcessStatus
     version: str = ""
     """The kvctl version that the node runs, or "" if it matches the observer's."""
+    faults: tuple[LinkFault, ...] | None = None
+    """The faults in the node's directory, or None if they are unknown."""
 
 
 class OperationObservation(OperationRow, frozen=True, tag="operation"):

@@ -123,7 +123,10 @@ def _on_silence(view: ClusterView, silence: NodeSilent) -> ClusterView:
     if node is None or silence.at_ms <= node.seen_ms:
         return view
     updated = replace(node, process=silence.process, answers=False, version=silence.version)
-    return _with_node(view, updated, silence.at_ms)
+    if silence.faults is not None:  # No other node reports this node's clock and disk faults.
+        updated = replace(updated, answer=replace(node.answer, faults=silence.faults))
+    after = _with_node(view, updated, silence.at_ms)
+    return replace(after, fault_onsets=_update_fault_onsets(view, after))
 
 
 def _with_node(view: ClusterView, node: NodeView, at_ms: int) -> ClusterView:

@@ -1,7 +1,7 @@
-"""Network fault commands: `partition`, `isolate`, `link`, `faults` and `heal`.
+"""Fault commands: `partition`, `isolate`, `link`, `clock`, `disk`, `faults` and `heal`.
 
-Faults affect messages between nodes, unless `link` names `client` as an endpoint. Each node applies
-the faults on its own links, persists them across restarts, and removes them when `--for` expires.
+Network faults affect messages between nodes, unless `link` names `client` as an endpoint. Each node
+applies its own faults, persists them across restarts, and removes them when `--for` expires.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from kvctl.analysis.cluster_view.connectivity import reachability
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, complete_from, known_nodes
-from kvctl.cli.parameters import Between, Milliseconds, Names, Percentage
+from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage
 from kvctl.cli.render.faults import format_effect, format_expiry, format_links
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.faults import FaultOptions, Injected
+from kvctl.engine.faults import FaultOptions, Injected, disk_effect
 from kvctl.engine.link_selectors import LinkSelector, partition_links
 from kvctl.engine.node_selectors import expand_selectors, nodes_by_dc
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
@@ -200,6 +200,52 @@ def link(
     _show_injected(run, run.engine.inject_fault(selector, effect.to_fault_options(for_)))
 
 
+@command("clock", needs=Capability.HOST_FAULTS, ignore_broken_pipe=True)
+def clock(
+    run: Invocation,
+    nodes: Annotated[Names, "NODE", "Nodes whose clocks to skew.", known_nodes],
+    *,
+    skew_ms: Annotated[Offset, "--skew", "Offset to add to the clock, such as 1h or -30s."],
+    for_: For = None,
+) -> None:
+    """Set the wall clock of nodes ahead or back.
+
+    The cluster follows the time that a majority of its nodes agree on, so skewing a majority can
+    expire values early. The machine's own clock does not change. Skews on the same node add up.
+    Prints a fault ID that you can pass to `kvctl heal`.
+
+    Examples:
+      kvctl clock n1 --skew 1h                 set n1 one hour ahead
+      kvctl clock n1 n2 --skew -30s --for 1m   set two clocks back for a minute
+    """
+    effect = FaultOptions(skew_ms=skew_ms, for_s=for_)
+    _show_injected(run, run.engine.inject_fault(LinkSelector.parse("clock", [nodes]), effect))
+
+
+@command("disk", needs=Capability.HOST_FAULTS, ignore_broken_pipe=True)
+def disk(
+    run: Invocation,
+    nodes: Annotated[Names, "NODE", "Nodes whose disks to affect.", known_nodes],
+    *,
+    full: Annotated[bool, "Report no free space, so that the node rejects writes."] = False,
+    delay_ms: Annotated[
+        Milliseconds, "--delay", "Latency to add to each commit, up to 10s."
+    ] = NO_DELAY,
+    for_: For = None,
+) -> None:
+    """Simulate a full or slow disk on nodes.
+
+    A node with a full disk still serves reads. A node with a slow disk responds to nothing while
+    it commits. No real disk space is used. Prints a fault ID that you can pass to `kvctl heal`.
+
+    Examples:
+      kvctl disk n1 --full
+      kvctl disk n2 n3 --delay 200ms --for 1m
+    """
+    effect = disk_effect(full=full, delay_ms=delay_ms, for_s=for_)
+    _show_injected(run, run.engine.inject_fault(LinkSelector.parse("disk", [nodes]), effect))
+
+
 def _show_injected(run: Invocation, injected: Injected) -> None:
     fault = injected.fault
     document = InjectedDocument(
@@ -221,7 +267,7 @@ def faults(run: Invocation) -> None:
     """List active faults and how many messages each affected.
 
     Queries the running nodes. For a node that is not running, the faults are read from its data
-    directory.
+    directory. For a clock or disk fault, the LINKS column lists the nodes.
 
     Examples:
       kvctl faults

@@ -7,6 +7,7 @@ code 6 instead.
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from kvctl.cli.context import Invocation, command
@@ -23,6 +24,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
 from kvctl.terminal.output import OutputFormat, escape_line
 from kvctl.text.command_hints import kvctl_command
+from kvctl.text.durations import format_duration
 
 if TYPE_CHECKING:
     from kvctl.client import GetResult
@@ -52,8 +54,8 @@ def get(
 
     For a single key, the value is written as raw bytes, except that non-printable characters are
     escaped on a terminal. For several keys, each line has the form key<TAB>value. A counter's value
-    is its total, and a set has one line per element. The revision of a linearizable key is shown on
-    a terminal and with -o json.
+    is its total, and a set has one line per element. The revision of a linearizable key and the
+    expiry of a value are shown on a terminal (on standard error) and with -o json.
 
     The exit code is 1 if a key is not found, and 6 if a key has siblings. The siblings are listed
     if the output is a terminal or you pass -o json.
@@ -115,3 +117,7 @@ def _show_value(run: Invocation, result: GetResult, *, is_only_key: bool) -> Non
             run.out.content(value)
     if is_only_key and run.out.is_terminal and result.revision:
         run.out.note_if_table(f"revision {result.revision}")
+    if run.out.is_terminal and (expires_ms := result.siblings[0].expires_ms) is not None:
+        subject = "" if is_only_key else f"{escape_line(result.key)} "
+        left = format_duration(max(0.0, expires_ms / 1000 - time.time()))
+        run.out.note_if_table(f"{subject}expires in {left}")

@@ -8,14 +8,16 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, InitialTtl, Key, RequestMode, Trace, Via, WriteQuorum
 from kvctl.cli.render.siblings import maybe_trace, show_put
 from kvctl.engine.capabilities import Capability
+from kvctl_node.errors import InvalidRequestError
 
 
 @command("incr", needs=Capability.DATA_TYPES, ignore_broken_pipe=True)
 def incr(
     run: Invocation,
     key: Key,
+    amount: Annotated[int | None, "N", "Amount to add (default: 1)."] = None,
     *,
-    by: Annotated[int, "Amount to add, which may be negative."] = 1,
+    by: Annotated[int | None, "Amount to add instead of N, which may be negative."] = None,
     ttl_s: InitialTtl = None,
     w: WriteQuorum = None,
     mode: RequestMode = None,
@@ -33,11 +35,22 @@ def incr(
 
     Examples:
       kvctl incr visits
+      kvctl incr visits 5
       kvctl incr stock:42 --by -3
       kvctl incr hits:alice --ttl 1m    start over one minute after the first hit
     """
+    by = choose_amount(amount, by)
     with run.connect(at, w=w) as client, maybe_trace(run, client, trace):
         result = client.increment(key, by, w=w, mode=mode, level=at.level, via=via, ttl_s=ttl_s)
     if not run.out.is_json:
         run.out.line(str(result.total))
     show_put(run, result, "incremented")
+
+
+def choose_amount(amount: int | None, by: int | None) -> int:
+    """Return the amount that N or --by gives. Raises `InvalidRequestError` if both do."""
+    if amount is None:
+        return 1 if by is None else by
+    if by is not None:
+        raise InvalidRequestError("N and --by cannot be used together")
+    return amount

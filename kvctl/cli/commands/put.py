@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import (
@@ -20,10 +20,14 @@ from kvctl.cli.options import (
 )
 from kvctl.cli.parameters import Between, Ttl
 from kvctl.cli.render.siblings import maybe_trace, show_put
-from kvctl.cli.suggestions import hint_for_pattern
+from kvctl.cli.suggestions import hint_for_pattern, usage_hint
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError, TooLargeError
+
+if TYPE_CHECKING:
+    from kvctl.client import PutResult
+    from kvctl.client.operations import WriteOptions
 
 _HINT_NO_VALUE = "use `kvctl put KEY VALUE`, or `kvctl put KEY -` to read from a file or pipe"
 
@@ -127,8 +131,12 @@ def _read_stdin(run: Invocation) -> bytes:
 @command("del", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
 def delete(
     run: Invocation,
-    key: Key,
+    key: Annotated[bytes | None, "KEY", "Key to delete."] = None,
     *,
+    key_prefix: Annotated[
+        bytes | None, "--prefix", "PREFIX", "Prefix of the keys to delete."
+    ] = None,
+    dry_run: Annotated[bool, "List the keys that --prefix matches, and delete nothing."] = False,
     w: WriteQuorum = None,
     mode: RequestMode = None,
     context: Context = None,
@@ -138,7 +146,7 @@ def delete(
     at: DcOptions,
     trace: Trace = None,
 ) -> None:
-    """Delete a key.
+    """Delete a key, or all keys with a prefix.
 
     A delete is a write, so it needs a write quorum, and a delete that is concurrent with a put
     creates a conflict. Deleting a key that does not exist is not an error. To remove a node from
@@ -146,12 +154,27 @@ def delete(
 
     The --if options work as in `kvctl put`.
 
+    With --prefix, the command prints the number of deleted keys. It is not atomic, so keys that are
+    written meanwhile may survive. If it fails partway, it reports what remains and exits with
+    code 4.
+
     Examples:
       kvctl del user:1
       kvctl del lock:db --if-value alice    release a lock only if you still hold it
+      kvctl del --prefix session: --dry-run
     """
-    check_mutually_exclusive(context=context, if_revision=if_revision)
-    check_mutually_exclusive(context=context, if_value=if_value)
+    check_mutually_exclusive(prefix=key_prefix, context=context, if_revision=if_revision)
+    check_mutually_exclusive(prefix=key_prefix, context=context, if_value=if_value)
+    check_mutually_exclusive(prefix=key_prefix, trace=trace)
+    if key_prefix is not None:
+        if key is not None:
+            raise InvalidRequestError("KEY and --prefix cannot be used together")
+        _delete_prefix(run, key_prefix, at, {"w": w, "mode": mode, "via": via}, dry_run=dry_run)
+        return
+    if key is None:
+        raise InvalidRequestError("missing argument KEY", hint=usage_hint("del"))
+    if dry_run:
+        raise InvalidRequestError("--dry-run requires --prefix")
     with run.connect(at, w=w) as client, maybe_trace(run, client, trace):
         result = client.delete(
             key,
@@ -163,6 +186,22 @@ def delete(
             if_revision=if_revision,
             if_value=if_value,
         )
+    _show_delete(run, result, context)
+
+
+def _delete_prefix(
+    run: Invocation, prefix: bytes, at: DcOptions, options: WriteOptions, *, dry_run: bool
+) -> None:
+    from kvctl.cli.commands import delete_prefix  # noqa: PLC0415 - keeps `put` fast to start
+
+    with run.connect(at, w=options["w"]) as client:
+        if dry_run:
+            delete_prefix.preview_prefix(run, client, prefix, options["via"])
+        else:
+            delete_prefix.delete_prefix(run, client, prefix, options)
+
+
+def _show_delete(run: Invocation, result: PutResult, context: str | None) -> None:
     has_clock = Capability.SIBLINGS in run.engine.capabilities
     is_first_write = has_clock and sum(count for _, count in result.version) == 1
     if context is not None or result.degraded or not is_first_write:

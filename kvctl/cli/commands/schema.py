@@ -80,6 +80,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "config-set": (settings.QuorumChange,),
     "config-show": (ClusterConfig, settings.ServerSettingsDocument),
     "conflicts": (data.ConflictDocument,),
+    "del-prefix": (data.DeletePrefixDocument,),
     "demo": (DemoResult,),
     "demos": (reports.DemosDocument,),
     "doctor": (FindingsDocument,),

@@ -1,4 +1,4 @@
-"""Human-readable descriptions of injected network faults."""
+"""Human-readable descriptions of injected faults."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ LINKS_SHOWN_MAX = 6
 
 
 def format_links(fault: LinkFault) -> str:
-    """Format a fault's links as `n1<>n2 n1>n3`, abbreviating long lists."""
-    links = format_link_pairs(fault.links)
+    """Format a fault's links as `n1<>n2 n1>n3`, or else its nodes, abbreviating long lists."""
+    links = fault.nodes or format_link_pairs(fault.links)
     if len(links) > LINKS_SHOWN_MAX:
         return f"{' '.join(links[:LINKS_SHOWN_MAX])} and {len(links) - LINKS_SHOWN_MAX} more"
     return " ".join(links)
@@ -23,6 +23,13 @@ def format_links(fault: LinkFault) -> str:
 def format_effect(fault: LinkFault) -> str:
     """Describe a fault's effect, such as `loses 10%, delays 200ms±50ms`."""
     effects = []
+    if fault.skew_ms:
+        direction = "ahead" if fault.skew_ms > 0 else "behind"
+        effects.append(f"clock {format_duration(abs(fault.skew_ms) / 1000)} {direction}")
+    if fault.disk_full:
+        effects.append("disk full")
+    if fault.disk_delay_ms:
+        effects.append(f"delays commits {fault.disk_delay_ms}ms")
     if fault.drop:
         effects.append("cut")
     if fault.reset:

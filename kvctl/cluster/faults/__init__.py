@@ -1,6 +1,6 @@
 """Fault injection.
 
-* `injection`: injects, lists and heals network faults on the nodes.
+* `injection`: injects, lists and heals faults on the nodes.
 * `gateway_faults`: passes faults on client links on to the gateways.
 * `link_options`: parses the keyword arguments of `Cluster.link`.
 * `affected_nodes`: the result of killing, stopping or pausing nodes, which can undo the fault.

@@ -1,6 +1,6 @@
-"""Injecting, listing and healing network faults in a cluster.
+"""Injecting, listing and healing network, clock and disk faults in a cluster.
 
-A fault is sent to every node at either end of its links. The nodes apply it, persist it, and remove
+A fault is sent to every node that it affects. The nodes apply it, persist it, and remove
 it when it expires (`kvctl_node.protocol.link_fault`). kvctl only assigns the IDs, so faults do not
 depend on a running kvctl process.
 
@@ -23,7 +23,12 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from kvctl.cluster.faults.gateway_faults import GatewayFaults
-from kvctl.cluster.monitoring.admin_client import AdminClient, Arguments, Response
+from kvctl.cluster.monitoring.admin_client import (
+    RESPONSE_TIMEOUT_S,
+    AdminClient,
+    Arguments,
+    Response,
+)
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
@@ -47,8 +52,8 @@ from kvctl_node.protocol.admin_messages import (
 )
 from kvctl_node.protocol.link_fault import (
     CLIENT,
-    Link,
     LinkFault,
+    commit_delay_s,
     decode_faults,
     encode_faults,
     merge_fault_reports,
@@ -57,7 +62,7 @@ from kvctl_node.protocol.link_fault import (
 
 
 class Network:
-    """The network faults of one cluster. Each method has taken effect when it returns.
+    """The injected faults of one cluster. Each method has taken effect when it returns.
 
     Changes hold the fault lock instead of the cluster lock, so `partition` and `heal` work while
     another command is waiting for nodes to join or to reach each other. No node needs to be
@@ -104,21 +109,24 @@ class Network:
             return
         with self._lock() as config:
             for fault in self._active_faults(config):
-                links = {
-                    link for link in self._current_links(config, fault) if {*link} & {*joining}
-                }
-                if links:
-                    all_links = tuple(sorted(links.union(fault.links)))
-                    self._distribute(config, replace(fault, links=all_links, hits=0))
+                if additions := self._parts_for(joining, config, fault):
+                    [extended] = merge_fault_reports([fault, *additions])
+                    self._distribute(config, replace(extended, hits=0))
 
-    def _current_links(self, config: ClusterConfig, fault: LinkFault) -> tuple[Link, ...]:
-        """Return the links that a fault's selector matches, or none if it was not recorded."""
+    def _parts_for(
+        self, joining: Sequence[str], config: ClusterConfig, fault: LinkFault
+    ) -> list[LinkFault]:
+        """Return a fault's part for each joining node that its recorded selector matches."""
         selector = self._run.faults.get(fault.id, LinkSelector(fault.kind))
         departed = {name for link in fault.links for name in link} - {*config.names, CLIENT}
+        names, dcs = (*config.names, *departed), nodes_by_dc(config)
         try:
-            return selector.resolve((*config.names, *departed), nodes_by_dc(config))
+            current = replace(
+                fault, links=selector.resolve(names, dcs), nodes=selector.resolve_hosts(names, dcs)
+            )
         except InvalidRequestError:
-            return ()  # one side has no nodes left
+            return []  # one side has no nodes left
+        return [current.at(name) for name in joining if current.touches(name)]
 
     def faults(self) -> tuple[LinkFault, ...]:
         """Return the active faults, oldest first, with links and hits merged over all nodes.
@@ -127,12 +135,12 @@ class Network:
         """
         return self._active_faults(self._directory.load())
 
-    def persisted_faults(self) -> tuple[LinkFault, ...]:
-        """Return the active faults from the nodes' files, without querying the nodes.
+    def persisted_faults(self, *nodes: str) -> tuple[LinkFault, ...]:
+        """Return the active faults from the files of nodes (default: all), without querying them.
 
         The hit counts may be stale.
         """
-        return _merge_unexpired(self._faults_on_disk(_node_directories(self._directory)))
+        return _merge_unexpired(self._faults_on_disk(nodes or _node_directories(self._directory)))
 
     def heal(self, fault_id: str = "") -> Healed:
         """Heal one fault, or all faults, immediately on every responsive or stopped node.
@@ -179,27 +187,29 @@ class Network:
     ) -> LinkFault:
         """Create a fault with a new ID, and record its selector in the registry."""
         links = selector.resolve(config.names, nodes_by_dc(config))
+        hosts = selector.resolve_hosts(config.names, nodes_by_dc(config))
         numbers = [parse_fault_number(active.id) for active in self._active_faults(config)]
         number = 1 + max([self._run.faults_made, *numbers])
-        fault = new_fault(options, f"f{number}", selector.kind, links)
-        if fault.touches(CLIENT):
-            self._reject_older_nodes(filter(fault.touches, config.names))
+        fault = new_fault(options, f"f{number}", selector.kind, links, hosts)
+        if hosts or fault.touches(CLIENT):
+            what = f"a {fault.kind} fault" if hosts else "a fault on a client link"
+            self._reject_older_nodes(filter(fault.touches, config.names), what)
         self._registry.update(
             self._directory.name,
             lambda run: replace(run, faults={**run.faults, fault.id: selector}, faults_made=number),
         )
         return fault
 
-    def _reject_older_nodes(self, names: Iterable[str]) -> None:
-        """Raise `InvalidRequestError` if a node's release may ignore faults on client links."""
+    def _reject_older_nodes(self, names: Iterable[str], what: str) -> None:
+        """Raise `InvalidRequestError` if a node's release may not support a kind of fault."""
         if others := other_releases(locate_processes(self._directory, self._run, list(names))):
             raise InvalidRequestError(
-                f"cannot inject a fault on a client link: {describe_releases(others)}",
+                f"cannot inject {what}: {describe_releases(others)}",
                 hint="run `kvctl restart --all` to upgrade the nodes",
             )
 
     def _distribute(self, config: ClusterConfig, fault: LinkFault) -> Injected:
-        """Send a fault to the nodes at the ends of its links.
+        """Send a fault to the nodes that it affects.
 
         If a node does not respond, the fault is written to that node's file instead.
         """
@@ -260,7 +270,10 @@ class Network:
         running = running_nodes(locate_processes(self._directory, self._run, arguments))
         if not running:
             return {}
-        with AdminClient(self._directory, config) as nodes:
+        # A slow disk stalls its node in each turn: the current one, the one that authenticates the
+        # connection, and the one that handles the command.
+        stall_s = 3 * max(commit_delay_s(self.persisted_faults(name)) for name in running)
+        with AdminClient(self._directory, config, timeout_s=RESPONSE_TIMEOUT_S + stall_s) as nodes:
             return nodes.query({name: arguments[name] for name in running}, command)
 
     def _faults_on_disk(self, names: Sequence[str]) -> list[LinkFault]:

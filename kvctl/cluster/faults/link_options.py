@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any, get_type_hints
 
 from kvctl.cluster.argument_types import check_type
-from kvctl.engine.faults import FaultOptions
-from kvctl.text.durations import parse_duration, parse_percentage
+from kvctl.engine.faults import HOST_EFFECTS, FaultOptions
+from kvctl.text.durations import parse_duration, parse_milliseconds, parse_percentage
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
@@ -23,7 +23,8 @@ _FIELD_BY_FLAG = {
 
 def parse_link_options(options: Mapping[str, object]) -> FaultOptions:
     """Return the effect that keyword arguments describe. Raises `InvalidRequestError`."""
-    types = get_type_hints(FaultOptions)
+    hints = get_type_hints(FaultOptions)
+    types = {name: hint for name, hint in hints.items() if name not in HOST_EFFECTS}
     fields: dict[str, Any] = {}
     set_by: dict[str, str] = {}
     for name, value in options.items():
@@ -47,7 +48,7 @@ def _parse(name: str, field: str, value: object) -> object:
     """Convert a value from its command-line form, and return any other value unchanged."""
     if name in ("delay", "jitter"):
         # A number is rejected as on the command line, because its unit would be a guess.
-        return max(1, round(parse_duration(str(value), option=name, bare=False) * 1000))
+        return parse_milliseconds(str(value), option=name)
     if field in ("drop", "reset"):
         return bool(value)
     if isinstance(value, str) and field in ("loss", "duplicate"):

@@ -358,6 +358,8 @@ COMMANDS: dict[str, DashboardCommand] = {
         "links drop reset delay_ms jitter_ms loss duplicate messages first for_",
         faults.link,
     ),
+    "clock": _runs("clock", "nodes skew_ms for_", faults.clock, _node_names),
+    "disk": _runs("disk", "nodes full delay_ms for_", faults.disk, _node_names),
     "heal": _runs(
         "heal",
         "fault",
@@ -377,7 +379,9 @@ COMMANDS: dict[str, DashboardCommand] = {
     "put": _runs_operation("put", "key value", PUT, _put),
     "get": _runs_operation("get", "keys", GET, _get),
     "del": _runs_operation("del", "key", DELETE, lambda _, line: write_key(line, None)),
-    "incr": _runs_operation("incr", "key by", INCREMENT, lambda _, line: increment_key(line)),
+    "incr": _runs_operation(
+        "incr", "key amount by", INCREMENT, lambda _, line: increment_key(line)
+    ),
     "set": ClusterCommand(
         (
             Syntax("set add", ("key", "elements", *prompt_options(SET_ADD))),

@@ -12,6 +12,7 @@ from rich.text import Text
 
 from kvctl.analysis.cluster_view.observation import OperationObservation, ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import Condition
+from kvctl.dashboard.model.surveyed_view import SurveyedView
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import condition_label, condition_style
 from kvctl.text.durations import format_duration
@@ -70,6 +71,12 @@ def node_menu_items(context: RenderContext, name: str) -> list[MenuItem]:
             MenuItem("P", f"pause {name}", ("pause", name)),
             MenuItem("S", f"stop {name} gracefully", ("stop", name)),
             MenuItem("R", f"restart {name}", ("restart", name)),
+        ]
+    if not isinstance(context.view, SurveyedView):  # Only kvctl's own nodes simulate these.
+        choices += [
+            MenuItem("c", f"skew the clock of {name}", ("clock", name, "--skew", "1h")),
+            MenuItem("s", f"slow down the disk of {name}", ("disk", name, "--delay", "200ms")),
+            MenuItem("f", f"fill the disk of {name}", ("disk", name, "--full")),
         ]
     return [
         *choices,

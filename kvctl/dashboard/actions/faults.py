@@ -1,4 +1,4 @@
-"""Actions that inject and heal network faults."""
+"""Actions that inject and heal faults."""
 
 from __future__ import annotations
 
@@ -6,10 +6,12 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.cli.render.faults import format_effect
 from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.syntax import CommandLine
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.text.command_hints import command_arguments
+from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 
 if TYPE_CHECKING:
@@ -24,14 +26,17 @@ def _fault_action(
     selector: LinkSelector,
     effect: FaultOptions | None = None,
 ) -> Action:
-    """Build the action for `partition`, `isolate` or `link`. The default effect is a cut."""
+    """Build the action that injects a fault. The default effect is a cut."""
     from kvctl.engine.faults import FaultOptions, new_fault  # noqa: PLC0415 - fast startup
 
     options = (effect or FaultOptions(drop=True))._replace(for_s=line.values["for_"])
     links = selector.resolve(tuple(view.nodes), view.data_centers)
-    fault = new_fault(options, "new", selector.kind, links)
+    hosts = selector.resolve_hosts(tuple(view.nodes), view.data_centers)
+    fault = new_fault(options, "new", selector.kind, links, hosts)
     cut = frozenset(fault.node_links if fault.cuts else ())
     summary = "partitioned the network" if cut else f"degraded {pluralize(len(links), 'link')}"
+    if hosts:
+        summary = f"{format_names(hosts)}: {format_effect(fault)}"
 
     def perform(engine: Engine) -> ActionResult:
         fault_id = engine.inject_fault(selector, options)
@@ -58,6 +63,21 @@ def isolate(view: ClusterView, line: CommandLine) -> Action:
 def link(view: ClusterView, line: CommandLine) -> Action:
     links, effect = line.values["links"], line.values["effect"].to_fault_options(None)
     return _fault_action(view, line, links, LinkSelector.parse("link", [links]), effect)
+
+
+def clock(view: ClusterView, line: CommandLine) -> Action:
+    from kvctl.engine.faults import FaultOptions  # noqa: PLC0415 - fast startup
+
+    nodes, effect = line.values["nodes"], FaultOptions(skew_ms=line.values["skew_ms"])
+    return _fault_action(view, line, nodes, LinkSelector.parse("clock", [nodes]), effect)
+
+
+def disk(view: ClusterView, line: CommandLine) -> Action:
+    from kvctl.engine.faults import disk_effect  # noqa: PLC0415 - fast startup
+
+    nodes = line.values["nodes"]
+    effect = disk_effect(full=line.values["full"], delay_ms=line.values["delay_ms"])
+    return _fault_action(view, line, nodes, LinkSelector.parse("disk", [nodes]), effect)
 
 
 def heal(fault_id: str) -> Action:

@@ -6,11 +6,13 @@ from collections.abc import Callable
 from os import fsdecode
 from typing import TYPE_CHECKING, Any
 
+from kvctl.cli.commands.incr import choose_amount
 from kvctl.client.operations import DELETE, GET, INCREMENT, PUT, SET_ADD, SET_REMOVE, Operation
 from kvctl.dashboard.actions.action import BRIEF_WIDTH, Action, ActionResult, abbreviate
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S, write
 from kvctl.dashboard.actions.syntax import CommandLine
 from kvctl.text.plural import pluralize
+from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.client import KeyValueClient, PutResult, Version
@@ -38,6 +40,8 @@ def _given_options(line: CommandLine, operation: Operation) -> dict[str, Any]:
 
 def write_key(line: CommandLine, value: str | None) -> Action:
     """Build an action that writes `value` to the key, or deletes the key if `value` is None."""
+    if line.values["key"] is None:
+        raise InvalidRequestError("missing argument KEY", hint="usage: del KEY")
     key = fsdecode(line.values["key"])
     options = _given_options(line, DELETE if value is None else PUT)
 
@@ -53,7 +57,8 @@ def write_key(line: CommandLine, value: str | None) -> Action:
 
 def increment_key(line: CommandLine) -> Action:
     """Build an action that increments the key."""
-    key, by = fsdecode(line.values["key"]), line.values["by"]
+    key, amount = fsdecode(line.values["key"]), line.values["amount"]
+    by = choose_amount(amount, line.values["by"])
 
     def request(client: KeyValueClient) -> ActionResult:
         result = client.increment(key, by, **_given_options(line, INCREMENT))
@@ -62,7 +67,7 @@ def increment_key(line: CommandLine) -> Action:
             irreversible_reason=f"run `incr` with --by {-by} to compensate",
         )
 
-    return _request_action(line.words([key]), request)
+    return _request_action(line.words([key] if amount is None else [key, str(amount)]), request)
 
 
 def update_set(line: CommandLine) -> Action:

@@ -60,6 +60,7 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
+from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.runtime.fd_limits import client_fd_budget, ensure_fd_limit
 from kvctl_node.topology.initial import initial_topology
 
@@ -93,6 +94,8 @@ class ProcessInfo(NamedTuple):
     state: ProcessStatus
     version: str = ""
     """The kvctl version that the process runs, or "" if it matches this version."""
+    faults: tuple[LinkFault, ...] | None = None
+    """The faults in the node's directory, or None if they are unknown."""
 
 
 ProcessLookup = Callable[[str], ProcessInfo]

@@ -11,10 +11,12 @@ import time
 from pathlib import Path
 
 from kvctl.analysis.cluster_view.observation import ProcessStatus
+from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.process_registry import Registry, RegistryError
 from kvctl.dashboard.feeds.live import ProcessInfo
+from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory, cluster_directory, home_directory
 from kvctl.processes.discovery import NodeProcess, ProcessState, find_nodes, process_state
 from kvctl.processes.supervisor import RUNNING
@@ -32,7 +34,14 @@ class ProcessLookup:
         self._searched_s = -SEARCH_INTERVAL_S
 
     def __call__(self, node: str) -> ProcessInfo:
-        """Return the state of the node's process. This method never raises."""
+        """Return the state of the node's process, and its faults. This method never raises."""
+        process = self._process(node)
+        try:
+            return process._replace(faults=Network(self._directory).persisted_faults(node))
+        except HomeError:
+            return process
+
+    def _process(self, node: str) -> ProcessInfo:
         try:
             run = self._registry.read(self._directory.name)
         except RegistryError:

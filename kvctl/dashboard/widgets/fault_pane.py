@@ -1,4 +1,4 @@
-"""The list of active network faults and node outages, with their ages and remedies.
+"""The list of active faults and node outages, with their ages and remedies.
 
 f1   27s  partition  A: n3,n4,n5 | B: n1,n2             :heal f1
 n6    4s  process exited                                :start n6
@@ -45,7 +45,7 @@ class FaultEntry(NamedTuple):
 
 
 def fault_entries(context: RenderContext, selected_node: str) -> list[FaultEntry]:
-    """List the network faults, and then the nodes that are not responding."""
+    """List the injected faults, and then the nodes that are not responding."""
     view, entries = context.view, []
     for fault in view.faults.values():
         age = format_onset(view.fault_onsets.get(fault.id), context.now_ms)

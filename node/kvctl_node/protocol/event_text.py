@@ -32,6 +32,11 @@ _UPDATES = {
     "remove": "coordinated a remove from the set {key}",
 }
 """The description of a `key_written` event for each value of its `update` field."""
+_HOST_FAULTS = {
+    "fault_set": "applied fault {fault} to its {fault_kind}",
+    "fault_lifted": "removed fault {fault} from its {fault_kind}",
+}
+"""The descriptions for clock and disk faults, which have no links or messages."""
 LISTED_MAX = 6
 """The number of items to show when a long list is abbreviated."""
 
@@ -53,6 +58,8 @@ def describe_action(kind: str, fields: Mapping[str, Any]) -> str | None:
             if fields.get("how") == "paxos":
                 template += " at revision {revision}"
                 values["revision"] = format_value(fields["dot"][1])
+        elif fields.get("fault_kind") in ("clock", "disk"):
+            template = _HOST_FAULTS[kind]
         elif kind == "rebuild_started" and fields["partitions"] == 0:
             template = "checked for ranges to rebuild ({reason}) and found none"
         return _COUNTED.sub(lambda match: _pluralize(match, fields), template).format_map(values)

@@ -1,19 +1,15 @@
-"""Injected faults in a node's host: clock skew, a slow or full disk, or a crash.
+"""The `machine_fault` admin command, which crashes a node at a chosen step of its storage engine.
 
-A fault lasts until it is replaced, cleared by setting an empty fault, or the process exits.
+It can also skew the clock and slow down or fill the disk, as the faults in `link_fault` do. Unlike
+those, it has no ID, and lasts only until it is replaced or the process exits.
 """
 
 from __future__ import annotations
 
 import msgspec
 
-from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import AdminCommand
-
-CLOCK_OFFSET_MAX_MS = 1 << 40
-"""About 35 years."""
-COMMIT_DELAY_MAX_MS = 10_000
-"""Maximum injected commit delay. A slower disk is effectively a failed one."""
+from kvctl_node.protocol.link_fault import check_host_limits
 
 AFTER_COMMIT_CRASH_POINT = "commit.noted"
 """The crash point at which a turn is durable but none of its responses has been sent."""
@@ -33,13 +29,7 @@ class MachineFault(msgspec.Struct, frozen=True, kw_only=True):
 
     def validate(self) -> None:
         """Raise `InvalidRequestError` if a value is out of range."""
-        if abs(self.clock_offset_ms) > CLOCK_OFFSET_MAX_MS:
-            raise InvalidRequestError("the clock offset cannot exceed 35 years")
-        if not 0 <= self.commit_delay_ms <= COMMIT_DELAY_MAX_MS:
-            raise InvalidRequestError(
-                f"the commit delay must be between 0 and {COMMIT_DELAY_MAX_MS} ms, not "
-                f"{self.commit_delay_ms}"
-            )
+        check_host_limits(self.clock_offset_ms, self.commit_delay_ms)
 
 
 class MachineFaultAnswer(msgspec.Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""Injected network faults, which act on the messages of specific links.
+"""Injected faults, which act on the messages of specific links, or on nodes' clocks and disks.
 
 A link is a directed (sender, receiver) pair. A fault lists its links and its effects:
 
@@ -21,6 +21,8 @@ they never affect a message twice.
 One end of a link can be `CLIENT`, which stands for every application. Such a link is a TCP stream,
 so it can be delayed, cut or reset, but cannot lose, duplicate or select single messages. The server
 applies both directions.
+
+A clock or disk fault lists `nodes` instead of links. Skews on one node add up, as do disk delays.
 
 The same document is the argument of the `fault_set` admin command and is stored in a node's
 `faults.json`, which both the node and kvctl may write (see
@@ -70,6 +72,10 @@ FAULTS_MAX = 64
 DELAY_MAX_MS = 60_000
 """Maximum injected delay. A longer one acts as a network partition and only consumes memory."""
 LINKS_MAX = 1 << 17
+CLOCK_OFFSET_MAX_MS = 1 << 40
+"""About 35 years."""
+COMMIT_DELAY_MAX_MS = 10_000
+"""Maximum injected commit delay. A slower disk is effectively a failed one."""
 
 Link = tuple[str, str]
 CLIENT = RESERVED_NAME
@@ -77,13 +83,13 @@ CLIENT = RESERVED_NAME
 
 
 class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """An injected network fault. Probabilities are from 0 to 1; delays are in milliseconds."""
+    """An injected fault. Probabilities are from 0 to 1; delays are in milliseconds."""
 
     id: str
     kind: str
-    """The command that created the fault: `partition`, `isolate` or `link`. Informational only."""
+    """The command that created the fault: `partition`, `isolate`, `link`, `clock` or `disk`."""
     links: tuple[Link, ...]
-    """The affected one-way links, as `[sender, receiver]` pairs."""
+    """The affected one-way links, as `[sender, receiver]` pairs. Empty if `nodes` is present."""
     drop: bool = False
     """Whether the links are cut, so that all messages are dropped."""
     loss: float = 0.0
@@ -106,7 +112,16 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     expires_ms: int | None = None
     """Unix time in milliseconds at which the fault expires, or null if it lasts until healed."""
     hits: int = 0
-    """Number of messages that the fault has dropped, lost, delayed or duplicated."""
+    """Number of messages that the fault has dropped, lost, delayed or duplicated. A disk fault
+    counts delayed commits or failed checks for free space, and a clock fault counts nothing."""
+    nodes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """The affected nodes. Present only for a clock or disk fault."""
+    skew_ms: int | msgspec.UnsetType = msgspec.UNSET
+    """Offset added to the nodes' wall clocks, if any. A negative value sets them back."""
+    disk_delay_ms: int | msgspec.UnsetType = msgspec.UNSET
+    """Delay added to each of the nodes' commits, if any."""
+    disk_full: bool | msgspec.UnsetType = msgspec.UNSET
+    """True if the nodes' disks report no free space. Otherwise the field is absent."""
 
     @property
     def cuts(self) -> bool:
@@ -127,6 +142,21 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
         """Raise `InvalidRequestError` if a value is out of range or the fault has no effect."""
         if not self.id or len(self.id) > 32:
             raise InvalidRequestError("a fault ID must be 1 to 32 characters long")
+        if self.nodes or self.skew_ms or self.disk_delay_ms or self.disk_full:
+            self._validate_host_effects()
+        else:
+            self._validate_link_effects()
+
+    def _validate_host_effects(self) -> None:
+        if self.links or not self.nodes:
+            raise InvalidRequestError("a clock or disk fault must name nodes, not links")
+        if not (self.skew_ms or self.disk_delay_ms or self.disk_full):
+            raise InvalidRequestError(
+                "the fault has no effect: it must skew the clock, or slow down or fill the disk"
+            )
+        check_host_limits(self.skew_ms or 0, self.disk_delay_ms or 0)
+
+    def _validate_link_effects(self) -> None:
         if not self.links or len(self.links) > LINKS_MAX:
             raise InvalidRequestError(f"a fault must affect between 1 and {LINKS_MAX} links")
         self._validate_client_links()
@@ -181,13 +211,32 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
             raise InvalidRequestError("--reset cannot be combined with --drop or --delay")
 
     def touches(self, node: str) -> bool:
-        """Return whether `node` is at either end of any of the fault's links."""
-        return any(node in link for link in self.links)
+        """Return whether the fault affects the clock, the disk or any link of `node`."""
+        return node in (self.nodes or ()) or any(node in link for link in self.links)
 
     def at(self, node: str) -> LinkFault:
-        """Return a copy of the fault that has only the links to and from `node`."""
+        """Return the part of the fault that concerns `node`."""
+        if self.nodes:
+            return msgspec.structs.replace(self, nodes=(node,) if node in self.nodes else ())
         own = tuple(link for link in self.links if node in link)
         return msgspec.structs.replace(self, links=own)
+
+
+def check_host_limits(skew_ms: int, disk_delay_ms: int) -> None:
+    """Raise `InvalidRequestError` if a clock skew or disk delay is out of range."""
+    if abs(skew_ms) > CLOCK_OFFSET_MAX_MS:
+        raise InvalidRequestError("the clock offset cannot exceed 35 years")
+    if not 0 <= disk_delay_ms <= COMMIT_DELAY_MAX_MS:
+        raise InvalidRequestError(
+            f"the disk delay must be between 0 and {COMMIT_DELAY_MAX_MS // 1000} s, not "
+            f"{disk_delay_ms} ms",
+            hint="run `kvctl pause NODE` to stall a node for longer",
+        )
+
+
+def commit_delay_s(faults: Iterable[LinkFault]) -> float:
+    """Return how long one node's faults delay each of its commits."""
+    return min(sum(fault.disk_delay_ms or 0 for fault in faults), COMMIT_DELAY_MAX_MS) / 1000
 
 
 class FaultDocument(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -225,7 +274,8 @@ def merge_fault_reports(reports: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
     for report in reports:
         merged = by_id.get(report.id, msgspec.structs.replace(report, links=(), hits=0))
         links = tuple(sorted({*merged.links, *report.links}))
+        nodes = tuple(sorted({*(merged.nodes or ()), *(report.nodes or ())})) or msgspec.UNSET
         by_id[report.id] = msgspec.structs.replace(
-            merged, links=links, hits=merged.hits + report.hits
+            merged, links=links, nodes=nodes, hits=merged.hits + report.hits
         )
     return tuple(sorted(by_id.values(), key=lambda fault: (parse_fault_number(fault.id), fault.id)))

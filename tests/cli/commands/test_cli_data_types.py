@@ -67,7 +67,7 @@ def test_an_empty_value_is_a_condition(kvctl) -> None:
         ("put lock:unused v --blind --if-value x", "--blind and --if-value"),
         ("set add lock:unused a", "cannot hold a set"),
         ("incr unused --by 9223372036854775808", "must be between"),
-        ("incr unused 5", "--by"),
+        ("incr unused 5 --by 2", "--by"),
         ("set unused v", "kvctl put KEY VALUE"),
     ],
 )

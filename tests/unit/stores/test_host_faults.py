@@ -114,26 +114,6 @@ def test_invalid_fault_is_rejected(fault: MachineFault, tmp_path: Path) -> None:
         open_host(tmp_path)[0].on_command(fault, Instant(0.0, 0))
 
 
-@pytest.mark.parametrize(("runs", "hits"), [(True, 12), (False, 0)])
-def test_clearing_a_fault_is_retried_while_the_node_runs(
-    runs: bool, hits: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    responses = iter([0, None, 12])
-
-    def respond(*_: object) -> int:
-        hits = next(responses)
-        if hits is None:
-            raise ClusterUnreachableError("n1 does not answer.")
-        return hits
-
-    monkeypatch.setattr(native_faults, "_set_host_fault", respond)
-    cluster = Mock(running_pids=lambda: {"n1": 1} if runs else {})
-    slow = PlannedFault(
-        0, FaultKind.DISK, 0.0, 1.0, ("n1",), delay_ms=400, disk_fault=DiskFault.SLOW
-    )
-    assert [*fault_lifecycle(cluster, slow)] == [0, hits]
-
-
 @pytest.mark.parametrize("opens", [True, False])
 def test_corrupted_node_is_restarted_or_wiped_without_waiting_for_readiness(
     opens: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -145,7 +125,7 @@ def test_corrupted_node_is_restarted_or_wiped_without_waiting_for_readiness(
     """
     (tmp_path / f"{DATABASE_FILE}-wal").write_bytes(bytes(100))
     died = Mock(side_effect=ClusterUnreachableError("n1 does not answer."))
-    monkeypatch.setattr(native_faults, "_set_host_fault", died)
+    monkeypatch.setattr(native_faults, "_crash_after_next_commit", died)
     cluster = Mock()
     cluster.directory.node = lambda _: tmp_path
     status = cluster.status().node()

@@ -1,6 +1,6 @@
-"""Setting and removing a node's link faults, by admin command, by file, or on expiry.
+"""Setting and removing a node's faults, by admin command, by file, or on expiry.
 
-    kvctl ──fault_set, fault_lift──▶ FaultControl ──▶ LinkFaults (applies them to messages)
+    kvctl ──fault_set, fault_lift──▶ FaultControl ──▶ LinkFaults, HostFaults (apply them)
                                         │    ▲
                             writes      ▼    │ polls once a second
                                       faults.json ◀── kvctl, if the node does not respond
@@ -10,6 +10,8 @@
 replying to a command, reads it at startup, and checks it for changes once a second and before each
 command. As a result, faults survive `kill -9`, the faults of a stopped or paused node can be
 changed, and deleting the file removes all faults.
+
+Faults expire by the operating system's clock, so a clock fault never changes when one ends.
 
 A corrupt file is renamed with a warning, and the node continues without faults.
 """
@@ -37,6 +39,7 @@ from kvctl_node.protocol.admin_messages import (
     NoArguments,
 )
 from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault, decode_faults, encode_faults
+from kvctl_node.runtime.faults.host_faults import HostFaults
 from kvctl_node.runtime.faults.link_faults import LinkFaults
 
 FILE_POLL_INTERVAL_S = 1.0
@@ -48,16 +51,23 @@ FileVersion = tuple[int, int, int] | None
 
 
 class FaultControl:
-    """Manager of a node's active link faults, which it persists in the node's directory."""
+    """Manager of a node's active faults, which it persists in the node's directory."""
 
     def __init__(
-        self, faults: LinkFaults, node: str, home: Path, *, record: Callable[..., None]
+        self,
+        faults: LinkFaults,
+        node: str,
+        home: Path,
+        *,
+        host: HostFaults,
+        record: Callable[..., None],
     ) -> None:
         """Create the manager. No fault is active until `load` is called.
 
         The `record(kind, **fields)` callback emits an event.
         """
         self._faults = faults
+        self._host = host
         self._node = node
         self._path = home / FAULTS_FILE
         self._record = record
@@ -82,7 +92,7 @@ class FaultControl:
         self._reload_if_changed()
         requested.validate()
         fault = requested.at(self._node)
-        if not fault.links:
+        if not fault.touches(self._node):
             raise InvalidRequestError(
                 f"fault {fault.id} does not affect any link to or from {self._node}"
             )
@@ -127,13 +137,12 @@ class FaultControl:
         if now.monotonic_s >= self._next_poll_s:
             self._next_poll_s = now.monotonic_s + FILE_POLL_INTERVAL_S
             self._reload_if_changed()
-        if self._next_expiry_ms() <= now.wall_ms:
-            remaining = [
-                fault for fault in self._faults.reports() if _expiry_ms(fault) > now.wall_ms
-            ]
+        wall_ms = self._host.unskewed_ms()
+        if self._next_expiry_ms() <= wall_ms:
+            remaining = [fault for fault in self._faults.reports() if _expiry_ms(fault) > wall_ms]
             self._activate(remaining, "expired")
             self._save_if_possible()
-        self._expiry_s = now.monotonic_s + (self._next_expiry_ms() - now.wall_ms) / 1000
+        self._expiry_s = now.monotonic_s + (self._next_expiry_ms() - wall_ms) / 1000
 
     def next_s(self) -> float:
         """Return the monotonic time at which the next fault expires, as of the last tick."""
@@ -148,7 +157,7 @@ class FaultControl:
         """Replace the active faults with those in the file."""
         self._loaded_version = _file_version(self._path)
         saved = [fault.at(self._node) for fault in self._read()]
-        applicable = [fault for fault in saved if fault.links][:FAULTS_MAX]
+        applicable = [fault for fault in saved if fault.touches(self._node)][:FAULTS_MAX]
         self._activate(self._with_current_hits(applicable), "file")
 
     def _reload_if_changed(self) -> None:
@@ -216,7 +225,9 @@ class FaultControl:
         previous = {fault.id: fault for fault in self._faults.reports()}
         ids = {fault.id for fault in faults}
         removed = tuple(fault for fault in previous.values() if fault.id not in ids)
-        self._faults.activate(faults)
+        active, wall_ms = self._faults.activate(faults), self._host.unskewed_ms()
+        # A skew that expired while the node was down must not apply until the first tick.
+        self._host.activate([each for each in active if _expiry_ms(each.fault) > wall_ms])
         for fault in removed:
             self._record(
                 "fault_lifted", fault=fault.id, fault_kind=fault.kind, hits=fault.hits, by=by

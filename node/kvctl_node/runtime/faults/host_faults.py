@@ -17,6 +17,8 @@ from kvctl_node.errors import InvalidRequestError
 from kvctl_node.ports import Instant
 from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.protocol.host_fault import MACHINE_FAULT, MachineFault, MachineFaultAnswer
+from kvctl_node.protocol.link_fault import LinkFault, commit_delay_s
+from kvctl_node.runtime.faults.link_faults import ActiveFault
 
 if TYPE_CHECKING:
     from kvctl_node.storage.engine import SqliteStorageEngine
@@ -51,8 +53,12 @@ class HostFaults:
         self._clock = clock
         self._disk_free_bytes = disk_free_bytes
         self._steps = steps
-        self._fault: MachineFault | None = None
-        self._hits = 0
+        self._injected: Sequence[ActiveFault] = ()
+        self._transient = _as_active(MachineFault())
+        """The clock and disk effects of the last `machine_fault` command."""
+        self._dies_at = ""
+        self._slow: list[ActiveFault] = []
+        self._full: list[ActiveFault] = []
         self.storage: SqliteStorageEngine | None = None
         """The storage engine whose steps are hooked. Set once the engine is open."""
 
@@ -68,28 +74,49 @@ class HostFaults:
                 f"unknown crash point {fault.dies_at!r}",
                 hint=f"use one of: {', '.join(self._steps)}",
             )
-        response = MachineFaultAnswer(self._hits)
-        self._hits = 0
-        self._fault = None if fault == MachineFault() else fault
-        if self.storage is not None:
-            self.storage.on_step = None if self._fault is None else self.on_step
-        self._clock.ahead_ms = fault.clock_offset_ms
+        response = MachineFaultAnswer(self._transient.hits)
+        self._transient, self._dies_at = _as_active(fault), fault.dies_at
+        self.activate(self._injected)
         return response
 
+    def activate(self, injected: Sequence[ActiveFault]) -> None:
+        """Replace the faults that have an ID. Network faults among them are ignored."""
+        self._injected = injected
+        faults = [*injected, self._transient]
+        self._clock.ahead_ms = sum(active.fault.skew_ms or 0 for active in faults)
+        self._slow = [active for active in faults if active.fault.disk_delay_ms]
+        self._full = [active for active in faults if active.fault.disk_full]
+        if self.storage is not None:
+            self.storage.on_step = self.on_step if self._slow or self._dies_at else None
+
+    def unskewed_ms(self) -> int:
+        """Return the Unix time in milliseconds, without the injected skew."""
+        return self._clock.now().wall_ms - self._clock.ahead_ms
+
     def on_step(self, point: str) -> None:
-        """Kill the process or delay the commit if the active fault targets this step. HOT PATH."""
-        fault = self._fault
-        if fault is None:
-            return
-        if point == fault.dies_at:
+        """Kill the process or delay the commit if a fault targets this step. HOT PATH."""
+        if point == self._dies_at:
             os.kill(os.getpid(), signal.SIGKILL)
-        if fault.commit_delay_ms and point == self._steps[0]:
-            self._hits += 1
-            time.sleep(fault.commit_delay_ms / 1000)
+        if self._slow and point == self._steps[0]:
+            for active in self._slow:
+                active.hits += 1
+            time.sleep(commit_delay_s(active.fault for active in self._slow))
 
     def free_bytes(self) -> int:
         """Return the free disk space, or 0 during a disk-full fault. Raises `OSError`."""
-        if self._fault is not None and self._fault.disk_full:
-            self._hits += 1
-            return 0
-        return self._disk_free_bytes()
+        for active in self._full:
+            active.hits += 1
+        return 0 if self._full else self._disk_free_bytes()
+
+
+def _as_active(fault: MachineFault) -> ActiveFault:
+    return ActiveFault(
+        LinkFault(
+            id="",
+            kind=MACHINE_FAULT.name,
+            links=(),
+            skew_ms=fault.clock_offset_ms,
+            disk_delay_ms=fault.commit_delay_ms,
+            disk_full=fault.disk_full,
+        )
+    )

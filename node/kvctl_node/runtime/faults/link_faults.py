@@ -102,8 +102,8 @@ class LinkFaults:
         self.affects_clients = False
         """Whether any fault is on a link to or from the clients."""
 
-    def activate(self, faults: Iterable[LinkFault]) -> None:
-        """Replace the active faults. Each fault's count continues from its `hits` field."""
+    def activate(self, faults: Iterable[LinkFault]) -> Sequence[ActiveFault]:
+        """Replace and return the active faults. Each count continues from the `hits` field."""
         self._active_faults = [ActiveFault(fault) for fault in faults]
         self._outgoing, self._cut_incoming = {}, {}
         for active in self._active_faults:
@@ -116,6 +116,7 @@ class LinkFaults:
         self.to_client = self._stream_faults((self._node, CLIENT))
         self.affects_clients = bool(self.from_client or self.to_client)
         self.active = bool(self._active_faults)
+        return self._active_faults
 
     def _stream_faults(self, link: Link) -> StreamFaults:
         on_link = (active for active in self._active_faults if link in active.fault.links)

@@ -18,10 +18,18 @@ from kvctl_node.protocol.admin_messages import LiftRequest, NoArguments
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin
 from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault, decode_faults, encode_faults
 from kvctl_node.runtime.faults.fault_control import FILE_POLL_INTERVAL_S, FaultControl
+from kvctl_node.runtime.faults.host_faults import HostFaults, SystemClock
 from kvctl_node.runtime.faults.link_faults import LinkFaults
 
 CUT = {"id": "f1", "kind": "link", "links": [["n1", "n2"]], "drop": True}
 SLOW = {"id": "f2", "kind": "link", "links": [["n1", "n3"]], "delay_ms": 5}
+
+
+class ManualClock(SystemClock):
+    wall_ms = 0
+
+    def now(self) -> Instant:
+        return Instant(0.0, self.wall_ms + self.ahead_ms)
 
 
 class Rig:
@@ -31,10 +39,13 @@ class Rig:
         self.path = home / FAULTS_FILE
         self.events: list[tuple[str, dict[str, Any]]] = []
         self.faults = LinkFaults("n1", random.Random(0))
+        self.clock = ManualClock()
+        self.host = HostFaults(self.clock, lambda: 1000, ["commit"])
         self.control = FaultControl(
             self.faults,
             "n1",
             home,
+            host=self.host,
             record=lambda kind, **fields: self.events.append((kind, fields)),
         )
         self.control.load()
@@ -49,7 +60,8 @@ class Rig:
         return [fault.id for fault in decode_faults(self.path.read_bytes())]
 
     def at(self, wall_ms: int) -> Instant:
-        return Instant(self.now_s, wall_ms)
+        self.clock.wall_ms = wall_ms
+        return Instant(self.now_s, self.clock.now().wall_ms)
 
     def set(self, document: dict[str, Any]) -> None:
         self.control.on_set_command(msgspec.convert(document, LinkFault), self.at(0))
@@ -203,3 +215,36 @@ def test_command_sees_heal_written_during_pause(tmp_path: Path, command: str) ->
     else:
         rig.control.on_lift_command(LiftRequest("f3"), rig.at(0))
     assert rig.ids == rig.persisted_ids == ["f2"]
+
+
+def host_fault(fault_id: str, **effect: Any) -> dict[str, Any]:
+    return {"id": fault_id, "kind": "clock", "links": [], "nodes": ["n1", "n2"], **effect}
+
+
+def test_host_faults_combine_and_survive_a_restart(tmp_path: Path) -> None:
+    rig = Rig(tmp_path)
+    rig.set(host_fault("f1", skew_ms=500))
+    rig.set(host_fault("f2", skew_ms=-200))
+    rig.set(host_fault("f3", disk_full=True))
+    rig.set(host_fault("f4", disk_delay_ms=1))
+    rig = Rig(tmp_path)
+    rig.host.on_step("commit")
+    assert (rig.clock.ahead_ms, rig.host.free_bytes()) == (300, 0)
+    lifted = rig.control.on_lift_command(LiftRequest(""), rig.at(0)).lifted
+    assert [fault.hits for fault in lifted] == [0, 0, 1, 1]
+    assert (rig.clock.ahead_ms, rig.host.free_bytes()) == (0, 1000)
+
+
+@pytest.mark.parametrize("skew_ms", [3_600_000, -3_600_000])
+def test_skew_does_not_change_when_a_fault_expires(tmp_path: Path, skew_ms: int) -> None:
+    rig = Rig(tmp_path)
+    rig.set(host_fault("f1", skew_ms=skew_ms, expires_ms=5000))
+    rig.tick(4999)
+    assert rig.clock.ahead_ms == skew_ms
+    rig.tick(5000)
+    assert (rig.ids, rig.clock.ahead_ms) == ([], 0)
+
+
+def test_skew_that_expired_while_the_node_was_down_never_applies(tmp_path: Path) -> None:
+    write_fault_file(tmp_path / FAULTS_FILE, host_fault("f1", skew_ms=500, expires_ms=0))
+    assert Rig(tmp_path).clock.ahead_ms == 0

@@ -1,0 +1,120 @@
+"""`kvctl del --prefix`: delete the keys of a scan as they arrive, in batches of bounded size."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from os import fsdecode
+from typing import TYPE_CHECKING
+
+from kvctl.cli.context import Invocation
+from kvctl.schemas.data import DeletePrefixDocument
+from kvctl.terminal.output import OutputFormat, escape_line
+from kvctl.terminal.progress import Progress
+from kvctl.text.command_hints import kvctl_command
+from kvctl.text.plural import pluralize
+from kvctl_node.errors import IndeterminateError, StoreError
+
+if TYPE_CHECKING:
+    from kvctl.client import GetResult, KeyValueClient
+    from kvctl.client.operations import WriteOptions
+
+BATCH_KEYS = 1000
+
+
+class PrefixDeletion:
+    """The progress of deleting the keys of one scan."""
+
+    def __init__(self, client: KeyValueClient, options: WriteOptions) -> None:
+        self._client = client
+        self._options = options
+        self.matched = self.deleted = self.unknown = 0
+        self.is_scan_complete = False
+        self.error: StoreError | None = None
+        """The first failure."""
+
+    def run(self, results: Iterator[GetResult], progress: Progress) -> None:
+        """Delete the keys. After a failed batch, only count the rest, which could each time out."""
+        try:
+            while chunk := list(islice(results, BATCH_KEYS)):
+                self.matched += len(chunk)
+                if self.error is None:
+                    self._delete(chunk, progress)
+            self.is_scan_complete = True
+        except StoreError as error:
+            self.error = self.error or error
+
+    def _delete(self, results: Sequence[GetResult], progress: Progress) -> None:
+        requests = []
+        with self._client.batch() as batch:
+            for result in results:
+                # A context would make the delete of a linearizable key conditional.
+                context = None if result.revision else result.context
+                options: WriteOptions = {**self._options, "context": context}
+                requests.append(batch.delete(result.key, **options))
+                self.unknown += 1
+        for request in requests:
+            self.unknown -= not isinstance(request.error, IndeterminateError)
+            self.error = self.error or request.error
+            if request.error is None:
+                self.deleted += 1
+                progress.advance()
+
+    def summary(self) -> str:
+        """Describe what an unfinished deletion has left."""
+        parts = [f"deleted {pluralize(self.deleted, 'key')}"]
+        if remaining := self.matched - self.deleted - self.unknown:
+            parts.append(pluralize(remaining, "key remains", "keys remain"))
+        if self.unknown:
+            parts.append(f"the outcome is unknown for {pluralize(self.unknown, 'key')}")
+        if not self.is_scan_complete:
+            parts.append("any keys that the scan did not reach remain")
+        return "; ".join(parts)
+
+
+def delete_prefix(
+    run: Invocation, client: KeyValueClient, prefix: bytes, options: WriteOptions
+) -> None:
+    """Delete the keys with a prefix, and print their number.
+
+    A failure raises `IndeterminateError`, unless it is certain that no key was deleted.
+    """
+    deletion = PrefixDeletion(client, options)
+    scan = kvctl_command("scan", fsdecode(prefix), options=["--keys-only"])
+    hint = f"run `{scan}` to list the remaining keys, or repeat this command to delete them"
+    try:
+        with Progress("deleted", enabled=not run.out.quiet, unit="keys") as progress:
+            deletion.run(client.scan(prefix, keys_only=True, via=options["via"]), progress)
+    except KeyboardInterrupt:
+        run.out.warn(f"interrupted: {deletion.summary()}", hint=hint)
+        raise
+    error = deletion.error
+    if run.out.is_json:
+        counts = deletion.matched, deletion.deleted, deletion.unknown
+        run.out.json_line(DeletePrefixDocument(*counts, deletion.is_scan_complete))
+    elif run.out.format is not OutputFormat.TABLE:
+        if not run.out.is_silent:
+            run.out.line(str(deletion.deleted))
+    elif error is None:
+        run.out.note(deletion.summary())
+    if error is not None:
+        if deletion.deleted or deletion.unknown:
+            raise IndeterminateError(
+                f"{deletion.summary()} (first error: {error.message})", hint=hint
+            ) from error
+        run.out.warn(deletion.summary())
+        raise error
+
+
+def preview_prefix(run: Invocation, client: KeyValueClient, prefix: bytes, via: str | None) -> None:
+    """List the keys that `delete_prefix` would delete."""
+    run.out.ignore_broken_pipe = False
+    matched = 0
+    for result in client.scan(prefix, keys_only=True, via=via):
+        matched += 1
+        if not run.out.is_json:
+            run.out.line(escape_line(result.key))
+    if run.out.is_json:
+        run.out.json_line(DeletePrefixDocument(matched, 0, 0, scan_complete=True))
+    else:
+        run.out.note(f"dry run: would delete {pluralize(matched, 'key')}")
