@@ -14,6 +14,7 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
+from rich.style import Style
 from textual.events import Key
 from textual.keys import key_to_character
 from textual.pilot import Pilot
@@ -248,6 +249,11 @@ class Dashboard:
     def text(self) -> str:
         """The screen's text."""
         return "\n".join(self.lines)
+
+    def style_of(self, text: str) -> Style:
+        """Return the style at the start of the lowest occurrence of `text` on the screen."""
+        y, line = [(y, line) for y, line in enumerate(self.lines) if text in line][-1]
+        return self.app.screen.get_style_at(line.index(text), y)
 
     @property
     def rows(self) -> list[str]:

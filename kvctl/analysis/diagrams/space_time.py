@@ -54,22 +54,25 @@ def event_subject(event: NodeEvent, nodes: Iterable[str]) -> str | None:
 
 def diagram_row(group: Sequence[NodeEvent], nodes: Sequence[str], column_width: int) -> str:
     """Draw one row for a group of related events, with `column_width` characters per node."""
-    reporters = {nodes.index(event.node) for event in group if event.node in nodes}
+    markers = {nodes.index(event.node): REPORTER for event in group if event.node in nodes}
     subject = event_subject(group[-1], nodes)
-    ends = reporters if subject is None or not reporters else reporters | {nodes.index(subject)}
-    low, high = (min(ends), max(ends)) if subject is not None and ends else (0, 0)
-    cells = []
-    for index in range(len(nodes)):
-        if index in reporters:
-            marker = REPORTER
-        elif index in ends:
-            marker = SUBJECT
-        elif low < index < high:
-            marker = CROSSING
-        else:
-            marker = LIFELINE
-        cells.append(marker + (LINK if low <= index < high else " ") * (column_width - 1))
-    return "".join(cells)
+    if subject is not None and markers:
+        markers.setdefault(nodes.index(subject), SUBJECT)
+    link = "" if subject is None else LINK
+    return "".join(lane_cells(markers, [column_width] * len(nodes), link))
+
+
+def lane_cells(markers: Mapping[int, str], widths: Sequence[int], link: str) -> list[str]:
+    """Return one row's text for each column: a marker or a lifeline, and the gap after it.
+
+    `markers` is keyed by column index. Unless `link` is empty, it connects the outermost markers.
+    """
+    low, high = (min(markers), max(markers)) if link and markers else (0, 0)
+    return [
+        markers.get(index, CROSSING if low < index < high else LIFELINE)
+        + (link if low <= index < high else " ") * (width - 1)
+        for index, width in enumerate(widths)
+    ]
 
 
 def diagram_header(nodes: Sequence[str], column_width: int) -> str:

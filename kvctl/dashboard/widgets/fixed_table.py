@@ -13,10 +13,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 from rich.segment import Segment
 from rich.style import Style
+from textual.app import App
 from textual.binding import Binding, BindingType
 from textual.events import Click
 from textual.geometry import Region, Size
@@ -36,6 +37,11 @@ _CURSOR = {
     (False, False): Style(underline=True),
 }
 """The cursor style, keyed by (terminal has colors, table has the focus)."""
+
+
+def cursor_style(app: App[Any], *, has_focus: bool) -> Style:
+    """Return the style of a selected row, which depends on the terminal's colors."""
+    return _CURSOR[not app.no_color and app.console.color_system != "standard", has_focus]
 
 
 FILL_WIDTH = 1000
@@ -262,8 +268,7 @@ class FixedTable(ScrollView, can_focus=True):
         elif self.rows[index : index + 1]:
             row, overlay = self.rows[index], Style.null()
             if row.key == self.cursor_key:
-                has_colors = not self.app.no_color and self.app.console.color_system != "standard"
-                overlay = _CURSOR[has_colors, self.has_focus]
+                overlay = cursor_style(self.app, has_focus=self.has_focus)
                 fill = base + overlay
             strip = self._draw_row(row.cells, overlay)
         else:

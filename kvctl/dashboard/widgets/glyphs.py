@@ -16,7 +16,7 @@ NODE_COLORS = (
     "#b388ff",
     "#00c2d1",
     "#ff8ac4",
-    "#9fb1c7",
+    "#ffb07c",
     "#6f7dff",
     "#7fe0d0",
     "#c9a0dc",
@@ -35,13 +35,16 @@ NODE_COLORS = (
 )
 """Node colors by configuration index, repeating after the last.
 
-Green, amber and red are excluded because they indicate state. The most distinct colors come first.
+Green, amber, red and gray are excluded because they indicate state. The most distinct colors come
+first.
 """
 NODE_SYMBOLS = "123456789abcdefghijklmnopqrstuvwxyz"
 
 OK, WARN, BAD, DIM, PLAIN = "#2ecc71", "#f1c40f", "#ff6b6b", "#8a8f98", ""
 MARK = "#ffffff"
 PARTITIONED = "#e05dd0"
+SIDE_COLORS = (PARTITIONED, "#3fd8f0", "#ff9d45", "#a9a1ff")
+"""The colors of sides A, B and so on in a network partition, repeating after the last."""
 OFFLINE = "#3b3f46"
 """The color of a node's arc while the node is not responding."""
 
@@ -92,6 +95,11 @@ def liveness_condition(state: str) -> Condition:
 def node_color(index: int) -> str:
     """Return the color of the node at `index` in the configuration."""
     return NODE_COLORS[index % len(NODE_COLORS)]
+
+
+def side_color(side: str) -> str:
+    """Return the color of the side of a network partition that has the name `side`."""
+    return SIDE_COLORS[(ord(side[-1]) - ord("A")) % len(SIDE_COLORS)]
 
 
 def column_headings(names: Sequence[str], width: int) -> list[str]:

@@ -21,6 +21,7 @@ _BLUE, _BRIGHT_BLUE = 4, TerminalColor.parse("bright_blue")
 _ASCII = str.maketrans(
     {
         **dict(zip("●◐○‖╳·→›✓✗…│─━█░◆◇╌┼▲▼≠", "*~o=x.>>+x~|-=#.@o-+^v#", strict=True)),
+        **dict(zip("◄►◁▷═", "<><>=", strict=True)),
         **dict(zip("▁▂▃▄▅▆▇", "_.-~=+*", strict=True)),
         **dict.fromkeys("╭╮╰╯┌┐└┘┬┴├┤", "+"),
         **dict.fromkeys("▊▎▌▐▕▏", "|"),

@@ -95,6 +95,7 @@ def pause(cluster: SteppedCluster, args: ParsedArgs) -> None:
 
 def resume(cluster: SteppedCluster, args: ParsedArgs) -> None:
     name = cluster.require_running(args.positional[0])
+    cluster.hosts[name].paused = False  # The note records this, and precedes the queued work.
     cluster.note(name, "resumed")
     cluster.resume(name)
 

@@ -96,12 +96,8 @@ def _arrow(entry: JournalEntry, aliases: dict[str, str]) -> str:
         EntryKind.ARRIVED: f"{node}->>{peer}",
         EntryKind.LOST: f"{node}-x{peer}",
     }[entry.kind]
-    # `put cart = apples` reads well without a colon, but `hashes: 8 range hashes` needs one.
-    has_key = entry.label is not None and entry.label.key
-    separator = " " if has_key or entry.kind in _CLIENT_KINDS or not entry.text else ": "
-    label = f"{entry.message}{separator}{entry.text}".strip()
     lost = " (lost)" if entry.kind is EntryKind.LOST else ""  # The cross is easy to miss.
-    return f"{ends}: {_wrap_label(label)}{lost}"
+    return f"{ends}: {_wrap_label(entry.caption)}{lost}"
 
 
 def _wrap_label(text: str) -> str:

@@ -27,7 +27,7 @@ from kvctl_node.protocol import consensus_messages as maps
 from kvctl_node.protocol import peer_messages as peers
 from kvctl_node.protocol import register_messages as paxos
 from kvctl_node.protocol import repair_messages as repairs
-from kvctl_node.protocol.client_messages import ClientPut
+from kvctl_node.protocol.client_messages import ClientPut, Failed
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES
 
@@ -180,6 +180,13 @@ _STATES = {
     peers.ReplicaState.NOT_AUTHORITATIVE: "not authoritative",
 }
 _TRACKED_REQUESTS_MAX = 10_000
+
+
+def is_rejection(message: peers.PeerMessage) -> bool:
+    """Return whether a message reports that a request was rejected or has failed."""
+    if isinstance(message, peers.ForwardReply):
+        return isinstance(message.reply, Failed)
+    return isinstance(message, peers.ReplicaRefused | paxos.KeyOutbid | maps.MapOutbid)
 
 
 def _keys_text(keys: Iterable[bytes]) -> str:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from kvctl.analysis.event_format import describe_events
 from kvctl.bench.workload import Measurement, WorkloadOptions
 from kvctl.lab.assertions.client_request_log import ClientLog
-from kvctl.lab.steps.event_log import EntryKind, JournalEntry
+from kvctl.lab.steps.event_log import EntryKind, JournalEntry, Outages, message_entry
 from kvctl.lab.steps.in_flight import InFlightMessage, InFlightMessages
 from kvctl.lab.steps.message_labels import GOSSIP, KINDS, MAP, PINGS, MessageLabeler
 from kvctl.lab.steps.record_text import format_bytes, format_record, format_reply, record_details
@@ -32,12 +32,13 @@ from kvctl_node.protocol.client_messages import (
     ClientPut,
     ClientReply,
     ClientRequest,
+    Failed,
     GetDone,
     PutDone,
 )
 from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
-from kvctl_node.protocol.link_fault import MESSAGE_KINDS, LinkFault
+from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link, LinkFault
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import partition_of
@@ -97,6 +98,7 @@ class TracedCluster(SimulatedCluster):
         """The keys returned by the most recent scan."""
         self.pending_requests: dict[int, tuple[str, ClientPut | ClientGet]] = {}
         """Each request that awaits a reply, with its client, by request ID."""
+        self._link_sets: dict[frozenset[Link], frozenset[Link]] = {}
         self._labeler = MessageLabeler()
         self._event_counts: Counter[tuple[str, int]] = Counter()
         super().__init__(config=config, seed=seed, latency_s=(LATENCY_S, LATENCY_S))
@@ -143,15 +145,27 @@ class TracedCluster(SimulatedCluster):
         """Return the faults that affect a node's links, with their counts of dropped messages."""
         return tuple(fault.at(name) for fault in self.faults if fault.touches(name))
 
-    def note(self, node: str, text: str) -> None:
+    def note(self, node: str, text: str, *, is_failure: bool = False) -> None:
         """Add an event to the journal. Pass "" as `node` for a cluster-wide event."""
-        self.journal.append(JournalEntry(EntryKind.HAPPENED, node, text))
+        outages = Outages(
+            # A node that is about to join has not been started yet, so it is not down.
+            tuple(name for name, host in self.hosts.items() if host.turns and host.node is None),
+            tuple(name for name, host in self.hosts.items() if host.paused),
+            tuple(fault.id for fault in self.faults),
+            self._cut_links(),
+        )
+        self.journal.append(
+            JournalEntry(EntryKind.HAPPENED, node, text, is_failure=is_failure, outages=outages)
+        )
+
+    def _cut_links(self) -> frozenset[Link]:
+        """Return the links that drop every message. Equal results share one set, to save memory."""
+        links = frozenset[Link]().union(*(fault.links for fault in self.faults if fault.drop))
+        return self._link_sets.setdefault(links, links)
 
     def note_message(self, kind: EntryKind, flight: InFlightMessage) -> None:
         """Record in the journal that a message was sent, delivered or lost."""
-        label = flight.label
-        fields = (label.line, flight.receiver, label.kind.word, label)
-        self.journal.append(JournalEntry(kind, flight.sender, *fields))
+        self.journal.append(message_entry(kind, flight))
 
     # ------------------------------------------------------------ simulator hooks
 
@@ -160,7 +174,8 @@ class TracedCluster(SimulatedCluster):
         host.storage.observers.append(JournalingDiskObserver(self, host.name, host.storage))
 
     def on_exit(self, name: str, reason: str) -> None:
-        self.note(name, _CRASHES.get(reason) or reason.replace("ended:", "exited:", 1))
+        text = _CRASHES.get(reason) or reason.replace("ended:", "exited:", 1)
+        self.note(name, text, is_failure=True)
 
     def send(self, via: str, *requests: ClientRequest) -> None:
         for request in requests:
@@ -200,9 +215,8 @@ class TracedCluster(SimulatedCluster):
         if context:
             cluster_id = self.config.cluster_id
             self.context_tokens[client, key] = encode_token(context, cluster_id=cluster_id, key=key)
-        self.journal.append(
-            JournalEntry(EntryKind.ANSWERED, name, format_reply(reply, request), client)
-        )
+        text, failed = format_reply(reply, request), isinstance(reply, Failed)
+        self.journal.append(JournalEntry(EntryKind.ANSWERED, name, text, client, is_failure=failed))
 
     def _intercept(self, receiver: str, frame: PeerFrame) -> bool:
         """Hold a message in flight for manual delivery, and return True.

@@ -1,46 +1,66 @@
-"""The lab page: in-flight messages, each node's records, and the step history.
+"""The lab page: in-flight messages, each node's records, the step history and the diagram.
 
-The page is laid out as follows:
-
-    FROM  TO   KIND    KEY    CONTENT          KEY    n1        n2        n3
-    n1    n2   put     cart   apples           cart   apples    -         -
-    n1    n3   put     cart   apples
-
-    > put cart apples --via n1
-      n1 stored cart = apples
-      n1 sent the write for cart to n2 and n3
+A large screen shows the sequence diagram beside the other panels. On a small one, the diagram and
+the step history take turns in the same place.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from rich.text import Text
 from textual.app import ComposeResult
-from textual.containers import Horizontal, VerticalScroll
+from textual.containers import Container, VerticalScroll
 from textual.message import Message
 
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
-from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
+from kvctl.dashboard.widgets.fixed_table import (
+    FILL_WIDTH,
+    SCROLLBAR_WIDTH,
+    Cell,
+    Column,
+    FixedTable,
+    Row,
+)
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, WARN
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.lab.steps.event_log import describe_entries
 from kvctl.lab.steps.in_flight import InFlightMessage
+from kvctl.lab.steps.message_labels import is_rejection
 from kvctl.lab.steps.record_text import format_bytes, format_record, version_texts
 from kvctl.lab.steps.session import Run
+from kvctl.lab.tui.diagram import SequenceDiagram, entry_style
+from kvctl.text.node_names import format_names
+from kvctl.text.width import cell_width
 
 STEPS_SHOWN = 30
-NEXT_SHOWN = 3
+NEXT_SHOWN = 2
 KEYS_SHOWN = 50
 MESSAGES_SHOWN = 200
-COLUMNS = (
-    Column("LINK", 7),
-    Column("KIND", 9),
-    Column("KEY", 8),
-    Column("CONTENT", 12, max_width=FILL_WIDTH),
-)
-"""The columns of the in-flight message table."""
+KEY_WIDTH_MAX = 16
+SPLIT_WIDTH, SPLIT_HEIGHT = 110, 28
+"""The smallest screen that shows both the step history and the diagram."""
+STACKED_HEIGHT = 17
+"""The smallest page that has room for the records below the messages."""
 ABSENT = "-"
+
+
+def _fitted_columns(titles: Sequence[str], rows: Sequence[Row], limit: int) -> list[Column]:
+    """Return columns that are as wide as their contents, up to `limit`."""
+    columns = []
+    for index, title in enumerate(titles):
+        texts = (title, *(row.cells[index].text[:limit] for row in rows))
+        columns.append(Column(title, max(map(cell_width, texts))))
+    return columns
+
+
+def _show_list(table: FixedTable, titles: Sequence[str], rows: Sequence[Row], empty: str) -> None:
+    """Fill a table, giving the last column all the space that the others do not need."""
+    last = Column(titles[-1], len(titles[-1]), max_width=FILL_WIDTH)
+    table.show([*_fitted_columns(titles[:-1], rows, KEY_WIDTH_MAX), last], rows, empty)
 
 
 def _record_cell(content: bytes) -> Cell:
@@ -55,11 +75,25 @@ def _record_cell(content: bytes) -> Cell:
     )
 
 
+def _group_by_record(row: Row, names: Sequence[str]) -> list[Row]:
+    """Convert a key's row, which has a cell per node, to a row per distinct record."""
+    key, *records = row.cells
+    holders: dict[Cell, list[str]] = {}
+    for name, record in zip(names, records, strict=True):
+        holders.setdefault(record, []).append(name)
+    if len(holders) > 1:
+        holders.pop(_record_cell(b""), None)
+    return [
+        Row(f"{nodes[0]} {row.key}", (key, Cell(format_names(nodes)), record))
+        for record, nodes in holders.items()
+    ]
+
+
 class LabPage(Page):
     """Page 9 of the dashboard, available only in the lab."""
 
     NAME = "lab"
-    SUMMARY = "in-flight messages and step history"
+    SUMMARY = "in-flight messages, sequence diagram and step history"
     KEYS = (
         cluster_key("d", "deliver", "on_message('deliver')", "Deliver the selected message."),
         cluster_key("a", "all", "app.step('deliver all')", "Deliver all the messages in flight."),
@@ -76,6 +110,12 @@ class LabPage(Page):
             "r", "get", "app.type_step('get ')", "Read a key (prompts for the key).", priority=True
         ),
         Key("left/right", "undo/redo", about="Undo (left) or redo (right) a step."),
+        Key(
+            "v",
+            "view",
+            "switch_view",
+            about="Switch between the step history and the sequence diagram.",
+        ),
         cluster_key(
             "y",
             "duplicate",
@@ -104,22 +144,32 @@ class LabPage(Page):
         ),
         Key(
             "shift+up/shift+down",
-            "scroll steps",
+            "scroll",
             "scroll_steps({})",
-            about="Scroll through the earlier steps.",
+            about="Scroll the step history and the sequence diagram.",
         ),
     )
     HELP = (
         "The clock is stopped between steps, and messages stay in flight until you deliver them. "
         "Messages sent by the last step are highlighted. Any step can be undone. "
+        "In the sequence diagram, a solid arrow is a delivered message, a dashed arrow is in "
+        "flight, and an arrow that ends in a cross was lost. "
         "Press : to type a step, such as `put cart apples --via n1`. "
         "Type `:save FILE` to save the run as a lab script."
     )
+    SCOPED_CSS = False
     DEFAULT_CSS = """
+    LabPage #lab-state, LabPage #lab-steps, LabPage #lab-diagram { height: 1fr; width: 1fr; }
     LabPage #lab-now { height: 1fr; }
-    LabPage #lab-messages, LabPage #lab-copies { height: 1fr; width: 1fr; overflow-x: hidden; }
-    LabPage #lab-steps { height: 1fr; }
-    .-tiny LabPage #lab-copies { display: none; }
+    LabPage #lab-messages { height: 1fr; overflow-x: hidden; }
+    LabPage #lab-copies { height: auto; max-height: 50%; overflow-x: hidden; }
+    LabPage #lab-diagram, LabPage.-diagram #lab-steps { display: none; }
+    LabPage.-diagram #lab-diagram, LabPage.-split #lab-diagram { display: block; }
+    LabPage.-split { layout: horizontal; }
+    LabPage.-short #lab-now { layout: horizontal; }
+    LabPage.-short #lab-messages { width: 3fr; }
+    LabPage.-short #lab-copies { width: 2fr; max-height: 100%; }
+    .-tiny LabPage.-short #lab-copies { display: none; }
     """
 
     class Takes(Message):
@@ -141,11 +191,35 @@ class LabPage(Page):
         """False from a manual scroll of the step history until its text changes."""
 
     def compose(self) -> ComposeResult:
-        with Horizontal(id="lab-now"):
-            yield panel("in flight", FixedTable(id="lab-messages"))
-            yield panel("on disk", FixedTable(id="lab-copies"))
-        with panel("steps", VerticalScroll(id="lab-steps", can_focus=False)):
-            yield WrappedText(id="lab-told")
+        with Container(id="lab-state"):
+            with Container(id="lab-now"):
+                yield panel("in flight", FixedTable(id="lab-messages"))
+                yield panel("on disk", FixedTable(id="lab-copies"))
+            with panel("steps", VerticalScroll(id="lab-steps", can_focus=False)):
+                yield WrappedText(id="lab-told")
+        yield panel("sequence diagram", SequenceDiagram(self._run, id="lab-diagram"))
+
+    def on_resize(self) -> None:
+        """Choose the layout, and name the key that shows the hidden panel."""
+        is_split = self.app.size.width >= SPLIT_WIDTH and self.app.size.height >= SPLIT_HEIGHT
+        self.set_class(is_split, "-split")
+        self.set_class(not is_split and self.size.height < STACKED_HEIGHT, "-short")
+        steps, diagram = self.query_one("#lab-steps"), self.query_one(SequenceDiagram)
+        steps.border_title = "steps" + " (press v for the diagram)" * (not is_split)
+        diagram.border_title = "sequence diagram" + " (press v for the steps)" * self.has_class(
+            "-diagram"
+        )
+        self.call_after_refresh(self.host.paint)
+
+    def action_switch_view(self) -> None:
+        """Hide the step history in favor of the diagram, or bring it back."""
+        self.toggle_class("-diagram")
+        self.on_resize()
+
+    def on_sequence_diagram_clicked(self, event: SequenceDiagram.Clicked) -> None:
+        for name, flight in self._flights.items():
+            if flight is event.flight:
+                self.table.move_to(name)
 
     @property
     def flight(self) -> InFlightMessage | None:
@@ -157,7 +231,8 @@ class LabPage(Page):
     def paint(self, context: RenderContext) -> None:
         self._paint_messages(context)
         self._paint_records(context)
-        history = self.query_one(WrappedText)
+        self.query_one(SequenceDiagram).paint(self.flight)
+        history = self.query_one("#lab-told", WrappedText)
         before = history.plain
         history.show(*self._history_lines())
         self._follows_steps |= history.plain != before
@@ -165,21 +240,26 @@ class LabPage(Page):
             self.query_one("#lab-steps").scroll_end(animate=False)
 
     def action_scroll_steps(self, direction: int) -> None:
-        """Scroll the step history by half a panel.
+        """Scroll the step history and the diagram by half a panel.
 
         A single step can produce more events than fit in the panel.
         """
         self._follows_steps = False
         steps = self.query_one("#lab-steps")
         steps.scroll_relative(y=direction * max(1, steps.size.height // 2), animate=False)
+        diagram = self.query_one(SequenceDiagram)
+        diagram.scroll_rows(direction * max(1, diagram.size.height // 3))
 
     def _history_lines(self) -> list[Text]:
         """Return the recent steps with their events, followed by the next steps to redo."""
         lines: list[Text] = []
         for step in self._run.history[-STEPS_SHOWN:]:
-            style = OK if step is self._run.history[-1] else DIM
             lines.append(Text(f"> {step.line}", "bold"))
-            lines += [Text(f"  {event}", style) for event in step.events]
+            if step is self._run.history[-1]:
+                for text, entry in describe_entries(step.entries):
+                    lines.append(Text(f"  {text}", PLAIN if entry is None else entry_style(entry)))
+            else:
+                lines += [Text(f"  {event}", DIM) for event in step.events]
         if self._run.redo_stack:
             lines.append(Text("Press the right arrow key to run the next step:"))
             lines += [
@@ -197,6 +277,7 @@ class LabPage(Page):
         for name, flight in in_flight.with_selectors():
             label = flight.label
             style = WARN if flight.step == len(self._run.history) else ""
+            style = BAD if is_rejection(flight.message) else style
             link = f"{flight.sender}>{flight.receiver}"
             cells = (link, label.kind.word, label.key, label.text)
             if not context.matches(*cells):
@@ -207,10 +288,14 @@ class LabPage(Page):
                 break
             self._flights[name] = flight
             rows.append(Row(name, tuple(Cell(cell, style) for cell in cells)))
-        self.table.show(COLUMNS, rows, context.empty_message("no messages in flight"))
+        titles = ("LINK", "KIND", "KEY", "CONTENT")
+        _show_list(self.table, titles, rows, context.empty_message("no messages in flight"))
 
     def _paint_records(self, context: RenderContext) -> None:
-        """Show each node's record for the keys that clients requested, most recent first."""
+        """Show each node's record for the keys that clients requested, most recent first.
+
+        If a column per node would cut off the records, list each distinct record with its nodes.
+        """
         cluster = self._run.cluster
         names = cluster.config.names
         rows = []
@@ -222,8 +307,14 @@ class LabPage(Page):
                     (Cell(format_bytes(key), "bold"), *map(_record_cell, records)),
                 )
             )
-        columns = (Column("KEY", 8), *(Column(name, 6, max_width=FILL_WIDTH) for name in names))
-        self.query_one("#lab-copies", FixedTable).show(columns, rows, "no keys yet")
+        table = self.query_one("#lab-copies", FixedTable)
+        columns = _fitted_columns(("KEY", *names), rows, FILL_WIDTH)
+        if sum(column.width + 1 for column in columns) + SCROLLBAR_WIDTH <= table.size.width:
+            columns[1:] = [column._replace(max_width=FILL_WIDTH) for column in columns[1:]]
+            table.show(columns, rows, "no keys yet")
+        else:
+            grouped = [group for row in rows for group in _group_by_record(row, names)]
+            _show_list(table, ("KEY", "NODES", "RECORD"), grouped, "no keys yet")
 
     # ------------------------------------------------------------ steps
 

@@ -12,10 +12,12 @@ from kvctl.dashboard.actions.action import Action, Task
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.logs import LogsPage
-from kvctl.dashboard.widgets.glyphs import DIM, OK
+from kvctl.dashboard.widgets.glyphs import DIM, PLAIN
+from kvctl.lab.steps.event_log import describe_entries
 from kvctl.lab.steps.in_flight import quote_arg
 from kvctl.lab.steps.session import Run, StepResult
 from kvctl.lab.tui.cluster_view import LabFeed
+from kvctl.lab.tui.diagram import entry_style
 from kvctl.lab.tui.lookups import LabLookups
 from kvctl.lab.tui.mode import LabMode
 from kvctl.lab.tui.page import LabPage
@@ -57,9 +59,9 @@ class StepRunner:
 
     def _show_step(self, result: StepResult) -> None:
         """Show a step's first event in the notice line. The lab page lists all of them."""
-        first, *others = result.events
+        (first, entry), *others = describe_entries(result.entries)
         more = f" ({pluralize(len(others), 'more event')} on page 9)" if others else ""
-        self._redraw(f"{first}{more}", OK)
+        self._redraw(f"{first}{more}", PLAIN if entry is None else entry_style(entry))
 
     def _redraw(self, notice: str, style: str) -> None:
         self.precomputer.on_step()

@@ -8,10 +8,14 @@ from collections.abc import Awaitable, Callable
 import pytest
 from textual.events import Key
 
+from kvctl.dashboard.widgets.glyphs import BAD
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.lab.examples import example_text
+from kvctl.lab.steps.script import parse_script
 from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import parse_settings
 from kvctl.lab.tui.app import LabApp
+from kvctl.lab.tui.diagram import SequenceDiagram
 from kvctl.lab.tui.lookups import LabLookups
 from kvctl.lab.tui.page import MESSAGES_SHOWN
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
@@ -62,7 +66,7 @@ def test_keys_take_steps_on_every_page_and_can_be_undone() -> None:
         steps = ["put cart apples", "deliver n3>n1 put cart"]
         assert run.lines == steps
         assert "n1 sent n3 an acknowledgment for cart" in lab.text
-        assert "n3>n2   put" in lab.text
+        assert "n3>n2 put" in lab.text
         await lab.press("left")
         assert run.lines == steps[:1]
         assert "right arrow key to run the next step:" in lab.text
@@ -168,7 +172,7 @@ def test_a_small_screen_shows_the_messages_and_the_steps() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         lab.app.interpreter.run("put cart apples --via n1")
         await lab.settle()
-        assert "n1>n2   put" in lab.text and "n1 stored cart = apples" in lab.text
+        assert "n1>n2 put" in lab.text and "n1 stored cart = apples" in lab.text
 
     run_in_lab(scenario, (80, 24))
 
@@ -180,3 +184,57 @@ def test_header_names_the_lab_once() -> None:
         assert "lab › nodes" in lab.header
 
     run_in_lab(scenario)
+
+
+def diagram_lines(lab: Dashboard) -> list[str]:
+    return [line.rstrip() for line in lab.app.query_one(SequenceDiagram).plain.splitlines()]
+
+
+def test_the_diagram_draws_messages_and_outages_and_follows_undo() -> None:
+    async def scenario(lab: Dashboard, run: Run) -> None:
+        for line in ("put k v --via n1", "crash n3", "deliver all", "cut n1 n2,n3", "pause n2"):
+            lab.app.interpreter.run(line)
+        await lab.settle()
+        drawn = diagram_lines(lab)
+        assert drawn == [
+            "client n1   n2   n3",
+            "●──────►    │    │  put k = v",
+            "│      │    │    ○  n3 crashed with its disk intact",
+            "│      ●────►       put k = v",
+            "│      ●────┼────✗  lost: put k = v",
+            "│      B════A════A  cut links n1<>n2 and n1<>n3 (fault f1)",
+            "│      │    ‖       n2 is paused; its incoming messages",
+            "│      │    ‖       will be queued",
+            "│      ◁╌╌╌╌●       stored k",
+        ]
+        await lab.press(*["left"] * 4)
+        assert diagram_lines(lab)[2:] == [
+            "│      ●╌╌╌╌▷    │  put k = v",
+            "│      ●╌╌╌╌┼╌╌╌╌▷  put k = v",
+        ]
+        await lab.pilot.click(SequenceDiagram, offset=(5, 4))
+        await lab.settle()
+        assert lab.app.page.table.cursor_key == "n1>n3 put k"
+        assert lab.style_of("●╌╌╌╌┼") != lab.style_of("●╌╌╌╌▷")
+        await lab.press(*["right"] * 4)
+        assert diagram_lines(lab) == drawn
+
+    run_in_lab(scenario)
+
+
+def test_a_small_screen_shows_whole_ballots_and_a_rejection_in_red(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("COLORTERM", "truecolor")
+    monkeypatch.delenv("NO_COLOR", raising=False)
+    run = parse_script(example_text("paxos"))._replace(here=5).run_to_marker()
+
+    async def scenario(lab: Dashboard) -> None:
+        await lab.press("end")
+        assert "ann (ballot 1)" in lab.text and "~" not in lab.text
+        assert "outbid  lock ballot 1; needs a ballot above 1" in lab.text
+        assert lab.style_of("n2 rejected").color.name == BAD
+        await lab.press("v")
+        assert "n2 rejected" not in lab.text and "outbid lock: ballot 1" in lab.text
+
+    run_app(scenario, LabApp(run, paints_per_s=0), (80, 24))
