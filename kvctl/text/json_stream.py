@@ -41,9 +41,10 @@ Fragment = tuple[int, bytes | None]
 UNCLOSED = b"["
 """The sentinel fragment that reports an unterminated array."""
 
-_SEPARATORS = re.compile(rb"(?:[\s,\]}\x1e]|\xef\xbb\xbf|\[(?=\s*(?:[{\]]|\Z)))*")
+_SEPARATORS = re.compile(rb"(?:[\s,\]}\x1e]++|\xef\xbb\xbf|\[(?=\s*(?:[{\]]|\Z))){1,1000}")
 """Matches what can appear between objects. This includes the record separator that `jq --seq`
-writes and the stray closing brackets of a malformed object.
+writes and the stray closing brackets of a malformed object. The repetition is bounded because each
+one takes memory in the regular expression engine.
 """
 _TOKEN = re.compile(
     rb'"[^"\\\n]*+(?:\\.[^"\\\n]*+)*+(?P<closed>"?)|[][{}]|\n(?P<indent>[ \t]*),?(?={)'
@@ -169,8 +170,10 @@ class _FragmentBuffer:
 
     def _skip_separators(self) -> None:
         """Discard separators up to the next fragment, tracking array brackets along the way."""
-        match = _SEPARATORS.match(self._bytes)
-        separators = match[0] if match else b""
+        end = 0
+        while match := _SEPARATORS.match(self._bytes, end):
+            end = match.end()
+        separators = self._bytes[:end]
         if not self.open_arrays:
             self.first_array_line = self._line + separators.partition(b"[")[0].count(b"\n")
         self.open_arrays = max(

@@ -23,11 +23,13 @@ from kvctl.gateway.redis.pacer import WINDOW_KEYS, KeyDone, MultiKeyJob
 from kvctl.gateway.redis.read_modify_write import ABSENT, Entry, read_modify_write, write_step
 from kvctl.gateway.redis.resp_encoder import OK, Value, conflict_error
 from kvctl.gateway.redis.session import ReplySlot
-from kvctl_node.errors import IndeterminateError, StoreError, WrongTypeError
+from kvctl_node.errors import IndeterminateError, StoreError, TooLargeError, WrongTypeError
 
 LATER_KEY_TIMEOUT_S: Final = 6.0
 """The timeout of the keys after a command's first window. A write with the usual timeout fails if a
 node stalls for a second, which is likely to happen at some point during a long command."""
+MGET_BYTES_MAX: Final = 256 * 1024 * 1024
+"""The limit on one MGET's values. All are held in memory, because any key can fail the command."""
 
 
 def _timeout_s(index: int) -> float:
@@ -91,23 +93,37 @@ def combine_failures(failures: Sequence[StoreError], *, is_partly_stored: bool) 
 
 
 def _mget(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    keys, r = _validate_keys(gateway, arguments[1:]), reply.session.r
-    values: list[Value] = [None] * len(keys)
+    """Handle MGET, reading and holding each value once, however often its key is named."""
+    values: dict[bytes, Value] = dict.fromkeys(arguments[1:])
+    keys, r, size_bytes = _validate_keys(gateway, list(values)), reply.session.r, 0
+
+    def keep(key: bytes, value: bytes | None) -> None:
+        nonlocal size_bytes
+        size_bytes += len(value or b"")
+        if size_bytes > MGET_BYTES_MAX:
+            raise TooLargeError(
+                f"the values exceed {MGET_BYTES_MAX >> 20} MiB; request fewer keys at a time"
+            )
+        values[key] = value
 
     def start_key(index: int, callback: OutcomeCallback) -> None:
         def on_read(outcome: Outcome) -> None:
             if isinstance(outcome, GetResult):
                 try:
-                    values[index] = outcome.value
+                    keep(keys[index], outcome.value)
+                except TooLargeError as error:
+                    outcome = error.with_traceback(None)  # The traceback would retain the value.
                 except ConflictError:
                     outcome = conflict_error(outcome.key, len(outcome.siblings))
                 except WrongTypeError:
-                    values[index] = None  # As in Redis, a set reads as a missing key.
+                    pass  # As in Redis, a set reads as a missing key.
             callback(outcome)
 
         gateway.scheduler.get(keys[index], r, on_read, _timeout_s(index))
 
-    finish = partial(reply.set_value, values)
+    def finish() -> None:
+        reply.stream_array([values[key] for key in arguments[1:]])
+
     run_keys(gateway, reply, len(keys), start_key, finish)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
+from itertools import repeat
 
 import msgspec
 
@@ -120,9 +121,10 @@ class RedisSession:
             if len(unsent) >= UNSENT_BYTES_MAX:
                 return
             unsent += data
-            if large := replies.popleft().large:
-                unsent += large
-                unsent += b"\r\n"
+            if (rest := replies[0].rest) is None or (part := next(rest, None)) is None:
+                replies.popleft()
+            else:
+                replies[0].data = part
         if self._start_exclusive is not None and len(replies) == 1:
             start, self._start_exclusive = self._start_exclusive, None
             start()
@@ -136,12 +138,17 @@ class ReplySlot(msgspec.Struct, eq=False):
     """The protocol version when the command arrived. A later HELLO or RESET does not affect it."""
     data: bytes | None = None
     """The encoded reply, or None until the command completes."""
-    large: bytes = b""
-    """A large value to send after `data`. Pending replies to the same read share its memory."""
+    rest: Iterator[bytes] | None = None
+    """The parts that follow `data`, which are copied only as fast as the client reads them."""
 
     def set_value(self, value: Value) -> None:
         """Complete the reply with a value."""
         self.data = encode(value, self.protocol)
+
+    def stream_array(self, values: list[Value]) -> None:
+        """Complete the reply with an array that may be too large to encode at once."""
+        self.data = b"*%d\r\n" % len(values)
+        self.rest = map(encode, values, repeat(self.protocol))
 
     def set_error(self, text: str, code: str = "ERR") -> None:
         """Complete the reply with an error."""
@@ -170,7 +177,7 @@ class ReplySlot(msgspec.Struct, eq=False):
             elif len(value) < LARGE_BYTES:
                 self.data = bulk(value)
             else:
-                self.data, self.large = b"$%d\r\n" % len(value), value
+                self.data, self.rest = b"$%d\r\n" % len(value), iter((value, b"\r\n"))
         elif outcome is not None:
             self.data = failure(outcome)
 

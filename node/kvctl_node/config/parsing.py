@@ -59,7 +59,7 @@ _ZERO_BYTE_PATTERNS = {
 }
 """Encodings by the positions of zeros in the first four bytes of text that starts with ASCII."""
 # These patterns are compiled on first use, because every command imports this module.
-_JSON_EXTENSIONS = rb'(?s)("[^"\\]*(?:\\.[^"\\]*)*")|,(?=\s*[}\]])|\bNaN\b'
+_JSON_EXTENSIONS = rb'(?s)("[^"\\]*+(?:\\.[^"\\]*+)*+")|,(?=\s*[}\]])|\bNaN\b'
 _LINE = r"\(at line (\d+), column \d+\)$"
 _LOOKALIKES = {"\u00a0": "a non-breaking space"} | dict.fromkeys("“”„‘’«»", "a typographic quote")
 _INVALID = r"invalid character \(byte (\d+)\)$"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import tracemalloc
 from itertools import islice
 
 import pytest
@@ -131,3 +132,18 @@ def test_oversized_object_is_reported_and_skipped() -> None:
         (3, None),
         (4, A),
     ]
+
+
+@pytest.mark.parametrize(
+    ("template", "filler"), [("{}%s{}", " "), ("{}%s{}", "[]"), ('{"k":"%s",}{}', "\\n")]
+)
+def test_memory_is_a_small_multiple_of_the_longest_line(template: str, filler: str) -> None:
+    text = template % (filler * 100_000)
+    tracemalloc.start()
+    try:
+        objects = parse_stream(text, bytes_max=len(text))
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert [type(found) for _, found in objects] == [dict, dict]
+    assert peak_bytes < 15 * len(text)

@@ -8,6 +8,7 @@ from kvctl.gateway.redis.dispatch import dispatch
 from kvctl.gateway.redis.key_scheduler import OPERATION_TIMEOUT_S
 from kvctl.gateway.redis.resp_encoder import encode
 from kvctl.gateway.redis.scan_commands import PAGE_KEYS
+from kvctl.gateway.redis.session import UNSENT_BYTES_MAX
 from kvctl_node.errors import UnavailableError
 from tests.unit.gateway.redis.memory_batch import MemoryGateway
 
@@ -102,3 +103,23 @@ def test_an_incomplete_flush_is_indeterminate(gateway: MemoryGateway) -> None:
     gateway.batch.failures = dict.fromkeys(later, UnavailableError("no quorum"))
     assert execute(gateway, b"FLUSHDB").startswith(b"-INDETERMINATE ")
     assert execute(gateway, b"FLUSHDB").startswith(b"-UNAVAILABLE ")
+
+
+def test_mget_encodes_its_reply_only_as_the_client_reads(gateway: MemoryGateway) -> None:
+    value, session = b"v" * 100_000, gateway.session()
+    execute(gateway, b"SET", b"k", value)
+    gateway.send(session, b"MGET", *[b"k", b"missing"] * 50)
+    gateway.send(session, b"PING")
+    gateway.complete_all()
+    chunks = list(iter(lambda: gateway.read_responses(session), b""))
+    assert max(map(len, chunks)) < 2 * UNSENT_BYTES_MAX
+    assert b"".join(chunks) == encode([value, None] * 50, 2) + b"+PONG\r\n"
+
+
+def test_mget_limits_the_size_of_distinct_values(
+    gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl.gateway.redis.multi_key_commands.MGET_BYTES_MAX", 3)
+    execute(gateway, b"MSET a 123 b 4")
+    assert execute(gateway, b"MGET a a") == encode([b"123", b"123"], 2)
+    assert execute(gateway, b"MGET a b").startswith(b"-ERR the values exceed")
