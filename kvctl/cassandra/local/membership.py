@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from kvctl.cassandra.local import nodes
 from kvctl.cassandra.local.cluster_directory import (
+    DEFAULT_DC,
     HOST,
     CassandraDirectory,
     JoinMode,
@@ -45,7 +46,15 @@ from kvctl.cassandra.local.processes import (
 from kvctl.cassandra.local.readiness import wait_until_ready
 from kvctl.cassandra.local.replication import user_keyspaces
 from kvctl.cassandra.local.requirements import check_memory
-from kvctl.cassandra.local.tokens import Tokens, replica_sets, shares, tokens_for_new_node
+from kvctl.cassandra.local.tokens import (
+    ANY_DC,
+    Replication,
+    Tokens,
+    in_dc,
+    replica_sets,
+    shares,
+    tokens_for_new_node,
+)
 from kvctl.engine.caller import Caller
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.change_request import MembershipChange
@@ -57,7 +66,7 @@ from kvctl.processes.ports import find_ports
 from kvctl.processes.supervisor import kill_nodes
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument
 from kvctl.text.plural import pluralize
-from kvctl_node.config import ClusterConfig
+from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
 
@@ -98,11 +107,11 @@ class CassandraMembers:
     def plan(self, wanted: MembershipChange) -> PlanAnswer:
         """Return what a change would move. The sizes cover only the `kvctl` keyspace."""
         cluster = LocalCluster(self._directory, self._caller)
-        before, after = cluster.config, _config_after(cluster.config, wanted)
         keyspaces = user_keyspaces(cluster)
+        own = next((one.replication for one in keyspaces if one.name == KEYSPACE), {})
+        before, after = cluster.config, _config_after(cluster.config, wanted, own)
         if not wanted.gives_up:
             check_decommission(keyspaces, [*map(before.node, wanted.leaving)], after.nodes)
-        own = next((one.replication for one in keyspaces if one.name == KEYSPACE), {})
         tokens = _tokens_with(cluster, wanted)
         ends = [token for own in tokens.values() for token in own]
         pairs = zip(
@@ -228,12 +237,19 @@ def _remove_from_gossip(cluster: LocalCluster, peer_port: int, deadline: Deadlin
             return
 
 
-def _config_after(config: ClusterConfig, wanted: MembershipChange) -> ClusterConfig:
-    """Return the configuration that a change leads to. Raises `InvalidRequestError`."""
+def _config_after(
+    config: ClusterConfig, wanted: MembershipChange, replication: Replication
+) -> ClusterConfig:
+    """Return the configuration that a change leads to. Raises `InvalidRequestError`.
+
+    `replication` is the current setting of the `kvctl` keyspace, which may have been lowered.
+    """
     if wanted.capacities or any(spec.capacity != 1 for spec in wanted.joining):
         raise UnsupportedError("the Cassandra engine does not support node capacities")
     specs = tuple(spec for spec in config.nodes + wanted.joining if spec.name not in wanted.leaving)
-    for dc, factor in (config.replicas or {"": config.quorum.n}).items():
+    for dc, configured in (config.replicas or {"": config.quorum.n}).items():
+        current = replication.get(dc or DEFAULT_DC, replication.get(ANY_DC, 0))
+        factor = max(1, min(configured, current))
         remaining = sum(spec.dc == dc for spec in specs)
         if remaining < factor:
             place = f" in data center {dc}" if dc else ""
@@ -242,7 +258,15 @@ def _config_after(config: ClusterConfig, wanted: MembershipChange) -> ClusterCon
                 f"replication factor ({factor})",
                 hint="add a node first, or use `kvctl node replace`",
             )
-    return replace(config, nodes=specs)
+    return _with_nodes(config, specs)
+
+
+def _with_nodes(config: ClusterConfig, specs: tuple[NodeSpec, ...]) -> ClusterConfig:
+    """Replace the nodes, and lower any replication factor or quorum that exceeds their number."""
+    replicas = {dc: min(factor, len(in_dc(specs, dc))) for dc, factor in config.replicas.items()}
+    n = sum(replicas.values()) or min(config.quorum.n, len(specs))
+    quorum = replace(config.quorum, n=n, r=min(config.quorum.r, n), w=min(config.quorum.w, n))
+    return replace(config, nodes=specs, replicas=replicas, quorum=quorum)
 
 
 def _tokens_with(cluster: LocalCluster, wanted: MembershipChange) -> Tokens:
@@ -361,7 +385,7 @@ def _forget(cluster: LocalCluster, name: str) -> None:
     """Kill a node that is not in the ring, and delete its configuration and data."""
     kill_nodes(cluster, [name])
     specs = tuple(spec for spec in cluster.config.nodes if spec.name != name)
-    cluster.config = cluster.directory.save(replace(cluster.config, nodes=specs))
+    cluster.config = cluster.directory.save(_with_nodes(cluster.config, specs))
     del cluster.state.nodes[name]
     ProxiedNetwork(cluster).connect_nodes()
     if cluster.directory.node(name).exists():

@@ -292,7 +292,7 @@ def _describe_error(error: Any) -> str:
                 return _describe_error(reason)
         server, reason = next(iter(error.errors.items()))
         return f"{getattr(server, 'endpoint', server)} is unavailable: {_describe_error(reason)}"
-    text = str(getattr(error, "summary_msg", "") or error)
+    text = str(error.summary_msg() if hasattr(error, "summary_msg") else error)
     _, quoted, message = text.partition('message="')
     message = message.partition('" info={')[0].removesuffix('"')
     return (message if quoted else text).rstrip(".")

@@ -147,6 +147,26 @@ def test_nodes_cannot_drop_below_any_replication_factor(create, options, flags):
     assert servers.directory.load_state().change is None
 
 
+@pytest.mark.parametrize(
+    ("options", "lowered"),
+    [
+        ({"nodes": 2}, simple(1)),
+        ({"nodes": 2}, by_dc(datacenter1=1)),
+        ({"dc": {"a": 2, "b": 1}}, by_dc(a=1, b=1)),
+    ],
+)
+def test_lowering_every_keyspace_allows_a_decommission(create, monkeypatch, options, lowered):
+    servers = create(**options)
+    for name in ("_stream", "ProxiedNetwork"):
+        monkeypatch.setattr(membership, name, Mock())
+    assert servers.run("node", "rm", "n2", "--plan").code == ExitCode.USAGE
+    servers.define("kvctl", lowered)
+    assert servers.run("node", "rm", "n2", "--no-wait").code == ExitCode.DONE
+    membership.carry_out(servers.directory, LocalCluster(servers.directory).caller)
+    assert "n2" not in servers.directory.load().names
+    assert servers.run("node", "rm", "n1", "--plan").code == ExitCode.USAGE
+
+
 def test_only_the_data_center_that_loses_a_node_is_checked(create):
     servers = create(dc={"a": 2, "b": 2}, dc_replicas={"a": 1, "b": 1})
     servers.define("app", by_dc(a=1, b=3))

@@ -249,6 +249,7 @@ def test_failed_write_is_classified_as_rejected_or_indeterminate(
 @pytest.mark.parametrize(
     ("error", "told"),
     [
+        (OverloadedErrorMessage(0, "Too many requests", {}), "Too many requests"),
         (OperationTimedOut(), "timed out waiting for a server to respond"),
         (Unavailable("", 4, 2, 1), "not enough replicas are up (2 required, 1 alive)"),
         (NoHostAvailable("", {}), "no server is reachable"),
