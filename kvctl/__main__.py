@@ -9,7 +9,12 @@ import sys
 
 INTERRUPTED = 130
 """The exit code after Ctrl-C, duplicated here because `kvctl.errors` may not be imported yet."""
+_USAGE = 2
 _RERAISE_DELAY_S = 0.01
+_WINDOWS_ERROR = (
+    "error: kvctl does not run on native Windows\n"
+    "hint: run `wsl --install` to set up WSL 2, and install kvctl there\n"
+)
 
 
 def reserve_closed_streams() -> None:
@@ -50,6 +55,9 @@ def reraise_interrupt(unraisable: sys.UnraisableHookArgs) -> None:
 
 def main() -> None:
     """Run the command line and exit with its exit code."""
+    if sys.platform == "win32":
+        sys.stderr.write(_WINDOWS_ERROR)
+        sys.exit(_USAGE)
     reserve_closed_streams()
     sys.unraisablehook = reraise_interrupt
     gc.disable()

@@ -15,6 +15,7 @@ import fcntl
 import io
 import os
 import select
+import stat
 import sys
 import time
 from typing import BinaryIO, TextIO
@@ -126,11 +127,19 @@ def sleep_while_stdout_open(seconds: float) -> None:
     except io.UnsupportedOperation:  # The calling program replaced stdout.
         time.sleep(seconds)
         return
-    poller = select.poll()
-    poller.register(descriptor, 0)  # poll() reports errors and hangups even with an empty mask.
-    if poller.poll(seconds * 1000):
+    if wait_for_hangup(descriptor, seconds):
         silence_stdout()
         raise ReaderGoneError
+
+
+def wait_for_hangup(descriptor: int, timeout_s: float) -> bool:
+    """Return True as soon as the other end of a pipe is closed, or False after the timeout."""
+    # Linux reports a hangup whatever the mask. macOS does so only on request, and fails such a
+    # request for a terminal or another device.
+    is_pipe = stat.S_ISFIFO(os.fstat(descriptor).st_mode)
+    poller = select.poll()
+    poller.register(descriptor, select.POLLHUP if is_pipe else 0)
+    return bool(poller.poll(timeout_s * 1000))
 
 
 def silence_stdout() -> None:

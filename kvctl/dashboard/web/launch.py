@@ -7,16 +7,17 @@ WebSocket. `origin_policy` controls access. These dashboards are read-only by de
 from __future__ import annotations
 
 import os
-import select
 import shlex
 import signal
 import sys
 import threading
+import time
 from collections.abc import Callable
 from importlib.util import find_spec
 
 from kvctl.dashboard.web.origin_policy import HOST
 from kvctl.errors import KvctlError
+from kvctl.terminal.streams import wait_for_hangup
 
 DEFAULT_PORT = 8765
 STANDARD_INPUT = 0
@@ -85,7 +86,7 @@ def exit_with_server() -> None:
 
 
 def _exit_when_stdin_closes() -> None:
-    pipe = select.poll()
-    pipe.register(STANDARD_INPUT, 0)  # wait only for a hangup
-    pipe.poll()
+    # On macOS, incoming data can end the wait early or hide a later hangup, so poll repeatedly.
+    while not wait_for_hangup(STANDARD_INPUT, timeout_s=1.0):
+        time.sleep(0.01)
     os._exit(0)
