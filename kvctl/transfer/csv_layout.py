@@ -18,6 +18,7 @@ from kvctl_node.errors import InvalidRequestError
 
 DELIMITERS = {",": "commas", ";": "semicolons", "\t": "tabs", "|": "vertical bars"}
 SEARCHED_LINES_MAX = 30
+ONE_COLUMN_HINT = "add a column of values, or pass --delimiter if another character separates them"
 _SEPARATOR_LINE = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)
 _DIGITS = re.compile(r"\d+")
 _PAIR = 2
@@ -150,6 +151,8 @@ def _no_header_error(rows: list[Line], given: str, options: ReadOptions) -> Inva
         for delimiter in given or DELIMITERS
     ]
     number, cells = next((row for row in splits if len(row[1]) > 1), splits[0])
+    if not any(delimiter in text for _, text in rows for delimiter in given or DELIMITERS):
+        return InvalidRequestError("the table has only one column", hint=ONE_COLUMN_HINT)
     for option, name in (("--key", options.key), ("--value", options.value)):
         if name and not name.isdecimal():
             return _unknown_column_error(option, name, cells)

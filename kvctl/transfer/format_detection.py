@@ -7,15 +7,17 @@ from collections.abc import Iterator
 from itertools import chain
 
 from kvctl.transfer.csv_input import read_csv
+from kvctl.transfer.csv_layout import ONE_COLUMN_HINT
 from kvctl.transfer.input_stream import as_stream, as_utf8, decompress
 from kvctl.transfer.json_input import read_json
-from kvctl.transfer.reader_types import InputEntry, InputReport, ReadOptions
+from kvctl.transfer.reader_types import InputEntry, InputReport, LoadedRecord, ReadOptions
 from kvctl.transfer.text_table import is_rule
 from kvctl_node.errors import InvalidRequestError
 
 _SAMPLE_BYTES_MAX = 1024 * 1024
 _JSON_START = re.compile(rb'[\s,\x1e]*+(?:\{|\[\s*+[\[\]{"\d-])')
 _JSON_LINE = re.compile(rb'[\s,\[\x1e]*+\{\s*+(?:"|\Z)')
+_JSON_SYNTAX = re.compile(rb'\{|":|\A\s*+\[')
 _ROW = re.compile(rb'(?:(?!":)[^,;\t|])*+[,;\t|]')
 """A line with a delimiter, unless a JSON field name comes first."""
 _HEADER = re.compile(rb'(?:^|[,;\t|])[ "]*+key[ "]*+(?:[,;\t|]|$)', re.IGNORECASE)
@@ -52,8 +54,23 @@ def read_entries(
     stream = as_stream(chain([sample], chunks))
     if use_csv:
         yield from read_csv(stream, options, report)
-    else:
-        yield from read_json(stream, options, report, is_array=sample.lstrip().startswith(b"["))
+        return
+    entries = read_json(stream, options, report, is_array=sample.lstrip().startswith(b"["))
+    if options.format == "auto" and sample.strip() and not _JSON_SYNTAX.search(sample):
+        yield from _report_one_column(entries)
+    yield from entries
+
+
+def _report_one_column(entries: Iterator[InputEntry]) -> Iterator[InputEntry]:
+    """Explain the lines that are neither JSON nor a table, up to the first valid record."""
+    error = InvalidRequestError(
+        "the line has only one column, and is not a JSON object", hint=ONE_COLUMN_HINT
+    )
+    for entry in entries:
+        if isinstance(entry.record, LoadedRecord):
+            yield entry
+            return
+        yield InputEntry(entry.line, entry.size, error)
 
 
 def _is_table(sample: bytes, *, is_complete: bool) -> bool | None:

@@ -20,6 +20,7 @@ from kvctl.cli.options import (
     Mode,
     check_mutually_exclusive,
     complete_settings,
+    read_config_file,
     split_settings,
 )
 from kvctl.cli.parameters import Between, Parameter, Seconds
@@ -41,7 +42,6 @@ from kvctl.terminal.output import Columns, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
-from kvctl_node.config.loader import load_config
 
 _COMMON_CASSANDRA_SETTINGS = (
     *("authenticator", "authorizer", "jvm.heap_mb", "jvm.options"),
@@ -98,7 +98,9 @@ class ClusterOptions(Struct, frozen=True):
         "NODE=Z,...",
         "Zone (failure domain) of each node. Replicas are spread across zones.",
     ] = {}
-    config: Annotated[Path | None, "Configuration file in TOML or JSON format."] = None
+    config: Annotated[
+        Path | None, "Configuration file in TOML or JSON format, or - for standard input."
+    ] = None
     durability: Annotated[
         Literal["os", "fsync"] | None,
         "Write durability. With `os` (default), acknowledged writes survive a process crash. With "
@@ -154,7 +156,7 @@ def _to_up_options(options: ClusterOptions) -> UpOptions:
             "replicas": _REPLICAS.parse([options.replicas])
             if options.replicas and not has_dcs
             else None,
-            "config": load_config(options.config) if options.config else None,
+            "config": read_config_file(options.config) if options.config else None,
             "ephemeral": options.ephemeral or None,
             "linearizable": tuple(options.linearizable),
             "settings": split_settings(options.settings),

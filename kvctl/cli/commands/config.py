@@ -20,7 +20,7 @@ import msgspec
 from msgspec import UNSET
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import complete_settings, split_settings
+from kvctl.cli.options import STDIN_PATH, complete_settings, read_config_file, split_settings
 from kvctl.cli.parameters import Names
 from kvctl.cli.suggestions import equivalent_hint
 from kvctl.cluster.config.explain import explain as explain_quorum
@@ -45,7 +45,6 @@ from kvctl.text.node_names import split_list
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
-from kvctl_node.config.loader import load_config
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError, StoreError
@@ -74,7 +73,10 @@ class CheckFailedError(KvctlError):
 
 @command("check")
 def check(
-    run: Invocation, file: Annotated[Path, "FILE", "Configuration file in TOML or JSON format."]
+    run: Invocation,
+    file: Annotated[
+        Path, "FILE", "Configuration file in TOML or JSON format, or - for standard input."
+    ],
 ) -> None:
     """Validate a configuration file without starting a cluster.
 
@@ -83,10 +85,10 @@ def check(
     Examples:
       kvctl config check sample_configs/three.toml
     """
-    if not file.is_file():
+    if file != STDIN_PATH and (file.is_dir() or not file.exists()):
         raise InvalidRequestError(f"file not found: {file}")
     try:
-        config = load_config(file)
+        config = read_config_file(file)
     except ConfigError as error:
         raise CheckFailedError(error.message, hint=error.hint) from error
     quorum = config.quorum

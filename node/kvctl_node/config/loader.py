@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
+from typing import IO
 
 import msgspec
 
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import default_dc_replicas, majority
-from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, read_json, read_toml
+from kvctl_node.config.parsing import (
+    DECODE_ERRORS,
+    describe_decode_error,
+    normalize_text,
+    read_json,
+    read_toml,
+)
 from kvctl_node.config.suggestions import simplify_reason, unknown_field_hint
 from kvctl_node.errors import ConfigError
 
+_BYTES_MAX = 16 * 1024 * 1024
 _JSON_DECODER = msgspec.json.Decoder(ClusterConfig)
 """Created on import, because msgspec crashes if two threads create the first decoder concurrently.
 """
@@ -58,12 +67,26 @@ def _apply_dc_defaults(config: ClusterConfig) -> ClusterConfig:
 
 
 def load_config(path: Path) -> ClusterConfig:
-    """Read a `.toml` or `.json` configuration file. Raises `ConfigError`."""
+    """Read a TOML or JSON configuration file. Raises `ConfigError`."""
     try:
-        text = path.read_bytes()
+        with path.open("rb") as file:
+            return read_config(file, str(path))
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from error
-    return parse_config(text, toml=path.suffix.lower() != ".json", source=str(path))
+
+
+def read_config(stream: IO[bytes], source: str) -> ClusterConfig:
+    """Read a configuration from a file or a pipe. Raises `ConfigError` or `OSError`.
+
+    It is JSON if `source` ends in `.json` or the text starts with a brace, which TOML never does.
+    """
+    text = stream.read(_BYTES_MAX + 1)
+    if len(text) > _BYTES_MAX:
+        raise ConfigError(f"{source} is larger than {_BYTES_MAX >> 20} MiB")
+    is_json = source.lower().endswith(".json")
+    with suppress(*DECODE_ERRORS):  # `parse_config` reports it.
+        is_json = is_json or normalize_text(text).lstrip().startswith(b"{")
+    return parse_config(text, toml=not is_json, source=source)
 
 
 def encode_config(config: ClusterConfig) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import tempfile
 from pathlib import Path
 from unittest.mock import Mock
@@ -61,6 +62,25 @@ def test_check_exits_with_code_1_and_names_an_invalid_file(kvctl: Command, tmp_p
     assert str(file) in outcome.stderr
     assert "R must be between 1 and N=3, not 9" in outcome.stderr
     assert kvctl("config", "check", str(tmp_path / "absent.toml")).code == 2
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        'nodes = [{name = "a"}, {name = "b"}, {name = "c"}]\r\n',
+        ' {"nodes": [{"name": "a"}, {"name": "b"}, {"name": "c"}]}',
+    ],
+)
+def test_a_configuration_can_be_piped(kvctl: Command, text: str, encoding: str) -> None:
+    data = text.encode(encoding)
+    assert kvctl("config", "check", "-", stdin=data).code == 0
+    assert "a, b, c" in kvctl("up", "-n", "4", "--config", "-", stdin=data).stderr
+    reader, writer = os.pipe()
+    os.write(writer, data)
+    os.close(writer)
+    with os.fdopen(reader):
+        assert kvctl("config", "check", f"/dev/fd/{reader}").code == 0
 
 
 def test_explain_lists_guarantees_without_a_cluster(kvctl: Command) -> None:

@@ -153,3 +153,13 @@ def test_rows_that_replace_an_earlier_row_are_counted(kvctl: Command, store: Fak
     assert outcome.document.items() >= {"loaded": 3, "replaced": 1, "refused": 1}.items()
     assert "1 replaced an earlier record" in outcome.stderr
     assert stored_values(store) == {"Oslo": "cy", "Rome": "bo"}
+
+
+@pytest.mark.parametrize("content", ["key\nc1\nc2\n", '\ufeff"id"\r\n"1"\r\n', "1\n2\n"])
+@pytest.mark.parametrize(("options", "code"), [("", 1), ("--key id", 1), ("--format csv", 2)])
+def test_a_single_column_is_named_as_the_problem(
+    content: str, options: str, code: int, kvctl: Command, store: FakeClient
+) -> None:
+    outcome = kvctl("load", *options.split(), stdin=content.encode())
+    assert (outcome.code, store.objects) == (code, {})
+    assert "only one column" in outcome.stderr
