@@ -23,6 +23,7 @@ from kvctl_node.coordinator.base import (
     UnfinishedRequest,
 )
 from kvctl_node.coordinator.errors import UNREACHABLE_HINT
+from kvctl_node.coordinator.linearizable.key_queues import lifetime_ms
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.failure_detector import FailureDetector
@@ -52,8 +53,10 @@ class ForwardedRequest(RequestCoordinator):
         rng: random.Random,
     ) -> None:
         super().__init__(here, origin, request.deadline_ms, now)
-        self.deadline_ms += REPLY_ALLOWANCE_MS
         self._request = request
+        if self._is_linearizable:  # The request may have to wait in the target's queue.
+            self.deadline_ms = now.wall_ms + lifetime_ms(request, here.timing, now)
+        self.deadline_ms += REPLY_ALLOWANCE_MS
         self._plan = plan.read_plan
         self._detector = detector
         self._rng = rng
@@ -110,9 +113,10 @@ class ForwardedRequest(RequestCoordinator):
         else:
             return
         if isinstance(reply, Failed) and reply.kind in _NOT_APPLIED and self._is_linearizable:
-            # Every retry would reach the same primary, so try the next one from here.
+            # Every retry would reach the same primary, so try the next one from here. A busy
+            # primary is the exception, because a second proposer would compete with it.
             self._rejected_by.append(sender)
-            if self._first_primary() and now.wall_ms < self._request.deadline_ms:
+            if not reply.busy and self._first_primary() and now.wall_ms < self._request.deadline_ms:
                 self.start(now)
                 return
         self.done = True

@@ -157,6 +157,11 @@ class ClientGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=2):
     """Marks the read as part of a multi-key listing. It is not counted as a separate operation, and
     its explanation contains only `written_ms`: the actor, counter and time of each write on
     record."""
+    attempt_ms: int = 0
+    """For a linearizable key, how long the client waits before it tries another node, or 0 if it
+    waits until the deadline. A read that is still queued fails as `busy` before then."""
+    age_ms: int = 0
+    """For a linearizable key, the time since the first attempt. Older requests run first."""
 
 
 SCAN_WITHOUT_QUORUM = "read quorum not met"
@@ -353,6 +358,9 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     0. A client can use it to correct for clock skew."""
     current: bytes = b""
     """After a failed condition, the key's encoded object, or empty if the key does not exist."""
+    busy: bool = False
+    """True if the request ran out of time in a linearizable key's queue, and was not executed. To
+    keep waiting, resend it to the same node with a later deadline and the same `attempt`."""
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

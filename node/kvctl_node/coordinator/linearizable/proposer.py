@@ -22,7 +22,7 @@ from kvctl_node.coordinator.base import (
 from kvctl_node.coordinator.fanout import store_local_hints
 from kvctl_node.coordinator.in_flight import RequestsInFlight
 from kvctl_node.coordinator.linearizable import responses
-from kvctl_node.coordinator.linearizable.key_queues import KeyQueues
+from kvctl_node.coordinator.linearizable.key_queues import KeyQueues, lifetime_ms, queue_timeout_ms
 from kvctl_node.coordinator.linearizable.writes import Write, parse_write
 from kvctl_node.coordinator.put_responses import failure_kind_of, storage_backpressure, update_field
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
@@ -54,6 +54,8 @@ from kvctl_node.replication.replica.acceptor import KeyAcceptor
 
 BACKOFF_STEP_MS: Final = 40
 """A proposer that is outbid again waits for up to this long, times the number of its retries."""
+ROUNDS_RESERVED: Final = 3
+"""A queued request starts only if it has time for this many rounds: two, and one to spare."""
 
 
 class Phase(Enum):
@@ -128,7 +130,14 @@ class Proposer(RequestCoordinator):
         """Why the write does not apply to the highest proposal, or None if it does."""
         self._was_outbid = False
         self._retries = 0
-        self._wake_ms = 0
+        left_ms = lifetime_ms(request, here.timing, now)
+        self._ends_ms = _monotonic_ms(now) + left_ms
+        """The end of the request's lifetime. This and the following times are monotonic."""
+        self._due_ms = _monotonic_ms(now) + queue_timeout_ms(request, left_ms)
+        """The end of the current phase."""
+        self._round_began_ms = 0
+        self._round_ms = 0
+        """The duration of the last round that reached its quorum."""
 
     # ------------------------------------------------------------ events
 
@@ -140,12 +149,23 @@ class Proposer(RequestCoordinator):
             except InvalidRequestError as error:
                 self.fail_with(error, failure_kind_of(error))
                 return
-        if self._shared.queues.acquire(request.key, self):
+        if self._shared.queues.acquire(request, self, now):
             self._begin(now)
 
-    def on_turn(self, now: Instant) -> None:
-        """Start the first round, now that the earlier requests for the key have been answered."""
-        self._shared.in_flight.step(self, now, self._begin)
+    def on_turn(self, round_ms: int, now: Instant) -> bool:
+        """Leave the queue, and return whether the request has started."""
+        starts = self._has_time_for_rounds(round_ms, now)
+        self._shared.in_flight.step(self, now, self._leave_queue if starts else self.on_deadline)
+        return starts
+
+    def _has_time_for_rounds(self, round_ms: int, now: Instant) -> bool:
+        """Return whether to start. A write that times out after its proposal is indeterminate."""
+        needed_ms = min(ROUNDS_RESERVED * round_ms, self.here.timing.replica_timeout_ms)
+        return _monotonic_ms(now) + needed_ms <= self._due_ms
+
+    def _leave_queue(self, now: Instant) -> None:
+        self._renew_id()  # This cancels the queue's timer.
+        self._begin(now)
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
         if self._phase in (Phase.QUEUED, Phase.BACKING_OFF):
@@ -173,14 +193,16 @@ class Proposer(RequestCoordinator):
             self._finish(now)
         elif self._phase is Phase.BACKING_OFF:
             self._prepare(now)
-        elif self._phase is Phase.QUEUED or self._was_outbid:
+        elif self._phase is Phase.QUEUED:
+            self._fail(responses.contended(self.origin.request_id, busy=True))
+        elif self._was_outbid:
             self._fail(responses.contended(self.origin.request_id))
         else:
             self._fail(responses.no_majority(self.origin.request_id, self._quorum, self._plan))
 
     @property
     def due_ms(self) -> int:
-        return self._wake_ms if self._phase is Phase.BACKING_OFF else super().due_ms
+        return self._due_ms
 
     # ------------------------------------------------------------ rounds
 
@@ -213,6 +235,9 @@ class Proposer(RequestCoordinator):
         here, request_id = self.here, self.origin.request_id
         self._enter(phase)
         self._rounds.append(phase.value)
+        self._round_began_ms = _monotonic_ms(now)
+        if phase is not Phase.ACCEPTING:
+            self._renew_deadline(now)
         self._quorum, self._was_outbid = self._new_quorum(), False
         self._actor_epoch = here.replica.identity.actor_epoch
         record = self._shared.acceptor.read_as_voter(self._partition, self._request.key)
@@ -226,12 +251,28 @@ class Proposer(RequestCoordinator):
             self._fail(storage_backpressure(request_id, here.name))
         return None if self.done else record
 
+    def _renew_deadline(self, now: Instant) -> None:
+        """Restart the replica timeout, within the request's lifetime.
+
+        An accept round keeps the deadline of its prepare round. Tombstone GC requires that no
+        message carries a record for longer than the replica timeout after it was read.
+        """
+        left_ms = min(
+            self.here.timing.replica_timeout_ms,
+            self._ends_ms - _monotonic_ms(now),
+            self._request.deadline_ms - now.wall_ms,
+        )
+        self.deadline_ms, self._due_ms = now.wall_ms + left_ms, _monotonic_ms(now) + left_ms
+
     def _enter(self, phase: Phase) -> None:
         """Enter `phase` under a new ID, so that late replies and timers are ignored."""
         if self._phase is not Phase.QUEUED:
-            is_last = self.id & ROUND_BITS == ROUND_BITS
-            self.id = self.here.outbox.next_id() if is_last else self.id + NEXT_ROUND
+            self._renew_id()
         self._phase = phase
+
+    def _renew_id(self) -> None:
+        is_last = self.id & ROUND_BITS == ROUND_BITS
+        self.id = self.here.outbox.next_id() if is_last else self.id + NEXT_ROUND
 
     def _new_quorum(self) -> Quorum:
         """Return a tally that needs a majority of each replica set, or a higher explicit R or W."""
@@ -268,17 +309,16 @@ class Proposer(RequestCoordinator):
             self._prepare(now)
             return
         pause_ms = self._shared.rng.randint(1, BACKOFF_STEP_MS * (self._retries - 1))
-        self._wake_ms = int(now.monotonic_s * 1000) + pause_ms
+        self._due_ms = min(_monotonic_ms(now) + pause_ms, self._ends_ms)
         self._enter(Phase.BACKING_OFF)
-
-    def is_expired(self, now: Instant) -> bool:
-        return now.monotonic_s * 1000 > super().due_ms
 
     # ------------------------------------------------------------ decisions
 
     def _check_round(self, now: Instant) -> None:
         quorum, phase = self._quorum, self._phase
         if not self.answered:
+            if quorum.is_reached:
+                self._round_ms = _monotonic_ms(now) - self._round_began_ms
             if quorum.is_reached and self._may_have_lost_own_vote():
                 self._retry(now)
                 return
@@ -353,8 +393,7 @@ class Proposer(RequestCoordinator):
             self.respond(responses.put_done(request, chosen, name, quorum, self._plan))
             self._record_write_event(chosen)
         else:
-            reason = "the write was interrupted, and the key now holds another write"
-            self.respond(responses.outcome_unknown(request_id, reason))
+            self.respond(responses.not_current(request_id))
 
     def _get_done(self, request: ClientGet, chosen: Proposal) -> GetDone:
         here, quorum = self.here, self._quorum
@@ -383,7 +422,7 @@ class Proposer(RequestCoordinator):
     def respond(self, reply: ClientReply) -> None:
         super().respond(reply)
         if self._phase is not Phase.QUEUED:
-            self._shared.queues.release(self._request.key)
+            self._shared.queues.release(self._request.key, self._round_ms)
 
     def _finish(self, now: Instant) -> None:
         """Store hints for the replicas that did not accept the chosen proposal."""
@@ -433,3 +472,7 @@ class Proposer(RequestCoordinator):
         request = self._request
         op = "get" if isinstance(request, ClientGet) else "del" if request.value is None else "put"
         return RequestSubject(op, request.key, self._partition, self._plan)
+
+
+def _monotonic_ms(now: Instant) -> int:
+    return int(now.monotonic_s * 1000)

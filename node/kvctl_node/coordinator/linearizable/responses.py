@@ -69,13 +69,14 @@ def no_majority(request_id: int, quorum: Quorum, plan: ReplicaPlan) -> Failed:
     )
 
 
-def contended(request_id: int) -> Failed:
-    """Return the failure for a request that timed out behind or against other requests."""
+def contended(request_id: int, *, busy: bool = False) -> Failed:
+    """Return the failure for a request that timed out behind (`busy`) or against others."""
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
         "timed out waiting for other requests for the same linearizable key",
-        "retry the request",
+        "retry the request, or use a longer timeout",
+        busy=busy,
     )
 
 
@@ -93,6 +94,15 @@ def may_not_vote(request_id: int, node: str) -> Failed:
 def outcome_unknown(request_id: int, reason: str) -> Failed:
     """Return the failure for a write that was proposed, but is not known to have been chosen."""
     message = f"{reason}; the write may or may not take effect"
+    return Failed(request_id, FailureKind.INDETERMINATE, message, _UNKNOWN_HINT)
+
+
+def not_current(request_id: int) -> Failed:
+    """Return the failure for an interrupted write that is not the key's chosen proposal."""
+    message = (
+        "the write was interrupted, and the key does not hold it; it may have been lost, or "
+        "applied and then replaced"
+    )
     return Failed(request_id, FailureKind.INDETERMINATE, message, _UNKNOWN_HINT)
 
 
