@@ -4,13 +4,17 @@ A connection moves through these states:
 
        open()             handshake done             response timed out
     IDLE ───▶ CONNECTING ───────────────▶ READY ◀──────────────────────▶ (silent)
-      ▲            │ refused, bad key       │ closed          any response
+      ▲            │ refused, bad key       │ closed         timely response
       │            ▼                        ▼
       └──────── BROKEN ◀────────────────────┘
 
 A broken channel is closed, and the next request for that node opens a new one. A request leaves
 `unsent` only when a connected channel accepts it, so the client always knows for certain when a
 request was never sent.
+
+A node is *silent* after a timeout or a reset, and is then used only as a last resort. Handshakes
+and topology requests can succeed on a link that drops reads and writes, so only a timely response
+to a data request or a probe ends that state.
 
 `flush` sends all requests queued in one turn as a single frame.
 """
@@ -70,7 +74,7 @@ class Connection:
         self.changed_at = 0.0
         """Time of the last state change."""
         self.silent = False
-        """True from a request's timeout until the node's next response."""
+        """True from a timeout or a reset until `mark_responsive`, even across reconnections."""
         self.probed_at = 0.0
         self.failure = ""
         """Human-readable reason why the connection is broken."""
@@ -129,7 +133,6 @@ class Connection:
             self._group.by_descriptor.pop(channel.monitor_descriptor, None)
             channel.close()
         self.in_flight = self.backlog_bytes = 0
-        self.silent = False
         self.failure = failure
         self._set_state(ConnectionState.BROKEN if failure else ConnectionState.IDLE, now)
 
@@ -138,10 +141,15 @@ class Connection:
         self._set_state(ConnectionState.READY, now)
 
     def mark_silent(self) -> None:
-        """Record that a request timed out without a response."""
+        """Record that a request timed out without a response, or was reset."""
         if self.healthy:
             self.silent = True
             self._group.on_health_change()
+
+    def mark_responsive(self) -> None:
+        """Stop treating the node as silent."""
+        self.silent = False
+        self._group.on_health_change()
 
     def add_backlog(self, pending: Pending) -> None:
         """Record that the client no longer waits for an attempt that it sent to this node."""
@@ -164,9 +172,6 @@ class Connection:
             return None
         replies = decode_replies(frame)
         self.backlog_bytes = 0
-        if self.silent:
-            self.silent = False
-            self._group.on_health_change()
         response_count = sum(
             [len(reply.ids) if type(reply) is PutsDone else 1 for reply in replies]
         )

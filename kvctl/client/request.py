@@ -187,6 +187,11 @@ class Pending(msgspec.Struct, eq=False):
         return self.overwrites or self.is_update or (self.writes and self.is_linearizable)
 
     @property
+    def is_data_request(self) -> bool:
+        """Whether this request reads or writes keys, so that faults on client links apply to it."""
+        return isinstance(self.request, ClientPut | ClientGet | ClientScan)
+
+    @property
     def may_forward(self) -> bool:
         """Whether the receiving node may forward the request to another coordinator."""
         return not isinstance(self.request, ClientPut) or self.request.may_forward
@@ -268,12 +273,33 @@ class Pending(msgspec.Struct, eq=False):
     def begin_attempt(self, now: float, clock: ClientClock, *, skew_s: float) -> None:
         """Start an attempt, and give it its share of the remaining time."""
         attempt_s, node_s = plan_attempt(self.deadline - now, writes=self.writes, skew_s=skew_s)
+        self._set_attempt_times(now, clock, attempt_s, node_s)
+
+    def begin_last_attempt(self, now: float, clock: ClientClock) -> None:
+        """Start an attempt that gets all the remaining time."""
+        left_s = self.deadline - now
+        self._set_attempt_times(now, clock, left_s, left_s / (1 + GRACE_SHARE))
+
+    @property
+    def has_time_for_retry(self) -> bool:
+        """Whether the current attempt leaves part of the timeout unused."""
+        return self.deadline - self.attempt_ends >= ATTEMPT_MIN_S
+
+    def _set_attempt_times(
+        self, now: float, clock: ClientClock, attempt_s: float, node_s: float
+    ) -> None:
         self.attempt_ends = now + attempt_s
         if isinstance(self.request, ClientPut):
             # Use `now` instead of a new clock reading, which can be later on a busy host.
             deadline_ms = int((now + clock.ahead_s + node_s) * 1000)
             self.request = msgspec.structs.replace(self.request, deadline_ms=deadline_ms)
             self.update_expiry()
+        elif self.is_linearizable:
+            self.request = msgspec.structs.replace(
+                self.request,
+                attempt_ms=int(attempt_s * 1000),
+                age_ms=int((now - self.started_at) * 1000),
+            )
 
     def abandon(self, reason: str) -> None:
         """Fail this request and any that are queued behind it, without running callbacks."""
@@ -367,6 +393,12 @@ class PendingGet(Pending):
             explanation=reply.explanation,
             is_linearizable=self.is_linearizable,
         )
+
+
+class PendingProbe(Pending):
+    """A health check of a silent node, for which a rejection is the expected response."""
+
+    answer = (Failed,)
 
 
 class Page(NamedTuple):

@@ -411,6 +411,7 @@ class RequestBuilder:
         )
         if is_linearizable:
             pending.is_linearizable = True
+            pending.begin_attempt(started_at, self._clock, skew_s=self._skew_s)
         return pending
 
     def page(

@@ -41,12 +41,19 @@ from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import concurrent_use_error
 from kvctl.client.request import (
     Pending,
+    PendingProbe,
     is_retryable,
     lost_response_error,
     no_response_error,
     rejection_error,
 )
-from kvctl.client.routing import CONGESTION_MIN_REQUESTS, CONNECT_TIMEOUT_S, FAILED_BEFORE, Router
+from kvctl.client.routing import (
+    CONGESTION_MIN_REQUESTS,
+    CONNECT_TIMEOUT_S,
+    FAILED_BEFORE,
+    RECONNECT_AFTER_S,
+    Router,
+)
 from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl.client.write_fences import WriteFences, held_write_error
 from kvctl_node.config import ClusterConfig
@@ -119,7 +126,7 @@ class RequestLoop:
             raise closed_client_error()
         request_id = pending.request.id
         self._in_flight[request_id] = pending
-        if self.remembered is not None:
+        if self.remembered is not None and type(pending) is not PendingProbe:
             self.remembered.append(pending)
         if self._fences.by_request and self._fences.hold(pending):
             return
@@ -323,6 +330,8 @@ class RequestLoop:
             if self._fences.is_lifted_by(connection.name, request_id, reply):
                 self._lift_fence(request_id, now)
             return
+        if connection.silent and _proves_responsive(connection, pending):
+            connection.mark_responsive()
         if type(reply) in pending.answer:
             pending.reply = reply
             if connection.name not in pending.late or not pending.overwrites:
@@ -344,6 +353,9 @@ class RequestLoop:
         if failed.wall_ms and self._correct_clock_skew(pending, failed.wall_ms):
             self._assign(pending, now)
             return
+        if failed.busy:
+            self._on_key_busy(pending, failed, now)
+            return
         if is_retryable(failed):
             if pending.refusal is not None and self.router.is_remote(pending.node or ""):
                 failed = pending.refusal  # A remote node's rejection is less informative.
@@ -354,6 +366,18 @@ class RequestLoop:
                 self._assign(pending, now)
                 return
         self._fail(pending, rejection_error(pending, failed), now)
+
+    def _on_key_busy(self, pending: Pending, failed: Failed, now: float) -> None:
+        """Spend the rest of the timeout in the same node's queue for a linearizable key.
+
+        Another node would compete with that one, and make the outcome of writes unknown.
+        """
+        connection = self.router.current_connection(pending)
+        if connection is not None and pending.has_time_for_retry and now < pending.deadline:
+            pending.begin_last_attempt(now, self.clock)
+            connection.unsent.append(pending)
+        else:
+            self._fail(pending, rejection_error(pending, failed), now)
 
     def _correct_clock_skew(self, pending: Pending, wall_ms: int) -> bool:
         """Synchronize the clock with a node, and return whether the request can be retried.
@@ -425,11 +449,16 @@ class RequestLoop:
             return
         unsent_ids = {pending.request.id for pending in connection.unsent}
         connection.unsent = []
+        _update_health(connection, failure)
         connection.close(now, failure)
         self.refresher.on_connection_lost(now)
         lost = [request for request in self._in_flight.values() if request.node == connection.name]
         for pending in lost:
             if pending.done:
+                continue
+            if failure == _RESET and pending.via is not None and not pending.is_data_request:
+                # Another request, perhaps a probe, caused the reset. This one is exempt.
+                pending.node, pending.retry_at = None, now + 2 * RECONNECT_AFTER_S
                 continue
             if pending.request.id not in unsent_ids:
                 pending.abandon_attempt()
@@ -553,6 +582,19 @@ class RequestLoop:
             return False
         connection.unsent.remove(pending)
         return True
+
+
+def _proves_responsive(connection: Connection, pending: Pending) -> bool:
+    """Return whether a response to `pending` shows that the node serves data requests in time."""
+    return pending.is_data_request and connection.name not in pending.late
+
+
+def _update_health(connection: Connection, failure: str) -> None:
+    """Avoid a node that resets requests, and give one that may have restarted a fresh start."""
+    if failure == _RESET:
+        connection.mark_silent()
+    elif failure:
+        connection.mark_responsive()
 
 
 def closed_client_error() -> InvalidRequestError:

@@ -251,15 +251,19 @@ def _least_busy(replicas: Sequence[Connection], rotation: int) -> Connection:
 def _rank(connection: Connection, pending: Pending, now: float) -> int | None:
     """Rank a connection for this request (lower is better), or return None if it is unusable."""
     state = connection.state
+    age_s = now - connection.changed_at
+    has_just_changed = connection.changed_at >= pending.started_at and age_s < RECONNECT_AFTER_S
+    if state is ConnectionState.BROKEN and has_just_changed:
+        return None
+    if connection.silent:
+        return _SILENT
     if state is ConnectionState.READY:
-        return _SILENT if connection.silent else _HEALTHY
+        return _HEALTHY
     if state is ConnectionState.IDLE:
         return _TO_CONNECT
-    age_s = now - connection.changed_at
     if state is ConnectionState.CONNECTING:
         return _TO_CONNECT if age_s < CONNECT_TIMEOUT_S else _STUCK
-    failed_before = connection.changed_at < pending.started_at
-    return FAILED_BEFORE if failed_before or age_s >= RECONNECT_AFTER_S else None
+    return FAILED_BEFORE
 
 
 def _describe(connection: Connection) -> str:

@@ -15,12 +15,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
 from kvctl.client.connection import ConnectionState
-from kvctl.client.request import Driver, Pending
+from kvctl.client.request import Driver, Pending, PendingProbe
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
 from kvctl.client.topology import decode_topology
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import ProtocolError
-from kvctl_node.protocol.client_messages import ClientDescribe, Description
+from kvctl_node.protocol.client_messages import ClientDescribe, ClientGet, Description
 
 TOPOLOGY_REFRESH_S = 2.0
 """Bounds how long a client keeps using a node that is leaving
@@ -107,21 +107,26 @@ class TopologyRefresher:
                     connection.open(now)
             elif connection.silent and now - connection.probed_at >= PROBE_INTERVAL_S:
                 connection.probed_at = now
-                self._describe(now, via=connection.name)
+                self._probe(connection.name, now)
         if now >= self._refresh_due_at and self._last_request.done:
             self._request_topology(now)
 
     def _request_topology(self, now: float) -> None:
         self._refresh_due_at = now + TOPOLOGY_REFRESH_S
-        self._last_request = self._describe(now, via=None)
-
-    def _describe(self, now: float, via: str | None) -> Pending:
         ends = now + PROBE_INTERVAL_S
         request = ClientDescribe(self._loop.next_id())
-        pending = Pending(self._loop, request, b"", now, ends, attempt_ends=ends, via=via)
-        pending.on_done = self.apply_description
-        self._loop.submit(pending)
-        return pending
+        self._last_request = Pending(
+            self._loop, request, b"", now, ends, attempt_ends=ends, on_done=self.apply_description
+        )
+        self._loop.submit(self._last_request)
+
+    def _probe(self, node: str, now: float) -> None:
+        """Send an expired read, which takes the path of data requests but is rejected at once."""
+        ends = now + PROBE_INTERVAL_S
+        request = ClientGet(self._loop.next_id(), key=b"", deadline_ms=0)
+        self._loop.submit(
+            PendingProbe(self._loop, request, b"", now, ends, attempt_ends=ends, via=node)
+        )
 
     def apply_description(self, pending: Pending) -> None:
         """Apply the topology in the response, if the request succeeded."""

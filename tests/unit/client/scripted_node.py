@@ -6,7 +6,6 @@ replaces `on_request` to reject requests, ignore them, or close the connection.
 
 from __future__ import annotations
 
-import contextlib
 import threading
 import time
 from collections import Counter
@@ -33,7 +32,9 @@ from kvctl_node.causality.dvvset import (
     put_version,
 )
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, TimingConfig
+from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
+    RESET_FRAME,
     ClientDescribe,
     ClientGet,
     ClientPut,
@@ -75,6 +76,14 @@ def wait_until(condition: Callable[[], bool], description: str) -> None:
         time.sleep(0.001)
 
 
+def is_probe(request: ClientRequest) -> bool:
+    return isinstance(request, ClientGet) and not request.key
+
+
+class Reset(Exception):
+    """Raised by a script to respond as a node does under `link --reset`."""
+
+
 class Silence(Exception):
     """Raised by a script to leave the request without a response."""
 
@@ -98,6 +107,8 @@ class SharedStore:
         """Return the response of a healthy cluster."""
         if isinstance(request, ClientPut):
             return self.put(node, request)
+        if is_probe(request):
+            return Failed(request.id, FailureKind.UNAVAILABLE, "expired")
         if isinstance(request, ClientGet):
             stored = self.objects.get(request.key)
             content = b"" if stored is None else encode_object(stored)
@@ -183,9 +194,13 @@ class ScriptedNode:
 
     @property
     def requests(self) -> list[ClientRequest]:
-        """Every request received, in order, except for topology queries."""
+        """Every request received, in order, except for topology queries and probes."""
         flat = [request for frame in list(self.frames) for request in frame]
-        return [request for request in flat if not isinstance(request, ClientDescribe)]
+        return [
+            request
+            for request in flat
+            if not (isinstance(request, ClientDescribe) or is_probe(request))
+        ]
 
     def start(self, secret: str | None = None) -> None:
         """Bind and start serving, reusing the previous port after a restart."""
@@ -247,8 +262,12 @@ class ScriptedNode:
         self.frames.append(requests)
         replies: list[ClientReply] = []
         for request in requests:
-            with contextlib.suppress(Silence):
+            try:
                 replies.append(self.on_request(request))
+            except Silence:
+                continue
+            except Reset:
+                socket.send_multipart([client, RESET_FRAME])
         if replies:
             socket.send_multipart([client, encode_frame(self.pack(replies))])
         self.frames_done += 1

@@ -154,3 +154,17 @@ def test_a_failed_retry_is_unknown_and_not_safe_to_repeat(cluster, connect) -> N
 def test_only_a_linearizable_key_has_a_revision_when_it_is_missing(connect) -> None:
     client = connect()
     assert (client.get(KEYS[0]).revision, client.get("plain").revision) == (0, None)
+
+
+@pytest.mark.parametrize("arguments", [("put", "v"), ("increment",), ("get",)], ids=str)
+def test_a_busy_key_gets_the_rest_of_the_timeout_on_one_node(cluster, connect, arguments) -> None:
+    cluster.script(lambda _, request: Failed(request.id, FailureKind.UNAVAILABLE, "", busy=True))
+    with pytest.raises(kvctl.UnavailableError):
+        getattr(connect(), arguments[0])(KEYS[0], *arguments[1:])
+    assert not misrouted(cluster)
+    first, last = cluster.replicas_for(KEYS[0])[0].requests
+    if isinstance(last, ClientGet):
+        assert 0 < first.attempt_ms < last.attempt_ms
+    else:
+        assert last.attempt == 0
+        assert last.deadline_ms - first.started_ms == pytest.approx(DEADLINE_S * 1000, abs=500)
