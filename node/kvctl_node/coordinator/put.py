@@ -76,6 +76,7 @@ from kvctl_node.replication.replica.overwrite_fixups import (
     reissue_version,
     retract_version,
 )
+from kvctl_node.replication.replica.reap_watermark import obsolete_through_ms
 
 
 class PutState(Enum):
@@ -309,9 +310,9 @@ class PutCoordinator(RequestCoordinator):
         """Return whether an earlier attempt of a restore may have been superseded and pruned."""
         replica = self.here.replica
         local = replica.read_or_none(self._partition, self._request.key)
-        if local is None:
+        if local and decode_object(local.content).context.includes(restored.context):
             return False
-        return replica.may_have_pruned(decode_object(local.content).context, restored.context)
+        return self._request.started_ms <= obsolete_through_ms(replica.storage)
 
     # ------------------------------------------------------------ READING
 

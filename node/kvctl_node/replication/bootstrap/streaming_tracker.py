@@ -262,7 +262,10 @@ class BootstrapTracker:
         partition = self._ring.map.partition_of(key)
         if key.startswith(self._ring.linearizable):
             return not self._missing_vote_sources(partition)
-        return not self._needs_streaming(partition)
+        # Only its coordinator is sure to have a write that this node acknowledged a moment ago.
+        missing = self._missing_vote_sources(partition) - self._sources.keys()
+        has_all_owners = missing.isdisjoint(self._ring.map.owners[partition])
+        return has_all_owners and not self._needs_streaming(partition)
 
     def _needs_streaming(self, partition: int) -> bool:
         """Return whether this node owns or gains the partition and has not caught up on it."""

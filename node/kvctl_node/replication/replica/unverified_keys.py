@@ -11,9 +11,9 @@ received the write could form a read quorum that misses the write:
 
 The key is therefore *unverified* on that replica. Its record is merged into reads but does not
 count toward R, and it is not authoritative for scans, tombstone GC or the rebuild of other nodes.
-Other keys are unaffected. The key is verified once it has been exchanged with as many replicas as a
-rebuild requires (`BootstrapTracker.has_enough_sources`). Anti-entropy starts immediately, and
-usually needs one round trip if the replicas are reachable.
+Other keys are unaffected. The key is verified once it has been exchanged with all other replicas,
+because a write that is still in flight may be on only one of them. Anti-entropy starts immediately,
+and usually needs one round trip per replica.
 
 A key is durably marked in the same turn that replaces the corrupt record. The set stays small: a
 heavily corrupted SSTable is discarded entirely, and a node with more than `UNVERIFIED_KEYS_MAX`
