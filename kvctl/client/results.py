@@ -14,7 +14,7 @@ from kvctl.errors import ConflictError
 from kvctl.text.command_hints import kvctl_command
 from kvctl_node.causality.causal_context import CausalContext, Dot, fold_dot, fold_version
 from kvctl_node.causality.context_token import encode_token, token_to_text
-from kvctl_node.causality.crdt import elements_of, parse_integer, total_of
+from kvctl_node.causality.crdt import elements_of, parse_integer, split_by_expiry, total_of
 from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     Sibling,
@@ -108,6 +108,16 @@ class _TypedVersion(Version):
     _expires_ms: int | None
     _type: DataType
     _parts: tuple[tuple[tuple[str, int], bytes], ...]
+    _mixed_expiry: Sequence[Sibling] = ()
+    """The stored siblings, if they do not all expire at the same time."""
+
+    def to_json(self) -> dict[str, Any]:
+        document, groups = super().to_json(), []
+        for expires_ms, amount, elements in split_by_expiry(self._mixed_expiry):
+            texts, encoding = encode_elements(sorted(elements))
+            group = {"elements": texts, "enc": encoding} if elements else {"total": amount}
+            groups.append(group if expires_ms is None else {**group, "expires_ms": expires_ms})
+        return {**document, "by_expiry": groups} if len(groups) > 1 else document
 
 
 class _SetVersion(_TypedVersion):
@@ -148,6 +158,8 @@ def _combine(stored: StoredObject, kind: ValueType, *, has_values: bool) -> Vers
         version = _SetVersion(elements, False, clock, dot)
     times_ms = [sibling.expires_ms or 0 for sibling in siblings]
     version._expires_ms = max(times_ms) if all(times_ms) else None
+    if has_values and len(set(times_ms)) > 1:
+        version._mixed_expiry = siblings
     version._type, version._parts = _TYPE_NAMES[kind], tuple(parts)
     return version
 

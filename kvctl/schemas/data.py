@@ -13,6 +13,19 @@ Dot = tuple[str, int]
 """The node name and counter that together identify a write."""
 
 
+class ExpiryGroupDocument(Document, kw_only=True):
+    """The part of a counter or a set that expires at one time."""
+
+    total: int | UnsetType = UNSET
+    """The amount that this part contributes to a counter."""
+    elements: list[str] | UnsetType = UNSET
+    """The set elements in this part, sorted and encoded as specified by `enc`."""
+    enc: Literal["utf-8", "base64"] | UnsetType = UNSET
+    """Encoding of `elements`: `utf-8` for text, or `base64` for binary data."""
+    expires_ms: int | UnsetType = UNSET
+    """Unix time in milliseconds at which this part expires. Absent if it never does."""
+
+
 class VersionDocument(Document, kw_only=True):
     """One version of a key."""
 
@@ -38,6 +51,8 @@ class VersionDocument(Document, kw_only=True):
     """The data type. Absent for a plain value."""
     elements: list[str] | UnsetType = UNSET
     """A set's elements, sorted and encoded as specified by `enc`."""
+    by_expiry: list[ExpiryGroupDocument] | UnsetType = UNSET
+    """The parts of a counter or a set, earliest expiry first. Absent if all expire together."""
 
 
 class ReadAnswerDocument(Document, kw_only=True):

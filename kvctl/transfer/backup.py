@@ -23,14 +23,14 @@ import os
 import secrets
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import IO, cast
 
 import msgspec
 
-from kvctl.client import Batch, Client, GetResult, Pending
+from kvctl.client import Batch, Client, GetResult, Pending, Version
 from kvctl.client.batch_protocols import WriteBatch
 from kvctl.schemas.data import BackupDocument
 from kvctl.text.json_stream import Fragment
@@ -53,12 +53,13 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 
 RECORDS_FILE = "records.jsonl.gz"
 MANIFEST_FILE = "backup.json"
-FORMAT = 3
-"""The format of a backup with counters or sets.
+FORMAT = 4
+"""The format of a backup with a counter or a set whose parts expire at different times.
 
 A backup has the lowest format that covers its content, so that a release rejects it only if it
 would ignore a data type or an expiry.
 """
+FORMAT_WITH_TYPES = 3
 FORMAT_WITH_EXPIRY = 2
 FORMAT_WITHOUT_EXPIRY = 1
 _COMPRESSION = 4
@@ -161,14 +162,20 @@ def _write_records(
                 if versions := result.siblings:
                     compressed.write(backup_line(result) + b"\n")
                     siblings += len(versions) > 1
-                    if result.type != "value":
-                        format_number = FORMAT
-                    elif any(version.expires_ms for version in versions):
-                        format_number = max(format_number, FORMAT_WITH_EXPIRY)
+                    format_number = max(format_number, _format_for(versions))
                     keys += 1
                     on_key()
         _sync(file)
     return keys, siblings, format_number
+
+
+def _format_for(versions: Sequence[Version]) -> int:
+    """Return the lowest backup format that can represent a key."""
+    if any(version.type != "value" for version in versions):
+        has_groups = any("by_expiry" in version.to_json() for version in versions)
+        return FORMAT if has_groups else FORMAT_WITH_TYPES
+    has_expiry = any(version.expires_ms for version in versions)
+    return FORMAT_WITH_EXPIRY if has_expiry else FORMAT_WITHOUT_EXPIRY
 
 
 def _sync(file: IO[bytes]) -> None:

@@ -15,7 +15,8 @@ without support for binary keys rejects the record. Likewise, a record with an e
 
 For the same reason, a counter or a set has no `value`, and a list of siblings that includes one is
 named `typed_siblings`. A record that does have a `value` is a plain value whatever its `type`, as
-it was in releases that ignored that field.
+it was in releases that ignored that field. If the parts of a counter or a set expire at different
+times, `by_expiry` lists them.
 
 `load` also reads the `-o jsonl` output of `get`, `scan` and `conflicts`, which has the same fields.
 It ignores unknown fields, with one warning per name. Records do not have to be one per line (see
@@ -28,6 +29,7 @@ never parsed, so they keep every digit.
 from __future__ import annotations
 
 import base64
+import math
 from collections.abc import Iterator, Sequence
 from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
 
@@ -50,6 +52,8 @@ if TYPE_CHECKING:
 
 LINE_BYTES_MAX = 128 * 1024 * 1024
 """The maximum length of a line, which has to fit in memory."""
+EXPIRY_GROUPS_MAX = 256
+"""The most expiry times in a counter or a set. Each comes from a concurrent creation of the key."""
 _HINT = 'write each record as {"key": "...", "value": "..."}'
 _NO_VALUE_HINT = "name the value's field with --value, or pass `--key key` to store entire objects"
 _NULL = msgspec.Raw(b"null")
@@ -72,10 +76,14 @@ class _Content(msgspec.Struct):
     expires_ms: int | None = None
 
 
-class _TypedContent(_Content):
-    type: Any = None
+class _ExpiryGroup(_Content):
     total: msgspec.Raw = _NULL
     elements: msgspec.Raw = _NULL
+
+
+class _TypedContent(_ExpiryGroup):
+    type: Any = None
+    by_expiry: list[_ExpiryGroup] = []
 
 
 class _VersionLine(_TypedContent):
@@ -105,7 +113,7 @@ _typed_decoder = msgspec.json.Decoder(_TypedContent)
 _elements_decoder = msgspec.json.Decoder(list[msgspec.Raw])
 _PRINTED_ONLY = {"found", "context", "coordinator", "replied", "degraded", "explanation"}
 """Fields in the output of `get` and `scan` that describe the read and not the record."""
-_TYPED_ONLY = {"type", "total", "elements", "revision"}
+_TYPED_ONLY = {"type", "total", "elements", "by_expiry", "revision"}
 """Fields that are unknown only in a record with a plain `value`."""
 
 
@@ -139,6 +147,7 @@ def _parse_versions(key: str, versions: Sequence[_TypedContent]) -> LoadedRecord
     for kind in _TYPES.values():
         if types.count(kind) > 1:
             raise RefusedRecordError(key, f"only one of a record's siblings can be a {kind.label}")
+    versions = [group for version in versions for group in _expiry_groups(key, version)]
     expiry = _expiry_times(key, versions)
     parts = [
         (index, value)
@@ -149,8 +158,31 @@ def _parse_versions(key: str, versions: Sequence[_TypedContent]) -> LoadedRecord
         key,
         tuple(value for _, value in parts),
         expiry and tuple(expiry[index] for index, _ in parts),
-        pack_types(types[index] for index, _ in parts),
+        pack_types(_type_of(versions[index]) for index, _ in parts),
     )
+
+
+def _expiry_groups(key: str, version: _TypedContent) -> list[_TypedContent]:
+    """Split a counter or a set into the groups in its `by_expiry`, which must add up to it."""
+    kind = _type_of(version)
+    if not kind or not version.by_expiry:
+        return [version]
+    if len(version.by_expiry) > EXPIRY_GROUPS_MAX:
+        raise RefusedRecordError(key, f"`by_expiry` has more than {EXPIRY_GROUPS_MAX} entries")
+    groups = [
+        _TypedContent(**msgspec.structs.asdict(group), type=version.type)
+        for group in version.by_expiry
+    ]
+    parts = [value or b"" for group in groups for value in _version_values(key, group)]
+    combined = sorted(parts) if kind is ValueType.SET else [b"%d" % sum(map(int, parts))]
+    last = max(groups, key=lambda group: group.expires_ms or math.inf)
+    if combined != _version_values(key, version) or last.expires_ms != version.expires_ms:
+        raise RefusedRecordError(
+            key,
+            f"`by_expiry` does not match the {kind.label}'s value and `expires_ms`",
+            "correct `by_expiry`, or remove it to give the whole value one expiry",
+        )
+    return groups
 
 
 def _type_of(version: _TypedContent) -> ValueType:
@@ -386,7 +418,7 @@ def _typed_fields(version: dict[str, Any]) -> dict[str, Any]:
         fields = {"type": "counter", "total": int(version["value"])}
     else:
         fields = {name: version[name] for name in ("type", "elements", "enc")}
-    return fields | {name: version[name] for name in version.keys() & {"expires_ms"}}
+    return fields | {name: version[name] for name in ("expires_ms", "by_expiry") if name in version}
 
 
 def read_lines(stream: IO[bytes]) -> Iterator[Fragment]:

@@ -29,6 +29,12 @@ def check_fits_linearizable(record: LoadedRecord) -> None:
             "the record holds a set, but a linearizable key cannot hold one",
             hint="use a cluster whose --linearizable prefixes do not cover the sets",
         )
+    if len(record.types) > 1 and all(record.types):
+        raise InvalidRequestError(
+            "the counter's subtotals expire at different times, but a linearizable key has one "
+            "expiry",
+            hint="remove `by_expiry` from the record, and import it with `kvctl load`",
+        )
     if len(record.versions) > 1:
         raise InvalidRequestError(
             f"the record has {len(record.versions)} siblings, but a linearizable key holds one "

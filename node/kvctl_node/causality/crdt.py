@@ -24,6 +24,7 @@ Commutative Replicated Data Types", 2011.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
@@ -82,6 +83,22 @@ def total_of(siblings: Iterable[Sibling]) -> int:
 def elements_of(siblings: Iterable[Sibling]) -> set[bytes]:
     """Return the set elements among `siblings`."""
     return {item.value or b"" for item in siblings if item.type is ValueType.SET}
+
+
+def split_by_expiry(siblings: Sequence[Sibling]) -> list[tuple[int | None, int, set[bytes]]]:
+    """Return what a counter or a set loses at each of its expiry times, earliest first.
+
+    Each item is (time, amount, elements). A time of None holds what never expires.
+    """
+    groups = []
+    for time_ms in sorted({item.expires_ms for item in siblings}, key=lambda ms: ms or math.inf):
+        later = [item for item in siblings if item.expires_ms != time_ms]
+        amount = total_of(siblings) - total_of(later)
+        elements = elements_of(siblings) - elements_of(later)
+        if elements or siblings[0].type is ValueType.COUNTER:
+            groups.append((time_ms, amount, elements))
+        siblings = later
+    return groups
 
 
 def add_checked(total: int, by: int) -> int:

@@ -13,7 +13,7 @@ from kvctl_node.errors import InvalidRequestError
 
 def client_with(*keys: str) -> MagicMock:
     """Return a mock client whose scans yield `keys`."""
-    version = Mock(to_json=lambda: {"value": "v"})
+    version = Mock(to_json=lambda: {"value": "v"}, type="value")
     fields = {"siblings": [version], "context": "seen", "type": "value", "revision": None}
     entries = [Mock(key=key.encode(), text=key, **fields) for key in keys]
     return MagicMock(scan=lambda **_: iter(entries))
