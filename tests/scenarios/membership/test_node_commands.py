@@ -1,0 +1,121 @@
+"""Tests that run the code behind `kvctl node` against a simulated cluster."""
+
+from contextlib import ExitStack
+
+import pytest
+
+from kvctl.engine.change_request import bootstrap_request, decommission_request
+from kvctl.errors import TakenBackError
+from kvctl.sim.driver import Driver
+from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.repair_messages import MerkleQuery
+from kvctl_node.topology.transitions import FORCED_EPOCH_GAP
+from tests.scenarios.linearizable.helpers import PaxosCluster
+from tests.simulation.operator.deployment import SimulatedDeployment, SimulatedMembers
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def up():
+    """A function that starts a cluster with one key, and returns it with its commands."""
+
+    def start(nodes):
+        cluster = PaxosCluster(nodes)
+        cluster.rules.clear()
+        cluster.write("n1", "v")
+        driver = stack.enter_context(Driver(cluster, 0))
+        return cluster, SimulatedMembers(SimulatedDeployment(driver))
+
+    with ExitStack() as stack:
+        yield start
+
+
+def topology(cluster):
+    return cluster.node("n1").parts.consensus.topology_log.newest
+
+
+def force_remove(members, name, *, by_force=True):
+    change = decommission_request(members.config, [name], gives_up=True, by_force=by_force)
+    members.execute(change, timeout_s=30)
+
+
+def begin_and_stall_second_step(cluster, members, change):
+    cluster.tap = lambda _, __, message: (
+        not (isinstance(message, MerkleQuery) and topology(cluster).epoch == 5)
+    )
+    plan = members.begin(change)
+    assert cluster.run_until(lambda: topology(cluster).epoch == 5)
+    return plan
+
+
+@pytest.mark.parametrize("has_changed", [False, True])
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_force_removal_frees_a_wiped_node_that_waits_for_the_lost_one(up, nodes, has_changed):
+    cluster, members = up(nodes - has_changed)
+    if has_changed:
+        members.execute(bootstrap_request(members.config), timeout_s=30)
+    cluster.kill("n2")
+    cluster.kill("n1")
+    cluster.wipe("n1")
+    cluster.start("n1")
+    cluster.run_for(5)
+    force_remove(members, "n2")
+    assert "n2" not in members.config.names
+    assert cluster.read("n1") == b"v"
+    assert (topology(cluster).epoch > FORCED_EPOCH_GAP) == (nodes == 3)
+
+
+def test_joining_node_can_be_force_removed(up):
+    cluster, members = up(3)
+    cluster.hold(kind=MerkleQuery)
+    members.begin(bootstrap_request(members.config))
+    cluster.kill("n4")
+    force_remove(members, "n4", by_force=False)
+    assert members.config.names == ("n1", "n2", "n3")
+
+
+@pytest.mark.parametrize(
+    ("nodes", "added", "removed"), [(3, 3, ""), (1, 2, ""), (6, 0, "n4,n5,n6")]
+)
+def test_cancel_undoes_the_completed_steps(up, nodes, added, removed):
+    cluster, members = up(nodes)
+    config, shares = members.config, topology(cluster).shares
+    change = (
+        decommission_request(config, [removed])
+        if removed
+        else bootstrap_request(config, count=added)
+    )
+    begin_and_stall_second_step(cluster, members, change)
+    members.cancel()
+    assert topology(cluster).shares == shares
+    assert (members.config.nodes, members.config.quorum) == (config.nodes, config.quorum)
+    assert cluster.read("n1") == b"v"
+
+
+def test_change_that_the_nodes_abandon_partway_can_be_canceled_later(up):
+    cluster, members = up(3)
+    change = bootstrap_request(members.config, count=3)
+    plan = begin_and_stall_second_step(cluster, members, change)
+    cluster.kill(stopped := min(topology(cluster).incoming_nodes))
+    with pytest.raises(TakenBackError):
+        list(members.follow(change, plan, timeout_s=90))
+    with pytest.raises(UnavailableError):
+        members.cancel()
+    cluster.start(stopped)
+    cluster.run_for(2)
+    members.cancel()
+    assert members.config.names == ("n1", "n2", "n3")
+
+
+@pytest.mark.parametrize(
+    ("fault", "target", "command"),
+    [("kill", "n2", "start n2"), ("pause", "n2", "resume n2"), ("isolate", ["n2"], "heal")],
+)
+def test_hint_names_the_command_that_brings_a_node_back(up, fault, target, command):
+    cluster, members = up(3)
+    getattr(cluster, fault)(target)
+    cluster.run_for(5)
+    with pytest.raises(UnavailableError) as caught:
+        members.begin(bootstrap_request(members.config))
+    assert f"`kvctl {command}`" in caught.value.hint
