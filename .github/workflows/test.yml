@@ -20,7 +20,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-latest, macos-latest]
-        python: ["3.11", "3.12", "3.13", "3.14"]
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     runs-on: ${{ matrix.os }}
     steps:
       - uses: actions/checkout@v4
@@ -29,6 +29,16 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: pip install '.[dev,web]'
       - run: python -m pytest -n auto --dist loadfile tests/unit tests/scenarios tests/contracts tests/cli tests/cluster
+  lowest-dependencies:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: pip install uv && uv venv
+      - run: uv pip install --resolution lowest-direct -e '.[dev,web]'
+      - run: . .venv/bin/activate && python -m pytest -n auto --dist loadfile
   action:
     strategy:
       fail-fast: false

@@ -90,9 +90,14 @@ def _row(operation: Operation) -> str:
     return f"process {operation.process}"
 
 
+def _point(axes: Axes, time_ms: float, row: str) -> tuple[float, float]:
+    """Return numeric coordinates. With a recent NumPy, Matplotlib 3.9 cannot annotate a name."""
+    return time_ms, float(axes.yaxis.convert_units([row])[0])
+
+
 def _draw_label(axes: Axes, operation: Operation, side: str, position_ms: float) -> None:
     """Draw the label above the operation's bar, aligned to `side` at `position_ms`."""
-    anchor, offset = (position_ms, _row(operation)), (0, 10)
+    anchor, offset = _point(axes, position_ms, _row(operation)), (0, 10)
     axes.annotate(
         _label(operation), anchor, offset, textcoords="offset points", fontsize=9, ha=side
     )
@@ -103,7 +108,7 @@ def _draw_arrow(
 ) -> None:
     """Draw an arrow between two points, each given as (milliseconds, row)."""
     style = {"arrowstyle": "->", "color": color, "alpha": alpha}
-    axes.annotate("", xy=end, xytext=begin, arrowprops=style)
+    axes.annotate("", xy=_point(axes, *end), xytext=_point(axes, *begin), arrowprops=style)
 
 
 def _draw_messages(axes: Axes, operation: Operation, left_ms: float, right_ms: float) -> None:

@@ -5,6 +5,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
+
+pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
+
 from cassandra import ConsistencyLevel, Unavailable, WriteTimeout, WriteType
 
 from kvctl.cassandra import conditions

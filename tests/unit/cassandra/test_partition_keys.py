@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import pytest
+
+pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
+
 from cassandra.metadata import Murmur3Token
 
 from kvctl.cassandra.partition_keys import common_key_types, encode_key

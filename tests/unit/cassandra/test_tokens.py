@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import pytest
+
+pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
+
 from cassandra.metadata import Murmur3Token, NetworkTopologyStrategy, SimpleStrategy
 from cassandra.policies import SimpleConvictionPolicy
 from cassandra.pool import Host
