@@ -15,7 +15,7 @@ import msgspec
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle import nodes, scheduled_actions
 from kvctl.cluster.lifecycle.sidecars import SIDECAR_LABELS, missing_sidecars, start_sidecar
-from kvctl.cluster.membership.finalize import resume_change
+from kvctl.cluster.membership.finalize import finalize_change, resume_change
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.monitoring.status import write_rejection_warnings
 from kvctl.cluster.processes.orphans import stop_leftover_processes, stop_orphans
@@ -43,6 +43,8 @@ def bring_up(
     started_s = time.monotonic()
     with _open_or_create(directory, options, caller) as (state, is_new, announcements):
         resumed = nodes.resume_nodes(state, ())
+        if any(node.given_up for node in state.run.nodes.values()):
+            finalize_change(LockedLocalDeployment(state))  # so that no removed node starts
         try:
             started, port_conflict = start_all(state, timeout_s=timeout_s)
         finally:  # the nodes keep running even if they were not ready in time

@@ -125,12 +125,17 @@ def check_read_quorums(config: ClusterConfig, snapshots: Snapshots) -> str:
 
 
 def _members(snapshots: Snapshots) -> list[str]:
-    """Return the nodes that are members, according to the nodes that know the membership."""
+    """Return the nodes that are members, according to the nodes that know the membership.
+
+    A node that was removed while it was down never learns of it, so only the newest ring counts.
+    """
     synced = {
         name: snapshot
         for name, snapshot in snapshots.items()
         if snapshot.state not in _UNSYNCED_STATES
     }
+    epoch = max((snapshot.ring_epoch for snapshot in synced.values()), default=0)
+    synced = {name: snapshot for name, snapshot in synced.items() if snapshot.ring_epoch == epoch}
     known = {*synced, *(peer for snapshot in synced.values() for peer in snapshot.peers)} or {
         *snapshots
     }

@@ -133,4 +133,4 @@ def test_cluster_recovers_with_every_acknowledged_write(
             for _ in range(rounds):
                 session.play_round()
         finally:
-            print("\n".join(session.log), file=sys.__stderr__)
+            print("\n".join(session.log))

@@ -58,6 +58,14 @@ def test_start_ignores_unrelated_links_and_hung_nodes() -> None:
     assert check_readiness(["n2"], PROCESSES, snapshots) == ""
 
 
+def test_readiness_ignores_a_node_that_was_removed_while_it_was_down() -> None:
+    snapshots = fully_connected()
+    for name in ("n1", "n2"):
+        snapshots[name].ring_epoch += 3
+        del snapshots[name].peers["n3"]
+    assert check_readiness(NAMES, PROCESSES, snapshots) == ""
+
+
 def test_readiness_ignores_a_leaving_node() -> None:
     snapshots = {**fully_connected(), "n1": snapshot("n1", "n2"), "n2": snapshot("n2", "n1")}
     assert check_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
