@@ -8,6 +8,7 @@ from os import fsdecode
 from typing import TYPE_CHECKING
 
 from kvctl.cli.context import Invocation
+from kvctl.engine.capabilities import Capability
 from kvctl.schemas.data import DeletePrefixDocument
 from kvctl.terminal.output import OutputFormat, escape_line
 from kvctl.terminal.progress import Progress
@@ -25,8 +26,11 @@ BATCH_KEYS = 1000
 class PrefixDeletion:
     """The progress of deleting the keys of one scan."""
 
-    def __init__(self, client: KeyValueClient, options: WriteOptions) -> None:
+    def __init__(
+        self, client: KeyValueClient, options: WriteOptions, *, has_contexts: bool
+    ) -> None:
         self._client = client
+        self._has_contexts = has_contexts
         self._options = options
         self.matched = self.deleted = self.unknown = 0
         self.is_scan_complete = False
@@ -49,7 +53,7 @@ class PrefixDeletion:
         with self._client.batch() as batch:
             for result in results:
                 # A context would make the delete of a linearizable key conditional.
-                context = None if result.revision else result.context
+                context = result.context if self._has_contexts and not result.revision else None
                 options: WriteOptions = {**self._options, "context": context}
                 requests.append(batch.delete(result.key, **options))
                 self.unknown += 1
@@ -79,7 +83,8 @@ def delete_prefix(
 
     A failure raises `IndeterminateError`, unless it is certain that no key was deleted.
     """
-    deletion = PrefixDeletion(client, options)
+    has_contexts = Capability.SIBLINGS in run.engine.capabilities
+    deletion = PrefixDeletion(client, options, has_contexts=has_contexts)
     scan = kvctl_command("scan", fsdecode(prefix), options=["--keys-only"])
     hint = f"run `{scan}` to list the remaining keys, or repeat this command to delete them"
     try:
