@@ -40,6 +40,7 @@ from kvctl.engine.execute_change import execute_change
 from kvctl.engine.faults import FaultOptions, Healed, Injected, disk_effect
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import select_nodes
+from kvctl.engine.recovery import recover
 from kvctl.engine.registry import open_engine
 from kvctl.engine.reports import ClusterStatus, UpReport
 from kvctl.engine.up_options import UpOptions
@@ -264,7 +265,7 @@ class Cluster:
                 temporary.remove()
                 self._temporary = self._home = None
 
-    def reset(self) -> None:
+    def reset(self, *, purge: bool = True) -> None:
         """Restore the cluster to a healthy, empty state.
 
         This heals all faults, starts or resumes every node, and restores the quorum settings from
@@ -275,8 +276,14 @@ class Cluster:
         On Cassandra, it truncates every table. With `schema`, it also undoes any changes to the
         schema, and restores the rows that the file inserts.
 
+        With `purge=False`, it only heals the faults and starts the nodes, as `kvctl reset` does.
+
         Raises the same errors as `up`.
         """
+        if not purge:
+            with self._open() as engine:
+                recover(engine, timeout_s=self._engine_options().timeout_s)
+            return
         if self._initial_quorum is not None and self._home is None:
             self.start_all()
         with self._open() as engine:
@@ -566,7 +573,8 @@ class Cluster:
         Args:
             *links: `"n1>n2"` for one direction or `"n1<>n2"` for both. Either end can be `*` for
                 all other nodes, `@b` for the nodes in data center b, or `client` for the
-                applications' connections, which accept `delay`, `jitter`, `drop` and `reset=True`.
+                applications' connections, which accept `delay`, `jitter`, `drop`, `reset=True`
+                and `first`.
             **options: The options of `kvctl link`: `drop=True`, `delay="200ms"`, `jitter="50ms"`,
                 `loss="10%"`, `dup="5%"`, `kind="hint"`, `first=3` and `for_="1m"`. The fields of
                 `FaultOptions` also work, such as `delay_ms=200`, `loss=0.1` and `for_s=60`. With

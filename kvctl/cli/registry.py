@@ -66,6 +66,7 @@ Faults
     disk        faults       Simulate a full or slow disk on nodes.
     faults*     faults       List active faults and how many messages each affected.
     heal        faults       Remove one or all injected faults.
+    reset       reset        Heal all faults and start all nodes; --purge erases the data.
 Replication
     hints       hints_repair Show the hints stored for unreachable nodes.
     handoff     hints_repair Deliver pending hints now and wait until none remain.

@@ -22,7 +22,8 @@ Its arguments and results:
 * `config_diff`: determines which changes to a configuration can be applied.
 * `wait_syntax`: validates the conditions of `kvctl wait`.
 * `node_selectors` and `link_selectors`: expand `n1,n2`, `@b` and `n1>n2` to nodes and links.
-* `faults`: the effect of a network fault, and the results of injecting and healing one.
+* `faults`: the effect of a fault, and the results of injecting and healing one.
+* `recovery`: heals all faults and starts all nodes, for `kvctl reset`.
 * `change_request`, `data_loss` and `execute_change`: a membership change, what it could lose, and
   the steps that run it.
 * `reports`: the results of `status`, `up`, `repair`, `ls` and `doctor`.

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from msgspec import UNSET
 
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.protocol.link_fault import Link, LinkFault
+from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
 
 HOST_EFFECTS = ("skew_ms", "disk_delay_ms", "disk_full")
 """The fields of `FaultOptions` that apply to nodes instead of links."""
@@ -64,6 +64,8 @@ def new_fault(
     nodes: tuple[str, ...] = (),
 ) -> LinkFault:
     """Return a fault with the given effect that starts now. Raises `InvalidRequestError`."""
+    if options.first and options.loss == 1 and any(CLIENT in link for link in links):
+        options = options._replace(drop=True, loss=0.0)  # A stream has no random loss.
     effect = options._asdict() | {"nodes": nodes}
     effect |= {name: effect[name] or UNSET for name in ("reset", "nodes", *HOST_EFFECTS)}
     for_s = effect.pop("for_s")

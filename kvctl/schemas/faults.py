@@ -31,6 +31,16 @@ class HealedDocument(Document):
     """Nodes that did not respond. The faults are removed from them when they resume."""
 
 
+class ResetDocument(Document):
+    """The output of `kvctl reset`."""
+
+    cluster: str
+    nodes: tuple[str, ...]
+    """The cluster's nodes, which are all ready."""
+    purged: bool
+    """Whether the data was erased."""
+
+
 class SideOutlook(Document, kw_only=True):
     """The predicted availability on one side of a network partition.
 

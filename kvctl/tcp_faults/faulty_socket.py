@@ -63,14 +63,14 @@ class FaultySocket:
 
     def flush(self) -> None:
         """Send the replies that are due, and reset the connection if a cut has damaged it."""
-        faults = self._faults
-        if self.requests.must_reset(faults.requests) or self.replies.must_reset(faults.replies):
-            self._reset()
         while data := self.replies.pop():
             self._unsent += data
         if self._unsent:
             with suppress(BlockingIOError):
                 del self._unsent[: self._socket.send(self._unsent)]
+        faults = self._faults
+        if self.requests.must_reset(faults.requests) or self.replies.must_reset(faults.replies):
+            self._reset()
 
     def _reset(self) -> NoReturn:
         reset_on_close(self._socket)

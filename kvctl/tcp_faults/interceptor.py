@@ -10,13 +10,20 @@ from typing import Any
 
 from kvctl.tcp_faults.streams import ClientFaults, Stream, reset_on_close
 from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.runtime.faults.link_faults import Claim
+
+
+def reset_transport(transport: asyncio.Transport) -> None:
+    """Close a transport with a TCP RST."""
+    reset_on_close(transport.get_extra_info("socket"))
+    transport.abort()
 
 
 class Interceptors:
     """The client faults of one server, and the connections that they currently intercept."""
 
-    def __init__(self) -> None:
-        self.faults = ClientFaults()
+    def __init__(self, claim: Claim | None = None) -> None:
+        self.faults = ClientFaults(claim)
         self.by_protocol: dict[Any, _Interceptor] = {}
 
     def update(self, faults: Iterable[LinkFault], protocols: Iterable[Any]) -> None:
@@ -74,8 +81,7 @@ class _Interceptor(asyncio.Protocol):
 
     def reset(self) -> None:
         """Close the connection with a TCP RST."""
-        reset_on_close(self._transport.get_extra_info("socket"))
-        self._transport.abort()
+        reset_transport(self._transport)
 
     def _deliver(self) -> None:
         """Pass on the chunks that are due, and set a timer for the next one."""

@@ -69,6 +69,7 @@ from kvctl_node.runtime.event_loop import EventLoop
 from kvctl_node.runtime.faults.fault_control import FaultControl
 from kvctl_node.runtime.faults.host_faults import HostFaults, SystemClock
 from kvctl_node.runtime.faults.link_faults import LinkFaults
+from kvctl_node.runtime.faults.shared_counts import SharedCounts
 from kvctl_node.runtime.fd_limits import check_hard_limit, node_fd_budget, raise_soft_limit
 from kvctl_node.runtime.logs.event_log import EventLog
 from kvctl_node.runtime.logs.node_log import close_node_log, open_node_log
@@ -153,7 +154,7 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
         (node_dir / EXIT_FILE).unlink(missing_ok=True)
         _reserve_exit_space(node_dir)
         resources.callback(close_node_log, open_node_log(node_dir))
-        faults = LinkFaults(options.name, random.Random())
+        faults = LinkFaults(options.name, random.Random(), SharedCounts(options.directory).claim)
         transport = ZmqTransport(config, options.name, options.directory / "keys", clock, faults)
         resources.callback(transport.close)
         identity = _open_identity(options, config, storage)

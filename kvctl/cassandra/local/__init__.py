@@ -18,6 +18,7 @@ address and advertise another, where a proxy forwards their traffic and applies 
 * `up_down`, `nodes`, `membership`: the cluster's and the nodes' lifecycle.
 * `replication`, `data_loss`: each keyspace's replicas, and the guards that depend on them.
 * `proxy`, `cql_relay`, `network`: the fault proxy, its CQL ports, and the commands' side of it.
+* `cql_frames`: finds the statements on a CQL connection, for faults that count them.
 * `nodetool`, `repair`, `flush_compact`, `keyspace`: operations on running nodes.
 * `background_tasks`: the background process for `--for`, `--ttl` and membership changes.
 * `timer_failures`: finds the `--for` and `--ttl` timers that failed.

@@ -26,6 +26,7 @@ from kvctl.processes.polling import poll
 from kvctl.processes.ports import check_port, is_free
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, FAULTS_MAX, LinkFault
+from kvctl_node.runtime.faults.shared_counts import SharedCounts
 
 _APPLY_TIMEOUT_S = 60.0
 
@@ -39,6 +40,7 @@ class ProxiedNetwork:
     def __init__(self, cluster: LocalCluster) -> None:
         self._cluster = cluster
         self._directory = cluster.directory
+        self._counts = SharedCounts(cluster.directory.path)
         self._log = cluster.directory.path / "proxy.log"
 
     def connect_nodes(self, launch: Launch | None = None) -> None:
@@ -87,13 +89,26 @@ class ProxiedNetwork:
                 hint="run `kvctl restart --all` to route CQL connections through the proxy",
             )
 
+    def _reject_proxy_without_counts(self) -> None:
+        if with_role(self._directory, PROXY) and not self._status().counts_statements:
+            raise InvalidRequestError(
+                "cannot use --first: an earlier release of kvctl started the network proxy",
+                hint="run `kvctl down`, then `kvctl up`",
+            )
+
     def inject(self, selector: LinkSelector, options: FaultOptions) -> Injected:
         """Cut, delay or reset the selected links. Raises `InvalidRequestError`."""
-        if options.loss or options.duplicate or options.messages or options.first:
+        config = self._cluster.config
+        links = selector.resolve(config.names, nodes_by_dc(config))
+        is_counted = options.first and all(CLIENT in link for link in links)
+        if (
+            options.duplicate
+            or options.messages
+            or ((options.loss or options.first) and not is_counted)
+        ):
             raise UnsupportedError(
                 "the Cassandra engine does not support faults on individual messages"
             )
-        config = self._cluster.config
         with self._edit() as plan:
             if len(plan.faults) >= FAULTS_MAX:
                 raise InvalidRequestError(
@@ -101,10 +116,12 @@ class ProxiedNetwork:
                     hint="run `kvctl heal` to remove them",
                 )
             plan.faults_made += 1
-            links = selector.resolve(config.names, nodes_by_dc(config))
             fault = new_fault(options, f"f{plan.faults_made}", selector.kind, links)
             if fault.touches(CLIENT):
                 self._reject_unproxied_nodes(fault)
+            if is_counted:
+                self._reject_proxy_without_counts()
+                self._counts.start(fault, plan.faults)
             plan.faults.append(fault)
             plan.selectors[fault.id] = selector
         return Injected(fault, tuple(filter(fault.touches, config.names)), (), self._undo)
@@ -118,7 +135,9 @@ class ProxiedNetwork:
         """Return the active faults, oldest first. Hits count TCP reads rather than messages."""
         hits = self._status().hits
         active = self._plan().active_faults()
-        return tuple(replace(fault, hits=hits.get(fault.id, 0)) for fault in active)
+        return self._counts.with_hits(
+            replace(fault, hits=hits.get(fault.id, 0)) for fault in active
+        )
 
     def heal(self, fault_id: str = "") -> Healed:
         """Remove one fault, or all faults. Raises `InvalidRequestError` for an unknown ID."""

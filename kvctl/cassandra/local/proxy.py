@@ -35,6 +35,8 @@ from kvctl.cassandra.local.cluster_directory import (
 from kvctl.cassandra.local.cql_relay import CqlRelay
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl_node.protocol.link_fault import Link, LinkFault
+from kvctl_node.runtime.faults.link_faults import Claim
+from kvctl_node.runtime.faults.shared_counts import SharedCounts
 
 MAGIC = bytes.fromhex("ca552dfa")
 STREAMING_FLAG = 1 << 3
@@ -79,12 +81,15 @@ class ProxyStatus(msgspec.Struct, kw_only=True):
     """The number of chunks that each fault has dropped or delayed."""
     relayed: list[str] | None = None
     """The nodes whose CQL port the proxy listens on. None if an earlier release started it."""
+    counts_statements: bool = False
+    """False if the proxy's release would ignore the limit of a fault with `first`."""
 
 
 class Proxy:
     """Forwards each node's internode port, subject to the faults of the current plan."""
 
-    def __init__(self, hits: dict[str, int]) -> None:
+    def __init__(self, hits: dict[str, int], claim: Claim | None = None) -> None:
+        self._claim = claim
         self.hits = Counter(hits)
         self._plan = NetworkPlan()
         self._cluster_reset = asyncio.Event()
@@ -98,7 +103,7 @@ class Proxy:
         """Listen on the plan's ports and apply its unexpired faults. Raises `OSError`."""
         if plan.cluster_resets != self._plan.cluster_resets:
             for relay in self._relays.values():
-                relay.interceptors.discard_delayed()
+                relay.discard_delayed()
             self._cluster_reset.set()
             self._cluster_reset = asyncio.Event()
         self._plan, self._faults = plan, {}
@@ -118,7 +123,7 @@ class Proxy:
             self._relays.pop(route).close()
         for name, port in plan.cql_ports.items():
             if (name, port) not in self._relays:
-                self._relays[name, port] = CqlRelay(plan.listen_host, port)
+                self._relays[name, port] = CqlRelay(plan.listen_host, port, self._claim)
             self._relays[name, port].set_faults(fault.at(name) for fault in plan.active_faults())
 
     def status(self) -> ProxyStatus:
@@ -127,7 +132,9 @@ class Proxy:
         for relay in self._relays.values():
             hits.update(relay.interceptors.faults.hits())
         relayed = [name for (name, _), relay in self._relays.items() if relay.is_listening]
-        return ProxyStatus(revision=self._plan.revision, hits=dict(hits), relayed=relayed)
+        return ProxyStatus(
+            revision=self._plan.revision, hits=dict(hits), relayed=relayed, counts_statements=True
+        )
 
     def _is_cut(self, link: Link) -> bool:
         return any(fault.cuts for fault in self._faults.get(link, ()))
@@ -227,7 +234,7 @@ class Proxy:
 async def run_proxy(directory: CassandraDirectory) -> None:
     """Follow `network.json` until it is deleted."""
     reported = read_document(directory.proxy_status_path, ProxyStatus) or ProxyStatus()
-    proxy = Proxy(reported.hits)
+    proxy = Proxy(reported.hits, SharedCounts(directory.path).claim)
     while plan := read_document(directory.network_path, NetworkPlan):
         await proxy.apply(plan)
         status = proxy.status()

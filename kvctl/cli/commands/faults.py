@@ -148,9 +148,9 @@ class EffectOptions(Struct, frozen=True):
     ] = ""
     first: Annotated[
         int,
-        "Affect only the first N matching messages that each node sends.",
+        "Affect only the first N matching messages that each node sends. Client links share one "
+        "count across the cluster.",
         Between(1),
-        Capability.MESSAGE_FAULTS,
     ] = 0
 
     def to_fault_options(self, for_s: float | None) -> FaultOptions:
@@ -183,8 +183,8 @@ def link(
     `kvctl heal`.
 
     A link to or from `client` affects kvctl's clients and CQL connections. If its other end is
-    every node, it also affects connections to the gateways. It accepts --delay, --jitter, --drop
-    and --reset. Management commands such as `status` and `heal` are never affected.
+    every node, it also affects connections to the gateways. It accepts --delay, --jitter, --drop,
+    --reset and --first. Management commands such as `status` and `heal` are never affected.
 
     Examples:
       kvctl link 'n1>n2' --drop                        drop messages from n1 to n2
@@ -194,6 +194,7 @@ def link(
       kvctl link '*>n3' --kind hint --first 3          drop the first three hints
       kvctl link 'client<>*' --delay 200ms             slow down the applications
       kvctl link '*>client' --drop                     apply writes, but lose the replies
+      kvctl link '*>client' --reset --first 1          lose exactly the next reply
       kvctl link 'client<>*' --reset                   reset the applications' connections
     """
     selector = LinkSelector.parse("link", [links])

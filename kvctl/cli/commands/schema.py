@@ -116,6 +116,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "nodes-acted-on": (cluster.ActedOnDocument,),
     "put": (data.PutDocument, cassandra.CassandraPutDocument),
     "repair": (replication.RepairDocument, replication.CassandraRepairDocument),
+    "reset": (faults.ResetDocument,),
     "ring": (cluster.RingDocument,),
     "scan-keys-only": (data.KeyDocument,),
     "schemas": (SchemasDocument,),

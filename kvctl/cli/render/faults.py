@@ -31,7 +31,7 @@ def format_effect(fault: LinkFault) -> str:
     if fault.disk_delay_ms:
         effects.append(f"delays commits {fault.disk_delay_ms}ms")
     if fault.drop:
-        effects.append("cut")
+        effects.append("cut" if fault.cuts else "drops")
     if fault.reset:
         effects.append("resets")
     if fault.loss:
@@ -44,6 +44,8 @@ def format_effect(fault: LinkFault) -> str:
     if fault.is_selective:
         limit = f"the first {fault.first} " if fault.first else ""
         kind = f"{fault.messages} messages" if fault.messages else "messages"
+        if fault.first == 1 and fault.has_shared_count:
+            limit, kind = "the first ", "message"
         effects.append(f"only {limit}{kind}")
     return ", ".join(effects)
 

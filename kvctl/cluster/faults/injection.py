@@ -59,6 +59,7 @@ from kvctl_node.protocol.link_fault import (
     merge_fault_reports,
     parse_fault_number,
 )
+from kvctl_node.runtime.faults.shared_counts import SharedCounts
 
 
 class Network:
@@ -74,6 +75,7 @@ class Network:
         self._caller = caller
         self._registry = Registry(directory.home)
         self._gateways = GatewayFaults(directory)
+        self._counts = SharedCounts(directory.path)
 
     def partition(self, groups: Sequence[Sequence[str]], *, for_s: float | None = None) -> Injected:
         """Cut all links between groups of nodes.
@@ -188,12 +190,15 @@ class Network:
         """Create a fault with a new ID, and record its selector in the registry."""
         links = selector.resolve(config.names, nodes_by_dc(config))
         hosts = selector.resolve_hosts(config.names, nodes_by_dc(config))
-        numbers = [parse_fault_number(active.id) for active in self._active_faults(config)]
+        others = self._active_faults(config)
+        numbers = [parse_fault_number(active.id) for active in others]
         number = 1 + max([self._run.faults_made, *numbers])
         fault = new_fault(options, f"f{number}", selector.kind, links, hosts)
         if hosts or fault.touches(CLIENT):
             what = f"a {fault.kind} fault" if hosts else "a fault on a client link"
             self._reject_older_nodes(filter(fault.touches, config.names), what)
+        if fault.has_shared_count:
+            self._counts.start(fault, others)
         self._registry.update(
             self._directory.name,
             lambda run: replace(run, faults={**run.faults, fault.id: selector}, faults_made=number),
@@ -232,7 +237,7 @@ class Network:
             name for name in _node_directories(self._directory) if name not in responses
         ]
         found += self._faults_on_disk(unresponsive)
-        return _merge_unexpired([*found, *self._gateways.faults()])
+        return self._counts.with_hits(_merge_unexpired([*found, *self._gateways.faults()]))
 
     def _heal(self, config: ClusterConfig, fault_id: str) -> Healed:
         responses = self._query(
@@ -246,7 +251,7 @@ class Network:
         self._registry.update(self._directory.name, lambda run: _without_fault(run, fault_id))
         unresponsive = [name for name in config.names if name not in responses]
         return Healed(
-            merge_fault_reports([*healed, *at_gateways]),
+            self._counts.with_hits(merge_fault_reports([*healed, *at_gateways])),
             (*locate_processes(self._directory, self._run, unresponsive), *silent_gateways),
         )
 

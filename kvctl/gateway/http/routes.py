@@ -55,7 +55,7 @@ _CAS_TIMEOUT_S: Final = 5.0
 """The time for which a write is retried while its preconditions hold but the revision changes."""
 _JSON_EXPANSION: Final = 8
 """The size limit of a set update's body, relative to that of a value. JSON escapes take 6 bytes."""
-_PATHS_WITHOUT_TOKEN: Final = ("/health", "/openapi.json")
+MANAGEMENT_PATHS: Final = ("/health", "/openapi.json")
 
 
 class PagingClient(AsyncClient):
@@ -91,7 +91,7 @@ class HttpApi:
         """Run the operation that a request selects. Raises a `StoreError` if it fails."""
         reject_web_pages(request)
         path = request.rel_url.raw_path
-        if path not in _PATHS_WITHOUT_TOKEN:
+        if path not in MANAGEMENT_PATHS:
             check_token(request, self._token)
         operations = self._operations(path)
         operation = operations.get("GET" if request.method == "HEAD" else request.method)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+from collections.abc import Callable
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import Final
@@ -19,12 +20,14 @@ from aiohttp.http_exceptions import LineTooLong
 from kvctl.errors import ClusterNotFoundError, ExitCode
 from kvctl.gateway.gateway_types import HTTP
 from kvctl.gateway.http.responses import HttpError, error_response
-from kvctl.gateway.http.routes import HttpApi, PagingClient
+from kvctl.gateway.http.routes import MANAGEMENT_PATHS, HttpApi, PagingClient
 from kvctl.gateway.settings import BACKLOG, listen
 from kvctl.paths import ClusterDirectory
 from kvctl.tcp_faults.gateway_files import POLL_INTERVAL_S, PlanFollower
-from kvctl.tcp_faults.interceptor import Interceptors
+from kvctl.tcp_faults.interceptor import Interceptors, reset_transport
 from kvctl_node.errors import InvalidRequestError, StoreError, TooLargeError
+from kvctl_node.runtime.faults.link_faults import Claim, Disruption, StreamFaults
+from kvctl_node.runtime.faults.shared_counts import SharedCounts
 from kvctl_node.runtime.fd_limits import client_fd_budget, reserve_connection_fds
 
 CONNECTIONS_MAX: Final = 1024
@@ -51,7 +54,7 @@ async def _run(directory: ClusterDirectory) -> None:
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(PagingClient(config, directory.keys))
         api = HttpApi(client, config, token=settings.token())
-        connections = _Connections()
+        connections = _Connections(SharedCounts(directory.path).claim)
         plan = PlanFollower(directory, HTTP.name, connections.discard_requests)
         connections.follow(plan)
         server = await start_server(
@@ -75,9 +78,9 @@ async def _run(directory: ClusterDirectory) -> None:
 class _Connections:
     """The open connections, and the client faults that apply to them."""
 
-    def __init__(self) -> None:
+    def __init__(self, claim: Claim | None = None) -> None:
         self.open: set[_Connection] = set()
-        self.interceptors = Interceptors()
+        self.interceptors = Interceptors(claim)
         self.handlers: set[asyncio.Task[None]] = set()
         """The tasks that are running a request, even if its client has disconnected."""
 
@@ -110,10 +113,17 @@ async def _handle(
     api: HttpApi, connections: _Connections, request: web.BaseRequest
 ) -> web.StreamResponse:
     connections.handlers.add(task := request.task)
+    faults = connections.interceptors.faults
+    is_counted = faults.is_counting and request.path not in MANAGEMENT_PATHS
     try:
-        response = await api.respond(request)
-    except StoreError as error:
-        response = error_response(error)
+        if is_counted:
+            await _count_message(request, lambda: faults.requests)
+        try:
+            response = await api.respond(request)
+        except StoreError as error:
+            response = error_response(error)
+        if is_counted:
+            await _count_message(request, lambda: faults.replies)
     finally:
         connections.handlers.discard(task)
     if not request.content.is_eof():
@@ -126,6 +136,20 @@ async def _handle(
         if request.transport is not None:  # the client has stopped reading
             request.transport.abort()
     return response
+
+
+async def _count_message(request: web.BaseRequest, faults: Callable[[], StreamFaults]) -> None:
+    """Apply the `--first` faults to a request or its response. Cancel the handler if it is lost."""
+    connection, effect = request.protocol, faults().claim()
+    if not isinstance(effect, Disruption):
+        await asyncio.sleep(effect)
+        return
+    assert isinstance(connection, _Connection)
+    while effect is Disruption.DROP and faults().drops and connection.is_open:
+        await asyncio.sleep(POLL_INTERVAL_S)
+    if connection.transport is not None:
+        reset_transport(connection.transport)
+    raise asyncio.CancelledError
 
 
 class _Connection(web.RequestHandler):
@@ -149,6 +173,11 @@ class _Connection(web.RequestHandler):
         self._connections = connections
         self._connections_max = connections_max
         self._is_at_eof = False
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the client has not closed its side of the connection."""
+        return self.transport is not None and not self._is_at_eof
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)

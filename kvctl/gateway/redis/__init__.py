@@ -19,5 +19,5 @@ handles bitmaps, and `data_type_commands` handles counters and sets.
 All commands share the state in `command_context`, and those that write what they have read share
 `read_modify_write`.
 
-`server` also contains the process's main loop.
+`server` also contains the process's main loop, and `counted_faults` applies `link --first N`.
 """

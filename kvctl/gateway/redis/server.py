@@ -28,6 +28,7 @@ from kvctl.client.clock import monotonic
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.redis.command_context import GatewayContext
+from kvctl.gateway.redis.counted_faults import NOT_YET, apply_counted_faults
 from kvctl.gateway.redis.dispatch import COMMANDS, dispatch
 from kvctl.gateway.redis.key_scheduler import OPERATION_TIMEOUT_S
 from kvctl.gateway.redis.resp_encoder import error
@@ -40,6 +41,7 @@ from kvctl.tcp_faults.gateway_files import POLL_INTERVAL_S, PlanFollower
 from kvctl.tcp_faults.streams import ClientFaults, reset_on_close
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.runtime.faults.shared_counts import SharedCounts
 from kvctl_node.runtime.fd_limits import client_fd_budget, reserve_connection_fds
 from kvctl_node.runtime.python_gc import GcScheduler
 
@@ -80,6 +82,7 @@ def run_gateway(directory: ClusterDirectory) -> None:
             batches_transactions=settings.transactions == "batch",
         )
         server = GatewayServer(gateway, listener, connections_max=connections_max)
+        server.faults = ClientFaults(SharedCounts(directory.path).claim)
         plan = PlanFollower(directory, REDIS.name, discard_requests)
         server.set_faults(plan.poll())
         next_poll_at = next_reload_at = time.monotonic()
@@ -213,7 +216,7 @@ class GatewayServer:
         except OSError:
             self._close(connection)
             return
-        if not self.faults and faulty.is_clear:
+        if not self.faults and faulty.is_clear and connection.commands is None:
             connection.faulty = None
             del self._faulty[connection.id]
         self._busy[connection.id] = connection
@@ -266,6 +269,10 @@ class GatewayServer:
         self._busy[connection.id] = connection
         connection.last_read_at = monotonic()
         connection.commands = connection.parser.read(data)
+        if connection.faulty is not None:
+            connection.commands = apply_counted_faults(
+                connection.commands, connection, connection.faulty, self.faults
+            )
         if self._gateway.batches_transactions:
             connection.commands = connection.with_released(connection.commands)
         self._dispatch_commands(connection)
@@ -277,7 +284,7 @@ class GatewayServer:
         try:
             for arguments in connection.commands:
                 dispatch(gateway, connection, arguments)
-                if connection.closing or connection.is_full:
+                if connection.closing or connection.is_full or arguments is NOT_YET:
                     return
         except FrameError as frame_error:
             connection.reserve_reply().set_error(f"Protocol error: {frame_error}")
@@ -360,4 +367,6 @@ def _next_request_s(connection: RedisConnection) -> float:
 
 def _next_due_s(connection: RedisConnection) -> float:
     assert connection.faulty is not None
+    if connection.commands is not None and not (connection.replies or connection.unsent):
+        return time.monotonic() + _DELAY_STEP_S  # A counted fault is delaying a command.
     return min(_next_request_s(connection), connection.faulty.replies.due_s)

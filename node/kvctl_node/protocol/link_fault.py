@@ -19,8 +19,8 @@ and also drops messages in flight. Loss, delay and duplication are applied only 
 they never affect a message twice.
 
 One end of a link can be `CLIENT`, which stands for every application. Such a link is a TCP stream,
-so it can be delayed, cut or reset, but cannot lose, duplicate or select single messages. The server
-applies both directions.
+so it can be delayed, cut or reset, but cannot lose or duplicate messages at random. The server
+applies both directions, and `first` counts the requests and replies of the entire cluster.
 
 A clock or disk fault lists `nodes` instead of links. Skews on one node add up, as do disk delays.
 
@@ -105,7 +105,8 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """The kind of message that the fault affects, such as `put` or `gossip`. Empty for all
     kinds."""
     first: int = 0
-    """Number of messages to affect, counted at the sender. 0 for no limit."""
+    """Number of messages to affect, counted at each sender, or across the cluster on client
+    links. 0 for no limit."""
     # Omitted rather than false, because earlier releases reject a fault with an unknown field.
     reset: bool | msgspec.UnsetType = msgspec.UNSET
     """True if the fault resets client connections. Otherwise the field is absent."""
@@ -126,7 +127,12 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     @property
     def cuts(self) -> bool:
         """Whether the fault blocks all messages on its links."""
-        return self.drop or (self.loss >= 1.0 and not self.is_selective)
+        return (self.drop or self.loss >= 1.0) and not self.is_selective
+
+    @property
+    def has_shared_count(self) -> bool:
+        """Whether `first` counts messages across the cluster, as it does on client links."""
+        return bool(self.first) and self.touches(CLIENT)
 
     @property
     def is_selective(self) -> bool:
@@ -192,15 +198,21 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
             raise InvalidRequestError(
                 f"the number of messages to affect cannot be negative: {self.first}"
             )
-        if self.drop and self.is_selective:
+        if self.drop and self.is_selective and self.node_links:
             raise InvalidRequestError("--drop cannot be combined with --messages or --first")
 
     def _validate_client_links(self) -> None:
-        if self.touches(CLIENT) and (self.loss or self.duplicate or self.is_selective):
+        if self.has_shared_count and self.node_links:
             raise InvalidRequestError(
-                "--loss, --dup, --kind and --first cannot be used on a client link, because a TCP "
+                "--first cannot be used on client links and node links together, because they "
+                "count messages differently",
+                hint="inject a separate fault for each kind of link",
+            )
+        if self.touches(CLIENT) and (self.loss or self.duplicate or self.messages):
+            raise InvalidRequestError(
+                "--loss, --dup and --kind cannot be used on a client link, because a TCP "
                 "stream has no individual messages to lose or duplicate",
-                hint="use --delay, --drop or --reset, and --for to limit the fault's duration",
+                hint="use --delay, --drop or --reset, and --first or --for to limit the fault",
             )
         if self.reset and self.node_links:
             raise InvalidRequestError(

@@ -6,6 +6,7 @@ import jsonschema
 import pytest
 
 from kvctl.api import Cluster
+from kvctl.cli.commands import delete_prefix
 from kvctl.cli.commands.schema import build_schema
 from kvctl.cli.context import GlobalOptions, Invocation
 from kvctl.dashboard.actions.commands import resolve_typed
@@ -142,3 +143,57 @@ def test_restoring_a_value_twice_does_not_double_it(cluster) -> None:
             assert batch.failed == 0
         assert client.increment("restored:n", 2).total == 42
         assert len(client.get("restored:s").elements) == 500
+
+
+def test_del_prefix_deletes_every_kind_of_key_and_nothing_else(run, monkeypatch) -> None:
+    monkeypatch.setattr(delete_prefix, "BATCH_KEYS", 2)
+    assert run("incr p:counter 5 -o json").document["total"] == 5
+    for line in ("set add p:set a", "put p:k 1", "put p:k 2 --blind", "put p 1", "put lock:p:1 a"):
+        run(line)
+    assert run("del --prefix p: --dry-run -o json").document["matched"] == 3
+    document = run("del --prefix p: -o json").document
+    jsonschema.validate(document, build_schema("del-prefix"))
+    assert document["deleted"] == 3
+    assert run("del --prefix lock:p: -o json").document["deleted"] == 1
+    assert [run(f"get {key}").code for key in ("p:counter", "p:set", "p:k", "lock:p:1", "p")] == [
+        1,
+        1,
+        1,
+        1,
+        0,
+    ]
+
+
+def test_del_prefix_reports_what_a_failure_leaves(run, cluster, monkeypatch) -> None:
+    monkeypatch.setattr(delete_prefix, "BATCH_KEYS", 2)
+    for number in range(5):
+        run(f"put left:{number} v")
+    with cluster.disk("n1,n2,n3", full=True):
+        failed = run("del --prefix left: --timeout 1s")
+    assert failed.code == 3 and "5 keys remain" in failed.stderr
+    with cluster.disk("n3", full=True):
+        failed = run("del --prefix left: -w 3 --via n1 --timeout 1s")
+    assert failed.code == 4 and "3 keys remain" in failed.stderr
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["del --prefix=", "del kept --dry-run", "del k --prefix k", "del --prefix k --if-value v"],
+)
+def test_an_ambiguous_del_deletes_nothing(run, line) -> None:
+    run("put kept v")
+    assert (run(line).code, run("get kept").code) == (2, 0)
+
+
+def test_reset_ends_faults_and_erases_data_only_with_purge(run, cluster) -> None:
+    run("put kept v")
+    for line in ("pause n2", "clock n1 n2 --skew -1h", "disk n3 --full", "isolate n1"):
+        assert run(line).code == 0
+    document = run("faults -o json").document
+    jsonschema.validate(document, build_schema("faults"))
+    assert [fault.get("nodes") for fault in document["faults"]] == [["n1", "n2"], ["n3"], None]
+    assert run("reset").code == 0
+    assert (cluster.faults(), run("get kept -r 3").code, run("put new v -w 3").code) == ((), 0, 0)
+    assert run("reset --purge -o json").document["purged"]
+    assert run("get kept").code == 1
+    assert run("-c absent reset --purge").code == run("-c absent status").code != 0

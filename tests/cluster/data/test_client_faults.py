@@ -12,6 +12,7 @@ from kvctl.dashboard.node_queries import Lookups
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl.errors import ExitCode
+from kvctl_node.protocol.admin_messages import FAULTS
 from tests.cli.cli_run import Command
 
 pytestmark = pytest.mark.slow
@@ -106,7 +107,8 @@ def test_the_wildcard_matches_only_nodes(cluster):
         ("client>*", {"loss": "10%"}, "TCP stream"),
         ("client>*", {"dup": "10%"}, "TCP stream"),
         ("*>client", {"kind": "put"}, "TCP stream"),
-        ("*>client", {"first": 1, "reset": True}, "TCP stream"),
+        ("*>client", {"kind": "put", "reset": True}, "TCP stream"),
+        ("*>client,n1>n2", {"first": 1}, "together"),
         ("n1>n2", {"reset": True}, "only to client links"),
         ("client<>*", {"reset": True, "delay": "1s"}, "cannot be combined"),
         ("client<>client", {"drop": True}, "invalid link"),
@@ -140,3 +142,16 @@ def test_a_fault_covers_a_new_node_and_survives_a_restart():
         for node in ("n1", "n2"):
             with pytest.raises(UnavailableError, match="reset the connection"):
                 cluster.client().get("k", via=node)
+
+
+@pytest.mark.parametrize("link", ["*>client", "client>*"])
+def test_nodes_share_the_count_of_a_fault(cluster, link):
+    client = cluster.client()
+    cluster.link(link, reset=True, first=2)
+    for node in ("n1", "n2"):
+        with pytest.raises(IndeterminateError):
+            client.increment(link, via=node)
+    client.increment(link, via="n3")
+    assert client.get(link, r=3).value == (b"3" if link == "*>client" else b"1")
+    with cluster.admin_client() as nodes:
+        assert sum(answer.faults[0].hits for answer in nodes.broadcast(FAULTS).values()) == 2

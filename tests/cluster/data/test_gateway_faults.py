@@ -12,7 +12,6 @@ from kvctl import Cluster
 from kvctl.cluster.home import Home
 from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
-from tests.support.ports import free_ports
 
 redis = pytest.importorskip("redis")
 pytest.importorskip("aiohttp")
@@ -60,9 +59,8 @@ class HttpApplication:
 @pytest.fixture(scope="module")
 def running():
     with Cluster(nodes=3) as cluster:
-        redis_port, http_port = free_ports(2)
-        cluster.set_gateway(GatewaySettings(port=redis_port))
-        cluster.set_http_gateway(HttpGatewaySettings(port=http_port))
+        cluster.set_gateway(GatewaySettings(port=0))
+        cluster.set_http_gateway(HttpGatewaySettings(port=0))
         yield cluster
 
 
@@ -200,3 +198,47 @@ def test_an_unfinished_write_does_not_outlive_a_cluster_reset(cluster, held_by):
             app.put("next", b"v")
     assert cluster.client().get("late", r=3).value is None
     assert cluster.faults() == ()
+
+
+def test_port_0_keeps_a_running_gateway(cluster):
+    before = cluster.gateway()
+    cluster.set_gateway(GatewaySettings(port=0))
+    assert before.port and cluster.gateway() == before
+
+
+@pytest.mark.parametrize("effect", ["drop", "reset"])
+@pytest.mark.parametrize("link", ["*>client", "client>*"])
+def test_first_skips_the_handshake_and_spares_the_retry(
+    cluster, application, link, effect, eventually
+):
+    key, client = f"first-{link[0]}-{effect}-{application.__name__}", cluster.client()
+    cluster.link(link, first=1, **{effect: True})
+    error = application.timeout if effect == "drop" else application.reset
+    app = application(cluster, SHORT_S if effect == "drop" else LONG_S)
+    with closing(app), pytest.raises(error):
+        app.put(key, b"lost")
+    eventually(lambda: cluster.faults()[0].hits == 1)
+    eventually(lambda: client.get(key, r=3).found == (link == "*>client"))
+    for other in (RedisApplication, HttpApplication):
+        with closing(other(cluster, LONG_S)) as app:
+            app.put(key, b"retried")
+
+
+@pytest.mark.parametrize(
+    ("link", "effect", "hits"),
+    [
+        ("*>client", {"reset": True}, 1),
+        ("client>*", {"reset": True}, 1),
+        ("client<>*", {"delay": "5ms"}, 4),
+    ],
+)
+def test_first_counts_the_commands_of_a_pipeline_until_a_reset(cluster, link, effect, hits):
+    cluster.link(link, first=9, **effect)
+    with socket.create_connection(("127.0.0.1", cluster.gateway().port), LONG_S) as connection:
+        connection.sendall(b"PING\r\nSET piped 1\r\nSET piped 2\r\nQUIT\r\n")
+        received = b""
+        with suppress(ConnectionResetError):
+            while data := connection.recv(100):
+                received += data
+    assert received.count(b"+OK") == (0 if "reset" in effect else 3)
+    assert cluster.faults()[0].hits == hits

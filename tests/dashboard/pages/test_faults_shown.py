@@ -159,3 +159,16 @@ def test_a_client_fault_is_listed_but_does_not_partition_the_nodes(
         assert on_screen(dashboard, f"cut {shown} H heal")
 
     run_dashboard(scenario, *all_up(), *map(response, names), size=(120, 35))
+
+
+def test_disk_fault_of_a_dead_node_is_shown_until_it_is_healed() -> None:
+    full = LinkFault(id="f1", kind="disk", links=(), nodes=("n1",), disk_full=True)
+    injected = replace(no_response("n1", NOW_MS - 1), faults=(full,))
+    healed = replace(no_response("n1", NOW_MS), faults=())
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.settle()
+        assert on_screen(dashboard, "disk full n1 H heal")
+
+    run_dashboard(scenario, *all_up(), injected)
+    assert not view_after(*all_up(), injected, healed).faults

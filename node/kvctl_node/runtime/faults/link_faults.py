@@ -17,7 +17,7 @@ Invariants:
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from enum import Enum, auto
 from typing import Generic, TypeVar
 
@@ -26,6 +26,8 @@ import msgspec
 from kvctl_node.protocol.link_fault import CLIENT, MESSAGE_KINDS, Link, LinkFault
 
 Message = TypeVar("Message")
+Claim = Callable[[LinkFault], bool]
+"""Counts one message across the cluster, and returns whether it is among a fault's first N."""
 
 
 class ActiveFault:
@@ -34,6 +36,8 @@ class ActiveFault:
     def __init__(self, fault: LinkFault) -> None:
         self.fault = fault
         self.hits = fault.hits
+        self.is_spent = False
+        """Whether the fault's shared count is known to have reached its limit."""
         self._types = MESSAGE_KINDS.get(fault.messages, (object,))
 
     def applies_to(self, message: object) -> bool:
@@ -50,10 +54,21 @@ class Disruption(Enum):
 
 
 class StreamFaults:
-    """The faults on one direction of a TCP stream. The object is false if there are none."""
+    """The faults on one direction of a TCP stream. The object is false if there are none.
 
-    def __init__(self, faults: Iterable[ActiveFault], rng: random.Random) -> None:
-        self._faults = list(faults)
+    `apply` serves the faults that affect all data, and `claim` those that count messages.
+    """
+
+    def __init__(
+        self, faults: Iterable[ActiveFault], rng: random.Random, claim: Claim | None = None
+    ) -> None:
+        """Without `claim`, messages are counted only in this process."""
+        faults = list(faults)
+        self._faults = [active for active in faults if not active.fault.first]
+        self._counted = [active for active in faults if active.fault.first]
+        self._claim = claim
+        self.drops = any(active.fault.drop for active in faults)
+        """Whether a fault drops all data, or the first N messages."""
         self._rng = rng
         self._resets = [active for active in self._faults if active.fault.reset]
         self._cuts = [active for active in self._faults if active.fault.cuts]
@@ -61,7 +76,30 @@ class StreamFaults:
         self.cuts = bool(self._cuts)
 
     def __bool__(self) -> bool:
-        return bool(self._faults)
+        return bool(self._faults) or self.is_counting
+
+    @property
+    def is_counting(self) -> bool:
+        """Whether a fault with `first` may have messages left."""
+        return not all(active.is_spent for active in self._counted)
+
+    def claim(self) -> float | Disruption:
+        """Count one request or reply, and return its delay in seconds or its disruption.
+
+        The faults count it from oldest to newest, until one of them disrupts it.
+        """
+        delay_ms = 0
+        for active in self._counted:
+            fault = active.fault
+            if not active.is_spent:
+                has_won = self._claim(fault) if self._claim else active.hits < fault.first
+                active.is_spent = not has_won
+            if not active.is_spent:
+                active.hits += 1
+                if fault.reset or fault.drop:
+                    return Disruption.RESET if fault.reset else Disruption.DROP
+                delay_ms += _sample_delay_ms(fault, self._rng)
+        return delay_ms / 1000
 
     def apply(self, hits: int = 1) -> float | Disruption:
         """Return the delay of some data in seconds, or its disruption, and count the hits.
@@ -88,10 +126,11 @@ class DeliveryPlan(Generic[Message]):
 class LinkFaults:
     """A node's active link faults, indexed by link."""
 
-    def __init__(self, node: str, rng: random.Random) -> None:
+    def __init__(self, node: str, rng: random.Random, claim: Claim | None = None) -> None:
         self.active = False
         """Whether any fault is set. The hot path checks only this flag."""
         self._node = node
+        self._claim = claim
         self._rng = rng
         self._active_faults: list[ActiveFault] = []
         self._outgoing: dict[str, list[ActiveFault]] = {}
@@ -120,7 +159,7 @@ class LinkFaults:
 
     def _stream_faults(self, link: Link) -> StreamFaults:
         on_link = (active for active in self._active_faults if link in active.fault.links)
-        return StreamFaults(on_link, self._rng)
+        return StreamFaults(on_link, self._rng, self._claim)
 
     def reports(self) -> list[LinkFault]:
         """Return the active faults with their hit counts, in the order in which they were set."""

@@ -11,6 +11,7 @@ IDs, because a gateway applies the faults to the application's connection instea
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
@@ -31,6 +32,7 @@ MANAGEMENT_MESSAGES = (
     *(wire.Description, wire.StatusDone, wire.QuorumSet, wire.AdminDone),
 )
 _Message = TypeVar("_Message")
+_RESETS_REMEMBERED = 256
 
 
 class ClientLinks:
@@ -50,6 +52,8 @@ class ClientLinks:
         self._limits = limits
         self._traffic = traffic
         self._send = send
+        self._reset: deque[bytes] = deque(maxlen=_RESETS_REMEMBERED)
+        """The connections that a counted fault has reset. Their other messages are not counted."""
         self.delayed_requests: LinkDelays[bytes] = LinkDelays()
         self.delayed_replies: LinkDelays[bytes] = LinkDelays()
 
@@ -61,10 +65,10 @@ class ClientLinks:
             for frame in self.delayed_requests.take_due(now_s)
         ]
         for client, requests in arrived:
-            immediate, delayed, due_s = self._apply(faults, client, requests)
+            immediate, by_due_s = self._apply(faults, client, requests)
             if immediate:
                 passed.append((client, immediate))
-            if delayed:
+            for due_s, delayed in by_due_s.items():
                 frame = DelayedFrame(client, encode_frame(delayed), len(delayed))
                 self._hold(self.delayed_requests, frame, due_s)
         return passed
@@ -73,8 +77,8 @@ class ClientLinks:
         self, client: bytes, replies: list[wire.ReplyMessage]
     ) -> list[wire.ReplyMessage]:
         """Return the replies to send now."""
-        immediate, delayed, due_s = self._apply(self._faults.to_client, client, replies)
-        if delayed:
+        immediate, by_due_s = self._apply(self._faults.to_client, client, replies)
+        for due_s, delayed in by_due_s.items():
             for part, data in split_into_frames(delayed, list, self._limits, self._traffic):
                 self._hold(self.delayed_replies, DelayedFrame(client, data, len(part)), due_s)
         return immediate
@@ -86,25 +90,40 @@ class ClientLinks:
 
     def _apply(
         self, faults: StreamFaults, client: bytes, messages: list[_Message]
-    ) -> tuple[list[_Message], list[_Message], float]:
-        """Return the messages that pass now, those to delay, and the time when those are due."""
+    ) -> tuple[list[_Message], dict[float, list[_Message]]]:
+        """Return the messages that pass now, and those to delay by the time when they are due."""
         if not faults or client.startswith(wire.EXEMPT_ID_PREFIX):
-            return messages, [], 0.0
-        exempt: list[_Message] = [
+            return messages, {}
+        immediate: list[_Message] = [
             message for message in messages if isinstance(message, MANAGEMENT_MESSAGES)
         ]
         affected: list[_Message] = [
             message for message in messages if not isinstance(message, MANAGEMENT_MESSAGES)
         ]
-        if not affected:
-            return exempt, [], 0.0
-        effect = faults.apply(len(affected))
-        if not isinstance(effect, Disruption):
-            return exempt, affected, self._clock.now().monotonic_s + effect
-        self._traffic.dropped["link_fault"] += len(affected)
+        delayed: dict[float, list[_Message]] = {}
+        now_s, common = self._clock.now().monotonic_s, faults.apply(len(affected))
+        for index, message in enumerate(affected):
+            effect = (
+                common if isinstance(common, Disruption) else self._count(faults, client, common)
+            )
+            if effect is Disruption.RESET:
+                self._traffic.dropped["link_fault"] += len(affected) - index
+                self._send(client, wire.RESET_FRAME, 0)
+                break
+            if effect is Disruption.DROP:
+                self._traffic.dropped["link_fault"] += 1
+            elif effect:
+                delayed.setdefault(now_s + effect, []).append(message)
+            else:
+                immediate.append(message)
+        return immediate, delayed
+
+    def _count(self, faults: StreamFaults, client: bytes, delay_s: float) -> float | Disruption:
+        """Apply the counted faults to one message, which the others delay by `delay_s`."""
+        effect = 0.0 if client in self._reset else faults.claim()
         if effect is Disruption.RESET:
-            self._send(client, wire.RESET_FRAME, 0)
-        return exempt, [], 0.0
+            self._reset.append(client)
+        return effect if isinstance(effect, Disruption) else delay_s + effect
 
     def _hold(self, queue: LinkDelays[bytes], frame: DelayedFrame[bytes], due_s: float) -> None:
         if not queue.hold(frame, due_s):

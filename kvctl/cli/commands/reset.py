@@ -1,0 +1,40 @@
+"""`kvctl reset`: undo every fault between tests, and optionally erase the data."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from kvctl.cli.context import Invocation, command
+from kvctl.engine.capabilities import Capability
+from kvctl.engine.recovery import recover
+from kvctl.engine.up_options import UpOptions
+from kvctl.schemas.faults import ResetDocument
+
+
+@command("reset", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
+def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = False) -> None:
+    """Heal all faults and start all nodes; --purge erases the data.
+
+    Returns once the nodes are ready and can reach each other. Members, settings and gateway ports
+    stay as they are.
+
+    With --purge, keys, tombstones, revisions, hints and node logs are erased, and requests that a
+    fault was delaying are discarded. On Cassandra, every table is truncated.
+
+    Examples:
+      kvctl reset             recover from an experiment, and keep the data
+      kvctl reset --purge     give the next test an empty cluster
+    """
+    engine = run.engine
+    nodes = engine.config.names  # Fail here if the cluster does not exist.
+    if purge:
+        engine.reset(UpOptions(), None)
+        report = engine.up(UpOptions())  # Only `up` reports a gateway that cannot start.
+    else:
+        report = recover(engine, timeout_s=run.wait_timeout_s)
+    for warning in report.warnings:
+        run.out.warn(warning)
+    if run.out.is_json:
+        run.out.json_line(ResetDocument(engine.name, nodes, purge))
+    data = "erased" if purge else "kept"
+    run.out.note_if_table(f"cluster {engine.name!r} is ready, with no faults; its data was {data}")

@@ -1,0 +1,18 @@
+"""Returning a cluster to health without touching its data."""
+
+from __future__ import annotations
+
+from kvctl.engine.base import Engine
+from kvctl.engine.reports import UpReport
+from kvctl.engine.up_options import UpOptions
+
+
+def recover(engine: Engine, *, timeout_s: float) -> UpReport:
+    """Heal every fault, start or resume every node, and wait until they reach each other.
+
+    Raises `ClusterNotFoundError` instead of creating the cluster.
+    """
+    engine.heal()
+    report = engine.up(UpOptions())
+    engine.wait("ready", timeout_s=timeout_s)
+    return report
