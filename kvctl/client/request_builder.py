@@ -93,18 +93,48 @@ SIBLING_OVERHEAD_BYTES = 256
 """Upper bound on the size of a sibling, excluding its value."""
 
 
-_Timeouts = tuple[float, float, int]
-"""(total seconds, seconds for the first attempt, milliseconds until the node's deadline)."""
-_Condition = tuple[int | None, bytes | None]
-"""The revision and the value that a conditional write requires."""
-EncodedWrite = tuple[
-    int, int | None, int, str | None, str | None, _Timeouts, Expiry | None, _Condition | None
-]
-"""Validated write options: (kind, W, mode, context, via, timeouts, expiry, condition). W is None
-for the default, which depends on the key.
-"""
-EncodedGet = tuple[int | None, int, int, bool, bool, str | None, _Timeouts]
-"""Validated read options: (R, mode, repair, explain, lists, via, timeouts). R is like W."""
+class _Timeouts(msgspec.Struct, frozen=True, gc=False):
+    """The time limits of a new request."""
+
+    total_s: float
+    attempt_s: float
+    """The time after which the first attempt is abandoned."""
+    node_ms: int
+    """The time until the deadline that is sent to the node."""
+
+
+class _Condition(msgspec.Struct, frozen=True, gc=False):
+    """The revision and the value that a conditional write requires."""
+
+    revision: int | None
+    value: bytes | None
+
+
+class EncodedWrite(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """Validated write options."""
+
+    timeouts: _Timeouts
+    kind: int = _OVERWRITE
+    w: int | None = None
+    """The wire value of W, or None for the default, which depends on the key."""
+    mode: int = 0
+    context: str | None = None
+    via: str | None = None
+    expiry: Expiry | None = None
+    condition: _Condition | None = None
+
+
+class EncodedGet(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """Validated read options."""
+
+    timeouts: _Timeouts
+    r: int | None = None
+    """The wire value of R, or None for the default, which depends on the key."""
+    mode: int = 0
+    repair: int = _REPAIR_MODES["async"]
+    explain: bool = False
+    lists: bool = False
+    via: str | None = None
 
 
 PendingT = TypeVar("PendingT", bound=Pending)
@@ -135,12 +165,8 @@ class RequestBuilder:
         self._monotonic = loop.monotonic
         self._default_put_timeouts = self._plan_timeouts(timeout_s, True)
         self._default_get_timeouts = self._plan_timeouts(timeout_s, False)
-        self._default_write: EncodedWrite = (
-            _OVERWRITE, None, 0, None, None, self._default_put_timeouts, None, None
-        )  # fmt: skip
-        self._default_get: EncodedGet = (
-            None, 0, _REPAIR_MODES["async"], False, False, None, self._default_get_timeouts
-        )  # fmt: skip
+        self._default_write = EncodedWrite(timeouts=self._default_put_timeouts)
+        self._default_get = EncodedGet(timeouts=self._default_get_timeouts)
         # A loop usually passes the same options every time, so the latest encoding is kept.
         self._last_write: tuple[Operation, AnyOptions, EncodedWrite] = PUT, {}, self._default_write
         self._last_get: tuple[bool, AnyOptions, EncodedGet] = False, {}, self._default_get
@@ -178,27 +204,29 @@ class RequestBuilder:
         operation.validate(options)
         w, level, mode = options.get("w"), options.get("level"), options.get("mode")
         context, timeout_s = options.get("context"), options.get("timeout_s")
-        encoded = (
-            _CONTEXT if context is not None else _BLIND if options.get("blind") else _OVERWRITE,
-            None if w is None and level is None else self.encode_quorum("w", w, level),
-            0 if mode is None else _parse_enum(QuorumMode, mode),
-            context,
-            options.get("via"),
-            self._default_put_timeouts
-            if timeout_s is None
-            else self._plan_timeouts(timeout_s, True),
-            self._expiry(options) if "ttl_s" in options or "expires_ms" in options else None,
-            self._condition(options) if has_condition(options) else None,
+        encoded = EncodedWrite(
+            kind=_CONTEXT
+            if context is not None
+            else _BLIND
+            if options.get("blind")
+            else _OVERWRITE,
+            w=None if w is None and level is None else self.encode_quorum("w", w, level),
+            mode=0 if mode is None else _parse_enum(QuorumMode, mode),
+            context=context,
+            via=options.get("via"),
+            timeouts=self._timeouts(timeout_s, writes=True),
+            expiry=self._expiry(options) if "ttl_s" in options or "expires_ms" in options else None,
+            condition=self._condition(options) if has_condition(options) else None,
         )
         # Expiries, conditions and named quorums depend on more than the options, so recheck them.
-        if encoded[-2:] == (None, None) and not isinstance(w, str):
+        if encoded.expiry is None and encoded.condition is None and not isinstance(w, str):
             self._last_write = operation, options, encoded
         return encoded
 
     def _condition(self, options: AnyOptions) -> _Condition:
         revision = 0 if options.get("if_absent") else options.get("if_revision")
         value = options.get("if_value")
-        return (
+        return _Condition(
             None if revision is None else int(revision),
             None if value is None else self.value_bytes(as_bytes(value, "`if_value`")),
         )
@@ -257,50 +285,43 @@ class RequestBuilder:
         pending_class: type[PendingPut] = PendingPut,
     ) -> PendingPut:
         """Build a put of a validated value, or a delete if `value` is None. HOT PATH."""
-        kind, quorum, mode, context, via, timeouts, expiry, condition = options
-        budget_s, attempt_s, node_ms = timeouts
+        quorum, timeouts = options.w, options.timeouts
         key = self.key_bytes(key)
         is_linearizable = self.linearizable_prefixes and self._prepare_linearizable(key)
         if quorum is None:
             quorum = 0 if is_linearizable else self._default_quorum
         size = len(key) if value is None else len(key) + len(value)
         token = b""
-        if context is not None:
-            token = self.context_token(key, context)
+        if options.context is not None:
+            token = self.context_token(key, options.context)
             size += len(token)
         request_id = self._next_id()
         started_at = self._monotonic()
         started_ms = int((started_at + self._clock.ahead_s) * 1000)
+        request = ClientPut(
+            id=request_id,
+            key=key,
+            value=value,
+            kind=options.kind,
+            deadline_ms=started_ms + timeouts.node_ms,
+            client=self._client_id,
+            sequence=request_id,
+            started_ms=started_ms,
+            context=token,
+            w=quorum,
+            mode=options.mode,
+            may_forward=options.kind != _OVERWRITE and not is_linearizable,
+        )
+        deadline, attempt_ends = started_at + timeouts.total_s, started_at + timeouts.attempt_s
         pending = pending_class(
-            self._loop,
-            ClientPut(
-                request_id,
-                key,
-                value,
-                kind,
-                started_ms + node_ms,
-                self._client_id,
-                request_id,
-                started_ms,
-                0,
-                token,
-                quorum,
-                mode,
-                kind != _OVERWRITE and not is_linearizable,
-            ),
-            key,
-            started_at,
-            started_at + budget_s,
-            started_at + attempt_s,
-            via,
-            size,
+            self._loop, request, key, started_at, deadline, attempt_ends, options.via, size
         )
         if is_linearizable:
             pending.is_linearizable = True
-        if expiry is not None:
-            _add_expiry(pending, expiry, started_ms)
-        if condition is not None:
-            _add_condition(pending, condition)
+        if options.expiry is not None:
+            _add_expiry(pending, options.expiry, started_ms)
+        if options.condition is not None:
+            _add_condition(pending, options.condition)
         return pending
 
     def increment(self, key: str | bytes, by: int, options: AnyOptions) -> PendingIncrement:
@@ -373,17 +394,14 @@ class RequestBuilder:
             return encoded
         GET.validate(options)
         r, level, mode = options.get("r"), options.get("level"), options.get("mode")
-        timeout_s = options.get("timeout_s")
-        encoded = (
-            None if r is None and level is None else self.encode_quorum("r", r, level),
-            0 if mode is None else _parse_enum(QuorumMode, mode),
-            _REPAIR_MODES[options.get("repair", "async")],
-            bool(options.get("explain")),
-            bool(lists),
-            options.get("via"),
-            self._default_get_timeouts
-            if timeout_s is None
-            else self._plan_timeouts(timeout_s, False),
+        encoded = EncodedGet(
+            r=None if r is None and level is None else self.encode_quorum("r", r, level),
+            mode=0 if mode is None else _parse_enum(QuorumMode, mode),
+            repair=_REPAIR_MODES[options.get("repair", "async")],
+            explain=bool(options.get("explain")),
+            lists=bool(lists),
+            via=options.get("via"),
+            timeouts=self._timeouts(options.get("timeout_s"), writes=False),
         )
         if not isinstance(r, str):  # A named quorum depends on the current replication factor.
             self._last_get = lists, options, encoded
@@ -391,23 +409,26 @@ class RequestBuilder:
 
     def get(self, key: str | bytes, options: EncodedGet) -> PendingGet:
         """Build a get. HOT PATH."""
-        quorum, mode, repair, explain, lists, via, (budget_s, attempt_s, node_ms) = options
+        quorum, timeouts = options.r, options.timeouts
         key = self.key_bytes(key)
         is_linearizable = self.linearizable_prefixes and self._prepare_linearizable(key)
         if quorum is None:
             quorum = 0 if is_linearizable else self._default_quorum
         request_id = self._next_id()
         started_at = self._monotonic()
-        deadline_ms = int((started_at + self._clock.ahead_s) * 1000) + node_ms
+        request = ClientGet(
+            id=request_id,
+            key=key,
+            deadline_ms=int((started_at + self._clock.ahead_s) * 1000) + timeouts.node_ms,
+            r=quorum,
+            mode=options.mode,
+            repair=options.repair,
+            explain=options.explain,
+            lists=options.lists,
+        )
+        deadline, attempt_ends = started_at + timeouts.total_s, started_at + timeouts.attempt_s
         pending = PendingGet(
-            self._loop,
-            ClientGet(request_id, key, deadline_ms, quorum, mode, repair, explain, lists),
-            key,
-            started_at,
-            started_at + budget_s,
-            started_at + attempt_s,
-            via,
-            len(key),
+            self._loop, request, key, started_at, deadline, attempt_ends, options.via, len(key)
         )
         if is_linearizable:
             pending.is_linearizable = True
@@ -435,7 +456,7 @@ class RequestBuilder:
             key=key,
             prefix=prefix,
             limit=limit,
-            deadline_ms=int(self._clock.wall_s() * 1000) + self._default_get_timeouts[2],
+            deadline_ms=int(self._clock.wall_s() * 1000) + self._default_get_timeouts.node_ms,
             r=self.encode_quorum("r", r),
             keys_only=bool(keys_only),
             conflicts_only=bool(conflicts_only),
@@ -454,18 +475,21 @@ class RequestBuilder:
     ) -> PendingT:
         """Assign an ID and a deadline to a request that is not a put or get."""
         request = msgspec.structs.replace(request, id=self._next_id())
-        budget_s, attempt_s, _ = (
-            self._default_get_timeouts
-            if timeout_s is None
-            else self._plan_timeouts(timeout_s, False)
-        )
+        timeouts = self._timeouts(timeout_s, writes=False)
         now = self._monotonic()
-        return kind(self._loop, request, b"", now, now + budget_s, now + attempt_s, via)
+        return kind(
+            self._loop, request, b"", now, now + timeouts.total_s, now + timeouts.attempt_s, via
+        )
+
+    def _timeouts(self, timeout_s: float | None, *, writes: bool) -> _Timeouts:
+        if timeout_s is None:
+            return self._default_put_timeouts if writes else self._default_get_timeouts
+        return self._plan_timeouts(timeout_s, writes)
 
     def _plan_timeouts(self, timeout_s: float, writes: bool) -> _Timeouts:
         budget_s = check_timeout(timeout_s) * (1 + GRACE_SHARE)
         attempt_s, node_s = plan_attempt(budget_s, writes=writes, skew_s=self._skew_s)
-        return budget_s, attempt_s, int(node_s * 1000)
+        return _Timeouts(budget_s, attempt_s, int(node_s * 1000))
 
     def key_bytes(self, key: str | bytes) -> bytes:
         """Validate a key and return it as bytes. Raises `InvalidRequestError`. HOT PATH."""
@@ -574,9 +598,8 @@ def _add_condition(pending: PendingPut, condition: _Condition) -> None:
     """
     if not pending.is_linearizable:
         raise InvalidRequestError(NOT_LINEARIZABLE, hint=LINEARIZABLE_HINT)
-    revision, value = condition
-    _extend(pending, ClientConditionalPut, if_revision=revision, if_value=value)
-    pending.content_bytes += len(value or b"")
+    _extend(pending, ClientConditionalPut, if_revision=condition.revision, if_value=condition.value)
+    pending.content_bytes += len(condition.value or b"")
 
 
 def _parse_enum(kind: type[QuorumMode] | type[ConsistencyLevel], text: str) -> int:
