@@ -92,7 +92,7 @@ def _row(operation: Operation) -> str:
 
 def _point(axes: Axes, time_ms: float, row: str) -> tuple[float, float]:
     """Return numeric coordinates. With a recent NumPy, Matplotlib 3.9 cannot annotate a name."""
-    return time_ms, float(axes.yaxis.convert_units([row])[0])
+    return time_ms, float(axes.convert_yunits([row])[0])  # type: ignore[no-untyped-call]
 
 
 def _draw_label(axes: Axes, operation: Operation, side: str, position_ms: float) -> None:

@@ -36,6 +36,7 @@ def test_destructive_commands_are_refused(kvctl: Command, url: str, line: str) -
 
 @pytest.mark.parametrize("line", ["why k", "put k v --blind", "hints hold", "wait converged"])
 def test_a_missing_feature_is_named(kvctl: Command, url: str, line: str) -> None:
+    pytest.importorskip("cassandra")
     result = kvctl("-c", url, *line.split())
     assert result.code == ExitCode.USAGE
     assert re.search("Cassandra (engine )?does not support", result.stderr)

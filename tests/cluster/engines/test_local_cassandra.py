@@ -36,6 +36,8 @@ from kvctl.processes.discovery import kill_processes, running_nodes
 from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 
+pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
+
 Eventually = Callable[[Callable[[], object]], None]
 UP = ("up", "--engine", "cassandra", "-n", "2")
 HANG = f'exec {shlex.quote(sys.executable)} "-X${{1#-D}}" "-X${{2#-D}}" -c "import time; time.sleep(300)" "$1"'  # noqa: E501
