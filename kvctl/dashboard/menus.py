@@ -58,7 +58,7 @@ class Menus:
         if isinstance(choice.command, str):
             await self._app.run_action(choice.command, default_namespace=self._navigator.page)
         else:
-            self._shortcuts.submit_command(*choice.command)
+            self._shortcuts.submit_command(*choice.command, *choice.options)
 
     def open_help(self, context: RenderContext | None) -> None:
         """Open the help dialog for the current page."""

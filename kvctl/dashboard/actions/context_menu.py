@@ -27,6 +27,8 @@ class MenuItem(NamedTuple):
     label: str
     command: str | tuple[str, ...]
     """A Textual action string for the page or application, or a command as a tuple."""
+    options: tuple[str, ...] = ()
+    """The command's options, as command-line words."""
 
     @property
     def modifies_cluster(self) -> bool:
@@ -74,9 +76,9 @@ def node_menu_items(context: RenderContext, name: str) -> list[MenuItem]:
         ]
     if not isinstance(context.view, SurveyedView):  # Only kvctl's own nodes simulate these.
         choices += [
-            MenuItem("c", f"skew the clock of {name}", ("clock", name, "--skew", "1h")),
-            MenuItem("s", f"slow down the disk of {name}", ("disk", name, "--delay", "200ms")),
-            MenuItem("f", f"fill the disk of {name}", ("disk", name, "--full")),
+            MenuItem("c", f"skew the clock of {name}", ("clock", name), ("--skew", "1h")),
+            MenuItem("s", f"slow down the disk of {name}", ("disk", name), ("--delay", "200ms")),
+            MenuItem("f", f"fill the disk of {name}", ("disk", name), ("--full",)),
         ]
     return [
         *choices,

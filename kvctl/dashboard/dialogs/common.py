@@ -177,7 +177,11 @@ class MenuDialog(Dialog[MenuItem | None]):
 
     def _format_item(self, choice: MenuItem) -> Text:
         target = choice.command
-        words = () if isinstance(target, str) else command_arguments(target[0], target[1:])
+        words = (
+            ()
+            if isinstance(target, str)
+            else command_arguments(target[0], target[1:], choice.options)
+        )
         command = command_line(words, self._cluster)
         if cell_width(command) > CHOICE_COMMAND_WIDTH:
             command = ""  # a truncated command could be a different valid command

@@ -49,7 +49,7 @@ def partition_groups(fault: LinkFault) -> Sides:
 
 
 def link_problems(view: ClusterView, side_names: Mapping[str, str]) -> dict[str, str]:
-    """Map each node with a faulty link or a slow disk to a word for its most severe fault.
+    """Map each node with a faulty link, clock or disk to a word for its most severe fault.
 
     A fault on all the links of one node marks only that node. Cuts between the sides of a partition
     are left out, because `side_names` already shows them.
@@ -64,8 +64,9 @@ def link_problems(view: ClusterView, side_names: Mapping[str, str]) -> dict[str,
             continue
         for name in common_endpoints(fault) or endpoints(fault):
             problems.setdefault(name, _PROBLEMS[_severity(fault)])
-        for name in (fault.disk_delay_ms and fault.nodes) or ():
-            problems.setdefault(name, "slow disk")
+        if not fault.disk_full:  # The node itself reports that it is read-only.
+            for name in fault.nodes or ():
+                problems.setdefault(name, "skewed" if fault.skew_ms else "slow disk")
     return problems
 
 

@@ -20,7 +20,17 @@ from kvctl.errors import NodeStartError
 from tests.cluster.command_process import start_kvctl
 
 DEMO_TIMEOUT_S = 240
-DEMOS = ("cart", "counting", "fencing", "merkle", "partition", "quorums", "race", "replace")
+DEMOS = (
+    "bad-hosts",
+    "cart",
+    "counting",
+    "fencing",
+    "merkle",
+    "partition",
+    "quorums",
+    "race",
+    "replace",
+)
 
 
 def leftovers_in(home: Path) -> list[str]:
