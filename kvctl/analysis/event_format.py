@@ -123,6 +123,17 @@ def _grouping_key(event: NodeEvent) -> tuple[str, str] | None:
     return None if subject is None else (event.kind, str(subject))
 
 
+def described_event(group: Sequence[NodeEvent]) -> NodeEvent:
+    """Return the event whose time goes with the sentence from `describe_events`.
+
+    For an outage or a recovery, it is the first report of the state that the sentence names.
+    """
+    if not liveness_subject(group[-1]):
+        return group[-1]
+    kinds = ("member_down", "member_suspected", "member_alive")
+    return next((event for kind in kinds for event in group if event.kind == kind), group[0])
+
+
 def describe_events(group: Sequence[NodeEvent]) -> str:
     """Describe a group of related events in one sentence that is safe to print on a terminal."""
     last = group[-1]

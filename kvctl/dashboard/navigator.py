@@ -74,11 +74,14 @@ class Navigator:
         self._switch_to(name)
 
     def _switch_to(self, name: str) -> None:
+        selected = self.page.selected_node
         self.page = self._app.query_one(f"#page-{name}", Page)
         self._app.query_one("#pages", ContentSwitcher).current = self.page.id
         self.lookup_requested.set()
-        self._repaint()
+        self._repaint()  # The cursor can only move to a row that has been painted.
         self.page.focus_main_widget()
+        self.page.inherit_selection(selected)
+        self._repaint()
 
     def show_node(self, page: str, node: str) -> None:
         """Switch to `page` and select `node` on it."""
@@ -106,10 +109,13 @@ class Navigator:
     def set_filter(self, text: str) -> None:
         """Filter the current page."""
         self._filters[self.page.NAME] = text
+        table = self.page.selection_table
+        # Filtering down to a node counts as selecting it deliberately.
+        if table is not None:
+            table.was_moved |= bool(text)
         self._repaint()
-        if self.page.selection_table is not None:
-            # Filtering down to a node counts as selecting it deliberately.
-            self.page.selection_table.cursor_drifted = False
+        if table is not None:
+            table.cursor_drifted = False
 
     def reset_lookups(self) -> None:
         """Discard the lookup results of all pages."""

@@ -18,12 +18,14 @@ from kvctl.analysis.cluster_view.reducer import without_liveness
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.polling_rate import IDLE_INTERVAL_MS, next_paint_delay_s
 from kvctl.dashboard.keymap import active_keys, global_footer_keys
+from kvctl.dashboard.model.outages import is_down
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.stall_watchdog import StallWatchdog
 from kvctl.dashboard.widgets.footer import footer_lines
 from kvctl.dashboard.widgets.header import header_text
+from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.replay_control import ReplayBar, progress_text
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 
@@ -107,12 +109,13 @@ class Painter:
         page.paint(context)
         # Do not repeat a name that the page shares with the cluster, as it does in the lab.
         page_name = "" if context.view.cluster == page.NAME else page.NAME
-        header = header_text(context, max(20, self._app.size.width), [page_name, page.breadcrumb])
+        node, width = page.selected_node, max(20, self._app.size.width)
+        header = header_text(context, width, [page_name, page.breadcrumb], node)
         self._app.query_one("#header", TextPane).show(header)
         lines = footer_lines(
             tuple(self._navigator.pages.items()),
             page.NAME,
-            self._global_keys,
+            self._footer_keys(is_down(context.view, node)),
             active_keys(page, can_act=self._can_act, is_replay=replay is not None),
             self._app.size,
         )
@@ -124,10 +127,18 @@ class Painter:
             self._app.screen.update_content()
         self._app.call_after_refresh(self._paint_if_resized, sizes)
 
+    def _footer_keys(self, is_node_down: bool) -> tuple[Key, ...]:
+        """Return the global keys, offering to start a node that is down instead of killing it."""
+        return tuple(
+            Key("R", "start") if is_node_down and key.name == "K" else key
+            for key in self._global_keys
+        )
+
     def _sizes(self) -> tuple[Size, ...]:
         """Return the sizes of the screen and of the widgets whose content depends on their size."""
         return (
             self._app.size,
+            self._navigator.page.size,
             *(pane.size for pane in self._navigator.page.query("TextPane, FixedTable")),
         )
 

@@ -28,6 +28,9 @@ OUTPUT_LINES_MAX = 8
 PAGES = {
     "kill": "overview",
     "where": "overview",
+    "gossip": "overview",
+    "faults": "overview",
+    "heal": "overview",
     "partition": "overview",
     "conflicts": "conflicts",
     "hints": "hints",
@@ -49,6 +52,9 @@ class DashboardReporter(ScenarioReporter):
         self._narration = narration
         self._scenario = scenario
         self._pages = pages
+        self._passed = 0
+        """The number of checks that `_passed_line` summarizes."""
+        self._passed_line: Text | None = None
 
     def on_step(self, number: int, total: int, narration: str) -> None:
         """Start a new page, unless the step has no narration and continues the previous one."""
@@ -57,13 +63,17 @@ class DashboardReporter(ScenarioReporter):
             self._paragraphs(narration)
 
     def on_command(self, line: str, waits_s: float) -> None:
-        self._narration.page = self._pages.get(line.split()[1], self._narration.page)
+        command = line.split()[1]
+        if command in self._pages:
+            self._narration.page, self._narration.subject = self._pages[command], command
         self._narration.add_lines(Text(f"$ {line}", "bold"))
 
     def on_output(self, lines: Sequence[str]) -> None:
+        # A hint suggests another command, which the viewer of a demo cannot run.
+        lines = [line for line in lines if not line.startswith("hint: ")]
         # Plain output separates columns with tabs, which the pane would display as escapes.
         visible = (line.replace("\t", "  ") for line in lines[:OUTPUT_LINES_MAX])
-        self._narration.add_lines(*(Text(line) for line in visible))
+        self._narration.add_lines(*(Text(line, no_wrap="  " in line.strip()) for line in visible))
         if len(lines) > OUTPUT_LINES_MAX:
             self.on_notes([omission_note(len(lines) - OUTPUT_LINES_MAX)])
 
@@ -71,11 +81,19 @@ class DashboardReporter(ScenarioReporter):
         self._narration.add_lines(*(Text(f"# {note}".replace("\t", "  "), DIM) for note in notes))
 
     def on_result(self, result: CheckResult) -> None:
-        self._narration.add_lines(
-            Text(f"# {check_label(result)}: {result.claim}", _STYLES[result.verdict])
-        )
+        """Show a check's result. Consecutive checks that pass share one line."""
+        line = Text(f"# {check_label(result)}: {result.claim}", _STYLES[result.verdict])
         if result.verdict is not Verdict.HOLDS:
+            self._narration.add_lines(line)
             self.on_notes([f"  {explain_failure(result)}"])
+            return
+        lines = self._narration.lines
+        if lines and lines[-1] is self._passed_line:
+            self._passed += 1
+            lines, line = lines[:-1], Text(f"# {self._passed} checks passed", OK)
+        else:
+            self._passed = 1
+        self._narration.lines, self._passed_line = (*lines, line), line
 
     def show_verdict(self, result: Result, conclusion: str) -> None:
         """Show the verdict and the conclusion on a final page."""

@@ -3,21 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from textual.app import App
 from textual.widget import AwaitMount
 
 from kvctl.analysis.cluster_view.observation import ProcessStatus
-from kvctl.dashboard.actions.action import Action
+from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.commands import resolve_command
 from kvctl.dashboard.actions.controller import ActionRunner, notify_read_only
 from kvctl.dashboard.dialogs.link import LinkDialog
 from kvctl.dashboard.dialogs.partition import PartitionDialog
 from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.model.outages import recovery_hint
 from kvctl.dashboard.navigator import Navigator
+from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
 from kvctl_node.errors import StoreError
+
+if TYPE_CHECKING:
+    from kvctl.engine.base import Engine
 
 _COMMAND_OVERRIDES: dict[tuple[str, ProcessStatus | None], str] = {
     ("pause", ProcessStatus.PAUSED): "resume",
@@ -43,6 +49,8 @@ class Shortcuts:
         self._navigator = navigator
         self._status = status
         self._actions = actions
+        self._warned: tuple[str, ...] = ()
+        """The page, command and node that the next key press confirms."""
 
     def submit_command(self, *words: str) -> None:
         """Resolve a command such as `kill n2` and submit its action."""
@@ -52,7 +60,19 @@ class Shortcuts:
             self._status.show_error(error)
             return
         if isinstance(resolved, Action):
-            self._actions.submit(resolved)
+            self._actions.submit(
+                self._with_recovery_hint(resolved) if words == ("heal",) else resolved
+            )
+
+    def _with_recovery_hint(self, heal: Action) -> Action:
+        """Make a heal point to the key that ends an outage, since healing starts no nodes."""
+        hint = recovery_hint(self._monitor.view, self._navigator.page.selected_node)
+
+        def perform(engine: Engine) -> ActionResult:
+            result = heal.perform(engine)
+            return result._replace(message=f"{result.message}; {hint}")
+
+        return heal._replace(perform=perform) if hint else heal
 
     def plan_partition(self) -> None:
         """Open the partition planner. A read-only dashboard can still preview the effects."""
@@ -93,9 +113,11 @@ class Shortcuts:
     def run_on_selected_node(self, command: str) -> None:
         """Run `command` on the selected node.
 
-        If the selection moved without user input, name the node and require a second key press.
+        If the selection moved without user input, or the cursor is on a row about another node,
+        name the node and require a second key press.
         """
-        name, table = self._navigator.page.selected_node, self._navigator.page.selection_table
+        page = self._navigator.page
+        name = page.selected_node
         node = self._monitor.view.nodes.get(name)
         if node is None:
             if self._actions.is_read_only:
@@ -103,12 +125,26 @@ class Shortcuts:
             else:
                 self._status.show("select a node first", DIM)
             return
-        if table is not None and table.cursor_drifted and not self._actions.is_read_only:
-            table.cursor_drifted = False
-            self._status.show(
-                f"the selection moved to {name}", WARN, "press the same key again to confirm"
-            )
+        resolved = _COMMAND_OVERRIDES.get((command, node.process), command)
+        is_harmless = self._actions.is_read_only or resolved in ("start", "resume")
+        if not is_harmless and (warning := self._selection_warning(page, command)):
+            self._status.show(warning, WARN, "press the same key again to confirm")
             return
         if command in ("pause", "restart") and self._actions.reject_if_busy():
             return
-        self.submit_command(*_COMMAND_OVERRIDES.get((command, node.process), command).split(), name)
+        self.submit_command(*resolved.split(), name)
+
+    def _selection_warning(self, page: Page, command: str) -> str:
+        """Return a warning, only once, if the user may have another node in mind."""
+        name, table = page.selected_node, page.selection_table
+        request = (page.NAME, command, name)
+        warned, self._warned = self._warned, ()
+        if warned == request:
+            return ""
+        if page.cursor_node not in ("", name):
+            self._warned = request
+            return f"the selected node is {name}, not {page.cursor_node}"
+        if table is not None and table.cursor_drifted and page.cursor_node:
+            table.cursor_drifted = False
+            return f"the selection moved to {name}"
+        return ""

@@ -3,6 +3,7 @@
 * `explanations`: the sentences in the help that explain the current state.
 * `fault_summary`: the sides of a partition, and the nodes behind faulty links.
 * `log_repeats`: runs of log entries that differ only in their numbers.
+* `outages`: how to bring back a node that is down or paused.
 * `partition_plan`: a network partition that the user is editing.
 * `rebalance_progress`: how much data remains to be streamed during a topology change.
 * `ring_walk`: the primary replicas and fallback nodes of a key.

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from kvctl.dashboard.actions.context_menu import Menu
     from kvctl.dashboard.model.explanations import Explanation
     from kvctl.dashboard.node_queries import Lookups
+    from kvctl.dashboard.widgets.narration_pane import Narration
     from kvctl_node.errors import StoreError
 
 Lookup = Callable[["Lookups"], object]
@@ -50,6 +51,7 @@ class PageHost(Protocol):
 
     view: ClusterView
     page: Page
+    narration: Narration | None
 
     @property
     def can_start_traffic(self) -> bool:
@@ -99,6 +101,7 @@ class Page(Container):
         """
         self._last_lookup: tuple[object, int] = (None, 0)
         """The fingerprint and time of the last lookup."""
+        self._inherited_node = ""
 
     @property
     def host(self) -> PageHost:
@@ -172,16 +175,43 @@ class Page(Container):
         return self.table
 
     @property
+    def cursor_node(self) -> str:
+        """The node that the row under the cursor refers to, or "" if there is none."""
+        nodes = self.row_nodes(self.table.cursor_key)
+        return self._inherited_node if self._inherited_node in nodes else next(iter(nodes), "")
+
+    def row_nodes(self, key: str) -> Sequence[str]:
+        """Return the nodes that the row with `key` can select, starting with the default."""
+        return (key,)
+
+    @property
     def selected_node(self) -> str:
-        """The node that K, P and R act on, or "" if no node is selected."""
-        return self.table.cursor_key
+        """The node that K, P and R act on, or "" if no node is selected.
+
+        The selection is inherited from the previous page until the user moves the cursor.
+        """
+        table, candidates = self.selection_table, [self._inherited_node, self.cursor_node]
+        if table is None or table.was_moved:
+            candidates.reverse()
+        return next((name for name in candidates if name in self.host.view.nodes), "")
+
+    def inherit_selection(self, name: str) -> None:
+        """Select a node, and move the cursor to the node's first row if it is not on one."""
+        self._inherited_node, table = name, self.table
+        table.was_moved = False
+        keys = [row.key for row in table.rows if name in self.row_nodes(row.key)]
+        if keys:
+            table.cursor_drifted = False
+            table.move_to(table.cursor_key if table.cursor_key in keys else keys[0])
+        self.revision += 1
 
     def menu(self, context: RenderContext) -> Menu | None:
         """Return the context menu for the item under the cursor, or None if there is no item."""
-        return node_menu(context, self.selected_node)
+        return node_menu(context, self.cursor_node)
 
     def show_node(self, name: str) -> None:
         """Select a node, or restrict the page to that node."""
+        self.inherit_selection(name)
 
     def show_pair(self, first: str, second: str) -> None:
         """Select a pair of nodes, if the page lists pairs."""
@@ -199,8 +229,8 @@ class Page(Container):
 
     @property
     def breadcrumb(self) -> str:
-        """The name of the selected item for the header, or ""."""
-        return self.selected_node
+        """The name of the selected item for the header, unless that item is a node."""
+        return ""
 
     def step_back(self) -> bool:
         """Go back one step within the page. Return False if there is nowhere to go back to."""

@@ -146,7 +146,7 @@ class ConflictsPage(Page):
         return self._keys.get(self.table.cursor_key)
 
     @property
-    def selected_node(self) -> str:
+    def cursor_node(self) -> str:
         """The node that coordinated the selected sibling."""
         conflict = self.conflict
         return "" if conflict is None else conflict.versions[self._selected_index(conflict)].dot[0]
@@ -246,6 +246,7 @@ class ConflictsPage(Page):
         """Select the previous or next sibling."""
         conflict = self.conflict
         if conflict is not None:
+            self.table.was_moved = True  # The sibling determines the selected node.
             last = len(conflict.versions) - 1
             self._sibling_index = min(max(0, self._selected_index(conflict) + by), last)
 

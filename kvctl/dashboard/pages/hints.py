@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.containers import Container
@@ -84,10 +86,9 @@ class HintsPage(Page):
         """The queue under the cursor."""
         return self._queues.get(self.table.cursor_key)
 
-    @property
-    def selected_node(self) -> str:
-        """The target node of the queue under the cursor."""
-        return "" if self.queue is None else self.queue.latest.target
+    def row_nodes(self, key: str) -> Sequence[str]:
+        """Return the target node of a queue."""
+        return [self._queues[key].latest.target] if key in self._queues else []
 
     def paint(self, context: RenderContext) -> None:
         # Drained queues come last, so that they do not push pending ones out of a short table.

@@ -138,7 +138,7 @@ class LoadPage(Page):
         yield panel("entire cluster", TextPane(id="load-chart"))
 
     @property
-    def selected_node(self) -> str:
+    def cursor_node(self) -> str:
         key = self.table.cursor_key
         return "" if key in (TOTAL, FAULTS) else key
 

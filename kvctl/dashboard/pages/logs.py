@@ -102,9 +102,14 @@ class LogsPage(Page):
         return None if self._node_filter else self.table
 
     @property
-    def selected_node(self) -> str:
+    def cursor_node(self) -> str:
         """The node that the page is restricted to, or else the node of the selected line."""
         return self._node_filter or self.table.cursor_key.partition(" ")[0]
+
+    def inherit_selection(self, name: str) -> None:
+        """Select a node. If the page is restricted to one node, switch to this node's log."""
+        super().inherit_selection(name)
+        self._node_filter = self._node_filter and name
 
     def show_node(self, name: str) -> None:
         self._node_filter = name

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import ClassVar
 
 from rich.text import Text
+from textual.actions import SkipAction
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Vertical
@@ -15,8 +16,10 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.merkle_diff import LevelDiff, Pair, TreeComparison, TreeLevel, TreePosition
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.model.explanations import Explanation, explain_comparison
+from kvctl.dashboard.model.outages import is_down
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.screens import WIDE_WIDTH
 from kvctl.dashboard.widgets import merkle_tree
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
@@ -27,6 +30,7 @@ from kvctl.dashboard.widgets.pair_rows import (
     exchange_summary,
     last_repairs,
     latest_exchange,
+    needs_attention,
     outage_lines,
     pair_rows,
     running_level,
@@ -69,7 +73,7 @@ class MerklePage(Page):
             "F",
             "repair",
             "repair",
-            "Repair the first node in the selected pair against all other replicas.",
+            "Repair the selected node against all other replicas.",
         ),
         cluster_key(
             "m",
@@ -89,14 +93,13 @@ class MerklePage(Page):
         cluster_key(
             "R",
             "",
-            "repair",
-            "Run a repair, as F does. To restart a node, press R on another page.",
+            "start_or_repair",
+            "Start the selected node if it is down. Otherwise run a repair, as F does.",
         ),
     )
     SCOPED_CSS = False
     DEFAULT_CSS = """
-    MerklePage #pairs { height: auto; max-height: 42%; }
-    .-narrow MerklePage #pairs { max-height: 30%; }
+    MerklePage #pairs { height: auto; }
     MerklePage #comparison { height: 1fr; }
     MerklePage #comparison:focus-within { border-title-color: $text; }
     MerklePage #tree { height: auto; }
@@ -110,6 +113,12 @@ class MerklePage(Page):
         self._compared_ms = 0
         """The time of the view for which `_comparison` was requested."""
         self._requested: tuple[ClusterView, TreePosition] | None = None
+        self._last_context: RenderContext | None = None
+
+    def on_resize(self) -> None:
+        """Limit the list to whole lines. With a percentage, its last row can be cut off."""
+        percent = 42 if self.app.size.width >= WIDE_WIDTH else 30
+        self.table.styles.max_height = max(3, self.size.height * percent // 100)
 
     def compose(self) -> ComposeResult:
         yield panel("anti-entropy by node pair", SortedTable(id="pairs"))
@@ -123,13 +132,20 @@ class MerklePage(Page):
         first, _, second = self.table.cursor_key.partition(" ")
         return (first, second) if second else None
 
-    @property
-    def selected_node(self) -> str:
-        """The first node of the pair."""
-        return "" if self.pair is None else self.pair[0]
+    def row_nodes(self, key: str) -> Sequence[str]:
+        return key.split()
+
+    def inherit_selection(self, name: str) -> None:
+        """Open on a pair that needs attention, preferably one that includes the selected node."""
+        super().inherit_selection(name)
+        context, table = self._last_context, self.table
+        keys = (table.cursor_key, *(row.key for row in table.rows))
+        pairs = [key.partition(" ")[::2] for key in keys if key]
+        if context and (urgent := [pair for pair in pairs if needs_attention(context, pair)]):
+            table.move_to(" ".join(min(urgent, key=lambda pair: name not in pair)))
 
     def show_pair(self, first: str, second: str) -> None:
-        self.table.cursor_drifted = False
+        self.table.cursor_drifted, self.table.was_moved = False, True
         self.table.move_to(
             " ".join(name for name in self.host.view.nodes if name in (first, second))
         )
@@ -268,13 +284,20 @@ class MerklePage(Page):
             self.host.submit_command("merkle", *self.pair)
 
     def action_repair(self) -> None:
-        """Repair the pair's first node against all of its peers."""
+        """Repair the pair's selected node against all of its peers."""
         if self.pair is not None:
-            self.host.submit_command("repair", self.pair[0])
+            self.host.submit_command("repair", self.cursor_node)
+
+    def action_start_or_repair(self) -> None:
+        """Repair the selected node, or leave the key to the application if the node is down."""
+        if is_down(self.host.view, self.selected_node):
+            raise SkipAction
+        self.action_repair()
 
     # ------------------------------------------------------------ display
 
     def paint(self, context: RenderContext) -> None:
+        self._last_context = context
         age_ms = context.view.at_ms - self._compared_ms
         rows = pair_rows(context, self._comparison.roots_match if age_ms <= FRESH_MS else {})
         self.table.show(PAIR_COLUMNS, rows, context.empty_message("no node pairs to compare"))

@@ -31,10 +31,7 @@ class NodesPage(Page):
             yield panel("nodes", SortedTable(id="node-list"))
             yield panel("node details", NodeDetail(id="node-detail"))
 
-    def show_node(self, name: str) -> None:
-        self.table.move_to(name)
-
     def paint(self, context: RenderContext) -> None:
         columns = (*NODE_COLUMNS, *LOAD_COLUMNS)
         self.table.show(columns, node_rows(context), context.empty_message("no nodes yet"))
-        self.query_one(NodeDetail).paint(context, self.selected_node)
+        self.query_one(NodeDetail).paint(context, self.cursor_node)

@@ -38,6 +38,7 @@ from kvctl.dashboard.widgets.glyphs import (
     condition_style,
     condition_symbol,
     node_color,
+    side_color,
 )
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.node_detail import NodeDetail
@@ -246,6 +247,7 @@ class OverviewPage(Page):
         gossip = self.query_one("#gossip", FixedTable)
         columns = gossip_columns(context, gossip.size.width or self.app.size.width)
         gossip.show(columns, gossip_rows(context, columns[-1].width))
+        self._mirror_cursor(nodes if self.table is gossip else gossip)
         self.query_one("#operations", FixedTable).show(
             OPERATION_COLUMNS,
             operation_rows(context),
@@ -259,12 +261,34 @@ class OverviewPage(Page):
         if detail.display:
             detail.paint(context, nodes.cursor_key)
 
+    def _mirror_cursor(self, other: FixedTable) -> None:
+        """Keep the cursors of the node table and the gossip matrix on the same node."""
+        other.was_moved = self.table.was_moved
+        if other.cursor_key != self.table.cursor_key:
+            other.move_to(self.table.cursor_key)
+
+    def _fit_tables_to_narration(self, subject: str, room: int) -> None:
+        """Hide the table that the step is not about, unless both fit in `room` lines."""
+        tables = [self.query_one(name, FixedTable) for name in ("#nodes", "#gossip")]
+        main, other = reversed(tables) if subject == "gossip" else tables
+        needed = sum(table.styles.gutter.height + 1 + len(table.rows) for table in tables)
+        had_focus = other.has_focus
+        main.display, other.display = True, needed <= room
+        main.styles.max_height = other.styles.max_height = max(room, 1)
+        if had_focus and not other.display:
+            self.screen.set_focus(main)
+
     def paint_faults(self, context: RenderContext) -> None:
         """List the active faults. The gossip matrix gives up rows for them and for one request."""
         pane, gossip = self.query_one(FaultPane), self.query_one("#gossip")
         page_height, is_wide = self.size.height, self.app.size.width >= WIDE_WIDTH
         pane.set_class(is_wide, "panel")  # a narrow screen has no line to spare for a title
         pane.paint(context, self.selected_node, max(1, page_height // LINES_PER_FAULT))
+        if self.host.narration is not None:
+            used = pane.outer_size.height * pane.display
+            used += 0 if is_wide else self.query_one(RingPane).outer_size.height
+            self._fit_tables_to_narration(self.host.narration.subject, page_height - used)
+            return
         # The stylesheet's 35vh can be fractional, which would leave a blank line below the tables.
         nodes, is_stacked = self.query_one("#nodes"), not (is_wide or self.screen.has_class("-low"))
         nodes.styles.max_height = self.app.size.height * 35 // 100 if is_stacked else None
@@ -352,6 +376,7 @@ def ring_labels(
             text, style = f"{condition_symbol(condition)} {text}", condition_style(condition)
         else:
             side = context.side_names.get(name)
+            style = side_color(side) if side and mark is None else style
             text = (f"{side}:" if side else "") + text + ("" if mark is None else mark.symbol)
         labels.append(Label(arcs[name], text, f"bold {'underline ' * (name == selected)}{style}"))
     return tuple(labels)

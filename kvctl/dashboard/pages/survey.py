@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate
 from typing import ClassVar
 
@@ -142,12 +142,8 @@ class TablePage(Page):
     def HELP(self) -> str:  # type: ignore[override]
         return section(*_MANUAL_SECTION)
 
-    @property
-    def selected_node(self) -> str:
-        return self.table.cursor_key.partition(" ")[0]
-
-    def show_node(self, name: str) -> None:
-        self.table.move_to(name)
+    def row_nodes(self, key: str) -> Sequence[str]:
+        return key.split()[:1]
 
     def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
         return iter(())
@@ -196,7 +192,7 @@ class RepairsPage(TablePage):
     )
 
     async def action_repair(self) -> None:
-        if self.selected_node:
+        if self.cursor_node:
             await self.app.run_action("to_node('repair')")
         else:
             self.host.submit_command("repair")

@@ -15,6 +15,7 @@ from kvctl.analysis.diagrams.space_time import (
 )
 from kvctl.analysis.event_format import (
     describe_events,
+    described_event,
     format_event,
     format_fields,
     group_events,
@@ -106,11 +107,11 @@ class TimelinePage(Page):
 
     @property
     def event(self) -> NodeEvent | None:
-        """The last event in the row under the cursor."""
-        return self.selected_events[-1] if self.selected_events else None
+        """The event that the row under the cursor describes."""
+        return described_event(self.selected_events) if self.selected_events else None
 
     @property
-    def selected_node(self) -> str:
+    def cursor_node(self) -> str:
         """The node that the selected event refers to.
 
         For a liveness event, this is the node that went up or down. For any other event, it is the
@@ -126,7 +127,7 @@ class TimelinePage(Page):
             f"{format_local_time(event.at_ms)} {event.node} {format_event(event)}"
             for event in self.selected_events
         ]
-        node = self.selected_node
+        node = self.cursor_node
         choices = node_menu_items(context, node) if node in context.view.nodes else ()
         return Menu(describe_events(self.selected_events), lines, choices)
 
@@ -146,6 +147,8 @@ class TimelinePage(Page):
         matching = [event for event in events if _matches_filter(context, event)]
         visible = [event for event in matching if not (self._is_folded and is_routine(event))]
         groups = group_events(visible) if self._is_folded else [[event] for event in visible]
+        positions = {event_key(event): index for index, event in enumerate(visible)}
+        groups.sort(key=lambda group: positions[event_key(described_event(group))])
         hidden = len(matching) - len(visible)
         table.border_title = (
             f"events ({hidden} hidden; press f to show all)" if hidden else "events"
@@ -263,8 +266,8 @@ def _row(
     nodes: tuple[str, ...],
     column_width: int,
 ) -> Row:
-    first = group[0]
-    link_color = _column_color(context, first.node)
+    event = described_event(group)
+    link_color = _column_color(context, event.node)
     parts = [
         part
         for name in nodes
@@ -273,7 +276,7 @@ def _row(
     return Row(
         key,
         (
-            Cell(format_local_time(first.at_ms), DIM),
+            Cell(format_local_time(event.at_ms), DIM),
             Cell(diagram_row(group, nodes, column_width), parts=tuple(parts)),
             Cell(describe_events(group), _group_style(group)),
         ),

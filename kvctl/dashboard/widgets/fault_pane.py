@@ -16,7 +16,7 @@ from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.cli.render.faults import format_effect, format_links
 from kvctl.dashboard.model.fault_summary import common_endpoints, endpoints, partition_groups
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, PARTITIONED, WARN
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, PARTITIONED, WARN, side_color
 from kvctl.dashboard.widgets.node_rows import format_age, format_onset
 from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line
 from kvctl.text.node_names import format_names
@@ -95,8 +95,10 @@ def _format_sides(context: RenderContext, groups: tuple[frozenset[str], ...]) ->
     texts = []
     for group in groups:
         letters = {context.side_names[name] for name in group if name in context.side_names}
-        label = f"{letters.pop()}: " if len(letters) == 1 else ""
-        texts.append(Text.assemble((label, f"bold {PARTITIONED}"), format_names(group)))
+        labels = [
+            (f"{side}: ", f"bold {side_color(side)}") for side in letters if len(letters) == 1
+        ]
+        texts.append(Text.assemble(*labels, format_names(group)))
     return Text(" | ").join(texts)
 
 

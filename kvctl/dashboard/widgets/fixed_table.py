@@ -125,6 +125,8 @@ class FixedTable(ScrollView, can_focus=True):
         self.cursor_key = ""
         self.cursor_drifted = False
         """Whether the cursor has moved without user input since the user last moved it."""
+        self.was_moved = False
+        """Set whenever the user moves the cursor, and cleared by the page."""
         self._pending_key = ""
         """The key of a row to select as soon as it appears."""
         self._empty_message = ""
@@ -202,7 +204,7 @@ class FixedTable(ScrollView, can_focus=True):
     # ------------------------------------------------------------ cursor
 
     def action_move(self, by: int) -> None:
-        self.cursor_drifted = False
+        self.cursor_drifted, self.was_moved = False, True
         if self.rows:
             index = min(max(self.cursor_index + by, 0), len(self.rows) - 1)
             self.move_to(self.rows[index].key)
@@ -253,7 +255,7 @@ class FixedTable(ScrollView, can_focus=True):
         y = event.get_content_offset_capture(self).y
         index = y - 1 + self.scroll_offset.y
         if y > 0 and 0 <= index < len(self.rows):
-            self.cursor_drifted = False
+            self.cursor_drifted, self.was_moved = False, True
             self.move_to(self.rows[index].key)
 
     # ------------------------------------------------------------ drawing

@@ -20,6 +20,7 @@ from kvctl.dashboard.widgets.glyphs import (
     PARTITIONED,
     SEPARATOR,
     WARN,
+    node_color,
 )
 from kvctl.dashboard.widgets.node_rows import format_age
 from kvctl.text.durations import format_duration
@@ -40,21 +41,30 @@ _RANGE_STATES = {
 """Each range state's abbreviation and style."""
 
 
-def header_text(context: RenderContext, width: int, breadcrumb: Sequence[str] = ()) -> Text:
+def header_text(
+    context: RenderContext, width: int, breadcrumb: Sequence[str] = (), node: str = ""
+) -> Text:
     """Render the header as one line, abbreviated on a narrow screen.
 
     `breadcrumb` is the path from the cluster to the selected item, and gets the remaining space.
+    `node` is the selected node, which ends the path and is never omitted.
     """
-    line = _header_line(context, width, breadcrumb, wide=width >= 110)
+    line = _header_line(context, width, breadcrumb, node, wide=width >= 110)
     for omitted in range(_OMISSIONS + 1):
         if line.cell_len > width:
-            line = _header_line(context, width, breadcrumb, wide=False, omitted=omitted)
+            line = _header_line(context, width, breadcrumb, node, wide=False, omitted=omitted)
     line.truncate(width, overflow="ellipsis")
     return line
 
 
 def _header_line(
-    context: RenderContext, width: int, breadcrumb: Sequence[str], *, wide: bool, omitted: int = 0
+    context: RenderContext,
+    width: int,
+    breadcrumb: Sequence[str],
+    node: str,
+    *,
+    wide: bool,
+    omitted: int = 0,
 ) -> Text:
     """Render the header without the first `omitted` of its `_OMISSIONS` least important parts."""
     view, quorum = context.view, context.view.quorum
@@ -87,14 +97,16 @@ def _header_line(
         parts.append(Text("REC", f"bold {BAD}"))
     if context.filter:
         parts.append(Text(f"/{stabilize_width(context.filter)}", "bold"))
-    room = width - sum(part.cell_len for part in parts)
+    selection = node and f" {BREADCRUMB_SEPARATOR} {stabilize_width(node)}"
+    room = width - sum(part.cell_len for part in parts) - cell_width(selection)
     separator = f" {SEPARATOR} " if wide and room >= 3 * (len(parts) - 1) else "  "
     room -= len(separator) * (len(parts) - 1)
     crumbs = [f" {BREADCRUMB_SEPARATOR} {stabilize_width(name)}" for name in breadcrumb if name]
     if sum(map(cell_width, crumbs)) > room:
-        crumbs = crumbs[-1:]
+        crumbs = crumbs[1:] if node else crumbs[-1:]
     if room >= BREADCRUMB_WIDTH_MIN:
         cluster.append(truncate_middle("".join(crumbs), room, ELLIPSIS))
+    cluster.append(selection, node_color(context.node_indexes.get(node, 0)))
     return Text(separator, style=DIM if wide else "").join(parts)
 
 

@@ -12,14 +12,16 @@ from rich.text import Text
 from textual.app import ComposeResult
 from textual.containers import VerticalScroll
 
-from kvctl.dashboard.widgets.glyphs import OK
+from kvctl.dashboard.widgets.glyphs import ELLIPSIS, OK
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.text.width import stabilize_width, truncate_middle
 
 POLLS_PER_S = 8
 CONTINUE_HINT = "press n to continue"
 RUNNING_HINT = "running..."
 PROMPT = "$ "
 HEIGHT_SHARE_MAX = 0.45
+TITLE_WIDTH_MIN, TITLE_MARGIN = 20, 8
 
 
 class Narration:
@@ -33,6 +35,8 @@ class Narration:
         self.lines: tuple[Text, ...] = ()
         self.page = ""
         """The dashboard page to show with the narration, or "" for any page."""
+        self.subject = ""
+        """The command that the step is about. A page gives the matching panel priority."""
         self.hint = RUNNING_HINT
         """The hint shown next to the title."""
         self.has_failed = False
@@ -82,7 +86,7 @@ class NarrationPane(VerticalScroll, can_focus=False):
     """
 
     DEFAULT_CSS = """
-    NarrationPane { height: auto; }
+    NarrationPane { height: auto; scrollbar-gutter: stable; scrollbar-size-vertical: 1; }
     NarrationPane #narration { dock: top; background: $background; }
     """
 
@@ -93,7 +97,7 @@ class NarrationPane(VerticalScroll, can_focus=False):
         self._text = WrappedText()
         self._source = narration
         self._displayed: tuple[object, ...] = ()
-        self._page = ""
+        self._page = ("", "")
 
     def compose(self) -> ComposeResult:
         yield self._pinned
@@ -113,19 +117,26 @@ class NarrationPane(VerticalScroll, can_focus=False):
             self._displayed = content
             # Textual ignores a limit in `vh` when it measures a parent with `height: auto`.
             self.styles.max_height = int(self.app.size.height * HEIGHT_SHARE_MAX)
-            self.border_title = Text.assemble(
-                f"{narration.title}  ", (narration.hint, f"bold {OK}")
-            )
+            room = max(TITLE_WIDTH_MIN, self.app.size.width - len(narration.hint) - TITLE_MARGIN)
+            title = truncate_middle(stabilize_width(narration.title), room, ELLIPSIS)
+            self.border_title = Text.assemble(f"{title}  ", (narration.hint, f"bold {OK}"))
             pinned = next(
                 (index for index, line in enumerate(lines) if line.plain.startswith(PROMPT)), 0
             )
             self._pinned.display = pinned > 0
             self._pinned.show(*lines[:pinned])
-            self._text.show(*lines[pinned:])
+            self._text.show(*map(self._fit, lines[pinned:]))
             self.scroll_end(animate=False)
-        if narration.page != self._page:
-            self._page = narration.page
+        if narration.page and (narration.page, narration.subject) != self._page:
+            self._page = (narration.page, narration.subject)
             self.call_later(self.run_action, f"app.show_page('{narration.page}')")
+
+    def _fit(self, line: Text) -> Text:
+        """Truncate a line that must not wrap, such as a row of a table."""
+        if line.no_wrap:
+            line = line.copy()
+            line.truncate(self.app.size.width - self.styles.gutter.width - 1, overflow="ellipsis")
+        return line
 
     def on_click(self) -> None:
         self._source.proceed()

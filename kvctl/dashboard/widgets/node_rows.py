@@ -21,6 +21,7 @@ from kvctl.dashboard.widgets.glyphs import (
     liveness_condition,
     node_color,
     node_symbol,
+    side_color,
 )
 from kvctl.text.width import fit_to_width, stabilize_width
 
@@ -125,7 +126,7 @@ def _state_spans(context: RenderContext, name: str) -> list[tuple[str, str]]:
         spans.append((f" {Condition.CUT.value}", PARTITIONED))
     elif name not in context.offline:
         if side := context.side_names.get(name):
-            spans.append((f" side {side}", PARTITIONED))
+            spans.append((f" side {side}", side_color(side)))
         if problem := context.link_problems.get(name):
             spans.append((f" {problem}", WARN))
     return spans
@@ -203,8 +204,13 @@ def gossip_rows(context: RenderContext, column_width: int) -> list[Row]:
             cells = [Cell("-", DIM)] * len(context.view.nodes)
             if column_width >= STATE_AND_AGE_WIDTH and observer in context.offline:
                 cells[0] = Cell("no response", DIM)
-        label = f"{observer} {context.side_names.get(observer, '')}".rstrip()
-        rows.append(Row(observer, (Cell(label, "bold" if node.answers else DIM), *cells)))
+        side = context.side_names.get(observer)
+        label = (
+            Cell(f"{observer} {side}", f"bold {side_color(side)}")
+            if side
+            else Cell(observer, "bold" if node.answers else DIM)
+        )
+        rows.append(Row(observer, (label, *cells)))
     return rows
 
 

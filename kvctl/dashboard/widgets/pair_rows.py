@@ -119,15 +119,16 @@ def pair_rows(context: RenderContext, roots_match: Mapping[Pair, bool]) -> list[
         for pair in combinations(view.nodes, 2)
         if (shared.get(pair) or latest_exchange(view, pair)) and context.matches(*pair)
     ]
-    pairs.sort(
-        key=lambda pair: (
-            not (is_unreachable(context, pair) or has_unrepaired_keys(latest_exchange(view, pair)))
-        )
-    )
+    pairs.sort(key=lambda pair: not needs_attention(context, pair))
     return [
         _pair_row(context, pair, roots_match.get(pair), shared.get(pair, 0), repairs.get(pair))
         for pair in pairs
     ]
+
+
+def needs_attention(context: RenderContext, pair: Pair) -> bool:
+    """Return whether two nodes cannot reach each other, or have keys left to repair."""
+    return is_unreachable(context, pair) or has_unrepaired_keys(latest_exchange(context.view, pair))
 
 
 def _pair_row(

@@ -226,6 +226,10 @@ class LabPage(Page):
         """The message under the cursor."""
         return self._flights.get(self.table.cursor_key)
 
+    def row_nodes(self, key: str) -> Sequence[str]:
+        """Return no nodes, because selecting a message leaves the selected node unchanged."""
+        return ()
+
     # ------------------------------------------------------------ painting
 
     def paint(self, context: RenderContext) -> None:

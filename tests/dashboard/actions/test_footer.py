@@ -67,9 +67,9 @@ def test_help_explains_every_key_in_a_sentence() -> None:
 def test_f_repairs_on_every_page_and_r_still_repairs_on_the_merkle_page() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.play(("down F", ("begin_repair", "n2"), "kvctl repair n2"))
-        await dashboard.play(("5 F", ("begin_repair", "n1"), "kvctl repair n1"))
+        await dashboard.play(("5 F", ("begin_repair", "n2"), "kvctl repair n2"))
         assert "F repair" in dashboard.lines[-1] and "R " not in dashboard.lines[-1]
         await dashboard.play(("1 R", ("restart", "n2"), "restarted n2"))
-        await dashboard.play(("5 R", ("begin_repair", "n1"), "kvctl repair n1"))
+        await dashboard.play(("5 R", ("begin_repair", "n2"), "kvctl repair n2"))
 
     run_dashboard(scenario, *busy_cluster(), size=(80, 24))

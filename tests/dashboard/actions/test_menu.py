@@ -114,6 +114,6 @@ def test_cursor_keeps_its_row_and_warns_after_moving_automatically() -> None:
         assert "kvctl kill n1" in dashboard.text, "filtering is an explicit selection"
         await dashboard.press("n", "6")
         await dashboard.observe(event("n2", 7, "member_down", at_ms=NOW_MS, member="n3"))
-        await dashboard.play(("K", None, "the selection moved to n3"))
+        await dashboard.play(("K", None, "the selected node is n1, not n3"))
 
     run_dashboard(scenario, *all_up(), event("n1", 7, "was_stalled", at_ms=NOW_MS, stalled_ms=1))

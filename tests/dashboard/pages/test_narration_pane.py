@@ -6,7 +6,8 @@ import pytest
 from rich.text import Text
 
 from kvctl.dashboard.widgets.narration_pane import Narration
-from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
+from tests.unit.analysis.cluster_view.scripted_cluster import all_up, partitioned
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 35)], ids=str)
@@ -24,3 +25,16 @@ def test_the_narration_stays_visible_while_long_output_scrolls(size: tuple[int, 
         assert dashboard.header.startswith("LIVE") and "● up" in dashboard.text
 
     run_dashboard(scenario, *busy_cluster(), size=size, narration=narration)
+
+
+def test_a_step_about_gossip_shows_the_whole_matrix() -> None:
+    narration = Narration()
+    narration.page, narration.subject = "overview", "gossip"
+    narration.add_lines(*[Text("output")] * 20)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.until(lambda: "output" in dashboard.text)
+        await dashboard.until(lambda: dashboard.text.count("self") == 5)
+
+    cut = partitioned(NOW_MS - 500, since_ms=NOW_MS - 900)
+    run_dashboard(scenario, *all_up(), *cut, narration=narration, size=(80, 24))
