@@ -45,6 +45,7 @@ from kvctl.dashboard.pages import PAGES, page_class
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.painter import PAINTS_PER_S, Painter
 from kvctl.dashboard.pasted_commands import run_pasted_commands
+from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, is_typing
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.terminal_encoding import UTF8, limited_encoding, use_terminal_encoding
@@ -218,6 +219,9 @@ class KvctlApp(App[None]):
 
     async def run_async(self, **options: Any) -> None:
         """Run until the user quits or the process is told to terminate."""
+        if IN_BROWSER:
+            await super().run_async(**options)
+            return
         with quit_on_termination(self.exit), use_terminal_encoding():
             await super().run_async(**options)
 

@@ -11,6 +11,8 @@ from typing import Self
 
 from textual.app import App
 
+from kvctl.dashboard.platform import IN_BROWSER
+
 CHECK_INTERVAL_S = 1.0
 MISSED_CHECKS_MAX = 4
 """Checks are counted instead of timed, so that a suspended process does not count as stalled."""
@@ -28,7 +30,8 @@ class StallWatchdog:
         self._closed = Event()
 
     def __enter__(self) -> Self:
-        Thread(target=self._watch, name="stall-watchdog", daemon=True).start()
+        if not IN_BROWSER:
+            Thread(target=self._watch, name="stall-watchdog", daemon=True).start()
         return self
 
     def __exit__(self, *exception: object) -> None:

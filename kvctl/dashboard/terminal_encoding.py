@@ -10,8 +10,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from textual.drivers import linux_driver
-
 UTF8 = "utf-8"
 _LEGACY_MOUSE_REPORT = re.compile(rb"\x1b\[M(?:...|(?P<incomplete>.{0,2}\Z))", re.DOTALL)
 
@@ -56,6 +54,8 @@ class InputDecoder:
 @contextmanager
 def use_terminal_encoding() -> Iterator[None]:
     """Make Textual read and write the terminal's encoding, and survive any input."""
+    from textual.drivers import linux_driver  # noqa: PLC0415 - not in a browser
+
     encoding = limited_encoding()
     if encoding and sys.__stderr__ is not None:
         sys.__stderr__.reconfigure(encoding=encoding, errors=sys.__stderr__.errors)

@@ -5,6 +5,7 @@ The lab runs real `Node` objects in one process, on the simulated clock, network
 
 * `steps`: the step language, which gives the user control of the network and the clock.
 * `tui`: displays a run on the dashboard.
+* `browser`: runs that UI in a web page.
 * `assertions`: conditions on a run, such as `siblings(cart) > 1`.
 * `search`: finds a sequence of steps that satisfies an assertion.
 * `puzzles`: exercises whose goal is an assertion.

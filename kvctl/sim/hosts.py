@@ -196,7 +196,9 @@ class SimulatedHosts:
         host.disk_was_restored = False
         host.known_generation = identity.generation
         host.known_actor_epoch = max(host.known_actor_epoch, identity.actor_epoch)
-        host.node = Node(self.config, identity, host.storage, random.Random(self.rng.random()))
+        # A float seed would go through `hash`, whose result depends on the platform's word size.
+        seed = int(self.rng.random() * 2**61)
+        host.node = Node(self.config, identity, host.storage, random.Random(seed))
         host.node.start(self.host_time(host))
         self._turn(host, Arrivals())
         for other in self.running():

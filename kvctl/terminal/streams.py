@@ -11,7 +11,6 @@ depends on the stream:
 
 from __future__ import annotations
 
-import fcntl
 import io
 import os
 import select
@@ -44,6 +43,8 @@ def open_stdin(tty_message: str, hint: str) -> BinaryIO:
 
 def has_stdin() -> bool:
     """Return True if standard input is open for reading and is not a terminal."""
+    import fcntl  # noqa: PLC0415 - not in a browser
+
     try:
         mode = fcntl.fcntl(sys.stdin.fileno(), fcntl.F_GETFL) & os.O_ACCMODE
     except io.UnsupportedOperation:  # The calling program replaced stdin with a non-file object.

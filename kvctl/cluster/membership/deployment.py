@@ -10,15 +10,17 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
-from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.processes.polling import poll
 from kvctl_node.config import ClusterConfig, NodeSpec
+
+if TYPE_CHECKING:
+    from kvctl.cluster.state.process_registry import ClusterRun
 
 POLL_INTERVAL_S = 0.05
 

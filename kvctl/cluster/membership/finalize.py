@@ -15,6 +15,7 @@ node may hold the only copy of a record, so its directory is moved aside.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -22,10 +23,12 @@ from kvctl.cluster.membership.deployment import LockedDeployment
 from kvctl.cluster.membership.progress import are_voting, is_partway, newest_response
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S
 from kvctl.cluster.monitoring.admin_connections import Snapshots
-from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.engine.config_diff import with_capacities, with_quorum
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
+
+if TYPE_CHECKING:
+    from kvctl.cluster.state.process_registry import ClusterRun
 
 
 def finalize_change(cluster: LockedDeployment) -> None:

@@ -10,10 +10,13 @@ same number of keys.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
 
-from kvctl.cluster.state.process_registry import ChangeRecord
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument, MovingDocument
 from kvctl_node.protocol.admin_messages import ChangesAnswer
+
+if TYPE_CHECKING:
+    from kvctl.cluster.state.process_registry import ChangeRecord
 
 ETA_PROGRESS_MIN = 0.05
 """The fraction of its data that a node must have received before an ETA is computed.

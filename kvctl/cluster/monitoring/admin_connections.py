@@ -15,7 +15,6 @@ import msgspec
 from kvctl.client.clock import monotonic
 from kvctl.client.request import Pending
 from kvctl.client.request_loop import RequestLoop
-from kvctl.client.zmq_transport import system_environment
 from kvctl.processes.polling import poll
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.client_messages import (
@@ -52,6 +51,8 @@ class AdminConnections:
 
         Raises `ConfigError` if the client key is unusable, and `OpenFilesError`.
         """
+        from kvctl.client.zmq_transport import system_environment  # noqa: PLC0415 - not in a browser
+
         ensure_fd_limit(client_fd_budget(len(config.nodes)), "this command")
         self._loop = RequestLoop(config, system_environment(config, keys, is_exempt=True))
 

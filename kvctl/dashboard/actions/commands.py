@@ -169,12 +169,12 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
     past_tense, inverse, process = _PROCESS_COMMANDS[name]
     if name in START_COMMANDS:
         options["wait"] = False
-    elif name == "stop":
-        from kvctl.processes.discovery import GRACE_S  # noqa: PLC0415 - fast startup
-
-        options["grace_s"] = GRACE_S
 
     def perform(engine: Engine) -> ActionResult:
+        if name == "stop":
+            from kvctl.processes.discovery import GRACE_S  # noqa: PLC0415 - not in a browser
+
+            options["grace_s"] = GRACE_S
         changed = getattr(engine, name)(*nodes, **options)
         if not changed:
             return ActionResult(f"no nodes to {name}")

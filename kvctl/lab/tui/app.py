@@ -7,6 +7,7 @@ from threading import Event
 from typing import ClassVar
 
 from textual.binding import Binding, BindingType
+from textual.events import Paste
 
 from kvctl.dashboard.actions.controller import ActionRunner
 from kvctl.dashboard.app import KvctlApp
@@ -18,6 +19,7 @@ from kvctl.dashboard.painter import PAINTS_PER_S
 from kvctl.dashboard.screens import is_typing
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration
+from kvctl.dashboard.widgets.prompt import PromptLine
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.cluster_view import LabFeed
 from kvctl.lab.tui.interpreter import LabInterpreter
@@ -87,6 +89,12 @@ class LabApp(KvctlApp):
             self.action_step(event.line)
         else:
             self.action_type_step(f"{event.line} ")
+
+    def on_paste(self, event: Paste) -> None:
+        """Offer to run steps that are pasted while the prompt is closed."""
+        lines = [line.strip() for line in event.text.splitlines() if line.strip()]
+        if lines and not is_typing(self) and len(self.screen_stack) == 1:
+            self.post_message(PromptLine.CommandsPasted(lines))
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Enable the arrow keys for undo and redo, as when replaying a recording."""

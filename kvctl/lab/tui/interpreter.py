@@ -7,6 +7,7 @@ from pathlib import Path
 
 from kvctl.dashboard.actions.action import OnDone, ignore_outcome
 from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.widgets.glyphs import BAD, OK
 from kvctl.lab.steps.grammar import STEPS
 from kvctl.lab.steps.session import Run
@@ -57,6 +58,8 @@ class LabInterpreter:
         return True
 
     def _save(self, path: str) -> bool:
+        if IN_BROWSER:  # Only a file in the working directory is downloaded.
+            path = Path(path).name
         if not path:
             self._app.status.show("missing file name", BAD, "usage: save FILE")
             return False
@@ -66,5 +69,6 @@ class LabInterpreter:
         except OSError as error:
             self._app.status.show(f"cannot write {path}: {error.strerror}", BAD)
             return False
-        self._app.status.show(f"saved {path}", OK, f"run `kvctl lab {path}` to reopen it")
+        hint = "see your downloads" if IN_BROWSER else f"run `kvctl lab {path}` to reopen it"
+        self._app.status.show(f"saved {path}", OK, hint)
         return True

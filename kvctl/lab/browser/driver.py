@@ -1,0 +1,69 @@
+"""A Textual driver for a terminal that is reached through function calls, without threads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from textual._xterm_parser import XTermParser
+from textual.app import App
+from textual.constants import ESCAPE_DELAY
+from textual.driver import Driver
+from textual.events import Key, Resize
+from textual.geometry import Size
+
+_MODES = "\x1b[?1049;1000;1003;1006;2004"
+"""The alternate screen, mouse buttons and motion, SGR mouse reports, and bracketed paste."""
+_HIDE_CURSOR = "\x1b[?25l"
+_ESCAPE = "\x1b"
+
+
+class PageDriver(Driver):
+    """Passes each frame to `draw`, and receives input through `feed` and `resize`."""
+
+    def __init__(self, app: App[Any], draw: Callable[[str], None], size: Size) -> None:
+        super().__init__(app, size=size)
+        self._draw = draw
+        self._parser = XTermParser()
+        self._output: list[str] = []
+        self._accepts_input = False
+
+    def write(self, data: str) -> None:
+        if not self._output:
+            self._loop.call_soon(self.flush)  # Textual flushes frames, but not other output.
+        self._output.append(data)
+
+    def flush(self) -> None:
+        output, self._output = self._output, []
+        if output:
+            self._draw("".join(output))
+
+    def start_application_mode(self) -> None:
+        self._accepts_input = True
+        self.write(f"{_MODES}h{_HIDE_CURSOR}")
+        self.resize(self._app.size)
+
+    def disable_input(self) -> None:
+        self._accepts_input = False
+
+    def stop_application_mode(self) -> None:
+        self.disable_input()
+        self.write(f"{_MODES}l")
+        self.flush()
+
+    def resize(self, size: Size) -> None:
+        """Report the terminal's new size to the application."""
+        self._size = size
+        self.process_message(Resize(size, size))
+
+    def feed(self, data: str) -> None:
+        """Handle one key, mouse report or paste. xterm.js never splits an escape sequence."""
+        if not (self._accepts_input and data):
+            return
+        for event in [Key("escape", data)] if data == _ESCAPE else self._parser.feed(data):
+            self.process_message(event)
+        self._loop.call_later(2 * ESCAPE_DELAY, self._end_unknown_sequence)
+
+    def _end_unknown_sequence(self) -> None:
+        for event in self._parser.tick():
+            self.process_message(event)
