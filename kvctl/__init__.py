@@ -79,6 +79,7 @@ if TYPE_CHECKING:
         NameTakenError,
         NewerFormatError,
         NodeStartError,
+        SimulationError,
         TakenBackError,
         WaitTimeoutError,
         WrongEngineError,
@@ -103,6 +104,8 @@ if TYPE_CHECKING:
     from kvctl.schemas.replication import HintsDocument
     from kvctl.schemas.settings import QuorumChange
     from kvctl.schemas.storage import NodeStorage, StorageDocument
+    from kvctl.sim.explore.search import simulate
+    from kvctl.sim.explore.simulation import RunOutcome, Simulation
     from kvctl_node import __version__
     from kvctl_node.causality.backup_restore import BackupObject
     from kvctl_node.causality.dvvset import ValueType
@@ -213,6 +216,7 @@ _EXPORTS = {
         "NameTakenError",
         "NewerFormatError",
         "NodeStartError",
+        "SimulationError",
         "TakenBackError",
         "WaitTimeoutError",
         "WrongEngineError",
@@ -220,6 +224,8 @@ _EXPORTS = {
     "kvctl.gateway.http.settings": ("HttpGatewaySettings",),
     "kvctl.gateway.settings": ("GatewaySettings",),
     "kvctl.paths": ("ClusterDirectory", "MadeAt"),
+    "kvctl.sim.explore.search": ("simulate",),
+    "kvctl.sim.explore.simulation": ("RunOutcome", "Simulation"),
     "kvctl.schemas.base": ("Document",),
     "kvctl.schemas.cluster": (
         "BlockedBy",
@@ -393,9 +399,12 @@ __all__ = [
     "RepairConfig",
     "Replicas",
     "Result",
+    "RunOutcome",
     "ScanGaps",
     "SetResult",
     "ShareChange",
+    "Simulation",
+    "SimulationError",
     "SlotDocument",
     "StorageConfig",
     "StorageDocument",
@@ -425,6 +434,7 @@ __all__ = [
     "__version__",
     "connect",
     "connect_async",
+    "simulate",
 ]
 
 

@@ -163,6 +163,13 @@ class MissedChangesError(KvctlError):
     exit_code = ExitCode.NO
 
 
+class SimulationError(KvctlError):
+    """A simulated test hangs, is not deterministic, or uses something that cannot be simulated."""
+
+    def __str__(self) -> str:
+        return f"{self.message}\nhint: {self.hint}" if self.hint else self.message
+
+
 class HomeError(KvctlError):
     """The home directory, the registry or a cluster directory is unusable (exit code 5)."""
 

@@ -14,11 +14,13 @@ from functools import cache, wraps
 from numbers import Integral, Real
 from pathlib import Path
 from types import NoneType, SimpleNamespace, UnionType
-from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Literal, ParamSpec, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from kvctl_node.errors import InvalidRequestError
 
 ClassT = TypeVar("ClassT", bound=type)
+Arguments = ParamSpec("Arguments")
+Result = TypeVar("Result")
 
 _SIMPLE_TYPES: dict[object, tuple[tuple[type, ...], str]] = {
     int: ((Integral,), "an integer"),
@@ -42,14 +44,16 @@ def check_argument_types(*, except_in: Collection[str] = ()) -> Callable[[ClassT
         for name, member in list(vars(cls).items()):
             is_public = name == "__init__" or not name.startswith("_")
             if is_public and inspect.isfunction(member) and name not in except_in:
-                setattr(cls, name, _checked(member))
+                setattr(cls, name, with_checked_arguments(member))
         return cls
 
     return decorate
 
 
 @cache  # An alias of a method remains the same object as the method.
-def _checked(method: Callable[..., Any]) -> Callable[..., Any]:
+def with_checked_arguments(method: Callable[Arguments, Result]) -> Callable[Arguments, Result]:
+    """Decorate a function so that it checks the types of its arguments."""
+
     @wraps(method)
     def checked(*arguments: Any, **options: Any) -> Any:
         signature = _signature(method)

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from kvctl.engine.base import Engine, EngineOptions
-from kvctl.errors import HomeError
+from kvctl.errors import HomeError, SimulationError
 from kvctl.paths import DEFAULT_ENGINE, check_selection, choose_cluster, cluster_directory
 from kvctl_node.errors import ConfigError, StoreError
 
@@ -68,6 +68,12 @@ def _selected_url(cluster: str | None) -> str | None:
     return selected if is_url and scheme in ENGINES and ENGINES[scheme].url else None
 
 
+def _is_simulated() -> bool:
+    from kvctl.client.client import simulated_connect  # noqa: PLC0415 - most commands need no client
+
+    return simulated_connect.get() is not None
+
+
 def connect(
     cluster: str | None = None,
     *,
@@ -105,6 +111,12 @@ def connect(
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
     home = check_selection(cluster, home)
+    if _is_simulated():
+        if _selected_url(cluster):
+            raise SimulationError("Cassandra cannot be simulated", hint="connect without a URL")
+        from kvctl.client import client  # noqa: PLC0415 - most commands need no client
+
+        return client.connect(timeout_s=timeout_s, dc=dc, level=level, remember=remember)
     engine = open_engine(EngineOptions(cluster, home=home, remember=remember))
     return engine.connect(timeout_s=timeout_s, dc=dc, level=level)
 
@@ -125,6 +137,8 @@ def connect_async(
     event loop, and awaiting it is optional. Close the client, or use `async with`.
     """
     home = check_selection(cluster, home)
+    if _is_simulated():
+        raise SimulationError("asyncio cannot be simulated", hint="use `kvctl.connect()`")
     engine = open_engine(EngineOptions(cluster, home=home, remember=remember))
     return engine.connect_async(timeout_s=timeout_s, dc=dc, level=level)
 

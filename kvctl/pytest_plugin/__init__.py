@@ -78,6 +78,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         type="bool",
         default=False,
     )
+    help = "Number of runs of every @kvctl.simulate test, instead of its own."
+    group.addoption("--kvctl-runs", metavar="COUNT", type=int, help=help)
+    help = "Seed of every @kvctl.simulate test, instead of its own."
+    group.addoption("--kvctl-seed", metavar="SEED", type=int, help=help)
     cassandra_options.add_options(parser)
 
 
@@ -97,8 +101,21 @@ def pytest_configure(config: pytest.Config) -> None:
     except TypeError as error:  # A native TOML table requires a string.
         raise pytest.UsageError(f'kvctl_start_timeout must be like "90s": {error}') from error
     _configured_transactions(config)
+    _configure_simulations(config)
     config.stash[RUNNING] = {}
     config.stash[SHARED] = SharedClusters(config.stash[RUNNING])
+
+
+def _configure_simulations(config: pytest.Config) -> None:
+    options = {name: config.getoption(f"kvctl_{name}") for name in ("runs", "seed")}
+    given = {name: value for name, value in options.items() if value is not None}
+    if given.get("runs", 1) < 1:
+        raise pytest.UsageError(f"--kvctl-runs must be a positive integer, not {given['runs']}")
+    if given:
+        from kvctl.sim.explore.search import overrides  # noqa: PLC0415 - loads the simulator
+
+        token = overrides.set(given)
+        config.add_cleanup(lambda: overrides.reset(token))
 
 
 def _configured_transactions(config: pytest.Config) -> TransactionMode:

@@ -16,12 +16,15 @@ import threading
 import traceback
 from collections.abc import Callable
 from contextvars import ContextVar, copy_context
+from types import FrameType
 from typing import Any
 
 from kvctl.sim.clock import SimulatedClock
 
 KILL_ATTEMPTS_MAX = 100
 """A crashed task that catches `TaskKilled` this many times is suspended forever."""
+_DEBUGGERS = frozenset({"bdb", "pdb", "pydevd"})
+"""A task that waits in one of these modules is at a breakpoint, and has not stalled."""
 
 current_task: ContextVar[Task | None] = ContextVar("current_task", default=None)
 
@@ -33,7 +36,7 @@ class TaskKilled(BaseException):
 class TaskStalled(Exception):
     """A task kept control for too long in real time."""
 
-    def __init__(self, name: str, stack: list[traceback.FrameSummary]) -> None:
+    def __init__(self, name: str, stack: list[tuple[FrameType, int]]) -> None:
         super().__init__(f"{name} did not return control to the simulator")
         self.name, self.stack = name, stack
 
@@ -152,9 +155,12 @@ class Task:
                 self._thread.start()
             else:
                 self._resumed.release()
-            if not self._yielded.acquire(timeout=self._stall_s or -1):
+            while not self._yielded.acquire(timeout=self._stall_s or -1):
                 frame = sys._current_frames().get(self._thread.ident or 0)
-                raise TaskStalled(self.name, traceback.extract_stack(frame) if frame else [])
+                stack = list(traceback.walk_stack(frame)) if frame else []
+                modules = (frame.f_globals.get("__name__") for frame, _ in stack)
+                if _DEBUGGERS.isdisjoint(modules):
+                    raise TaskStalled(self.name, stack)
         except BaseException:
             self._abandon()
             raise

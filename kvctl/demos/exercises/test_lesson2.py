@@ -1,43 +1,41 @@
-from functools import partial
-from types import SimpleNamespace
+"""These tests search for a failure in a simulated cluster. See `kvctl help simulate`."""
 
-import pytest
+import time
+from contextlib import suppress
+
 from lesson2_quorums import load_price, save_price
 
 import kvctl
 
 KEY = "price"
+CLUSTER = {"nodes": 4, "replicas": 3, "r": 1, "w": 1, "mode": "sloppy"}
+FAILURES = (kvctl.UnavailableError, kvctl.IndeterminateError, kvctl.ClusterUnreachableError)
 
 
-def client_at(cluster, node):
-    """Return a client that sends all of its requests through one node."""
-    client = cluster.client(timeout_s=2)
-    return SimpleNamespace(get=partial(client.get, via=node), put=partial(client.put, via=node))
+@kvctl.simulate(**CLUSTER, faults=["partition"])
+def test_no_customer_sees_a_stale_price(sim):
+    def shop(client):
+        save_price(client, KEY, 2)
+        time.sleep(0.1)
+        for _ in range(4):
+            # Siblings make a read fail, which is allowed. They are the subject of lesson 3.
+            with kvctl.connect() as customer, suppress(*FAILURES, kvctl.ConflictError):
+                price = load_price(customer, KEY)
+                assert price == 2, "a read missed an acknowledged write"
+
+    sim.client().put(KEY, "1")
+    sim.run(shop)
 
 
-@pytest.fixture(scope="module")
-def sides():
-    """Cut off one replica and the fallback node, and return a client for each side."""
-    with kvctl.Cluster(nodes=4, replicas=3, r=1, w=1, mode="sloppy") as cluster:
-        cluster.client().put(KEY, "1", w=3)
-        place = cluster.where(KEY)
-        first, *others = place.primaries
-        cluster.partition([first, *place.fallbacks], others)
-        cluster.wait("noticed")
-        yield SimpleNamespace(
-            minority=client_at(cluster, first), majority=client_at(cluster, others[0])
-        )
+@kvctl.simulate(**CLUSTER, faults=["node-crash"], runs=40)
+def test_the_shop_stays_open_while_a_node_is_down(sim):
+    def shop(client):
+        for _ in range(8):  # A request may fail at the moment of a crash.
+            with suppress(*FAILURES, kvctl.ConflictError):
+                save_price(client, KEY, 2)
+                return load_price(client, KEY)
+        raise AssertionError("saving and loading a price must work with one replica down")
 
-
-def test_the_majority_keeps_working_and_the_minority_reads_no_stale_price(sides):
-    save_price(sides.majority, KEY, 2)
-    assert load_price(sides.majority, KEY) == 2
-    with pytest.raises(kvctl.UnavailableError):
-        price = load_price(sides.minority, KEY)
-        pytest.fail(f"the minority read {price} after the price 2 was acknowledged")
-
-
-def test_the_minority_accepts_no_write_that_the_majority_would_miss(sides):
-    with pytest.raises(kvctl.UnavailableError):
-        save_price(sides.minority, KEY, 3)
-        pytest.fail("the minority acknowledged a price that no read on the other side can see")
+    sim.client().put(KEY, "1")
+    (outcome,) = sim.run(shop)
+    assert outcome.value == 2

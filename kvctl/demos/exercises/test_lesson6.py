@@ -1,6 +1,7 @@
-from types import SimpleNamespace
+"""These tests search for a failure in a simulated cluster. See `kvctl help simulate`."""
 
-import pytest
+from functools import partial
+
 from lesson6_account import withdraw
 
 import kvctl
@@ -8,33 +9,31 @@ import kvctl
 KEY = "account:ann"
 
 
-def balance(client):
-    return int(client.get(KEY).value)
+def withdraw_concurrently(sim, *amounts):
+    """Return the outcomes of withdrawals from a balance of 100, and the final balance."""
+    sim.client().put(KEY, "100")
+    outcomes = sim.run(*[partial(withdraw, key=KEY, amount=amount) for amount in amounts])
+    return outcomes, int(sim.client().get(KEY).value)
 
 
-def test_two_withdrawals_cannot_spend_the_same_money(client, interrupted):
-    client.put(KEY, "100")
-    slow = interrupted(lambda: withdraw(client, KEY, 70))
-    assert withdraw(slow, KEY, 70) is False, "the rival took the money after you read the balance"
-    assert balance(client) == 30
+@kvctl.simulate(linearizable=["account:"], faults=[], runs=20)
+def test_two_withdrawals_cannot_spend_the_same_money(sim):
+    outcomes, balance = withdraw_concurrently(sim, 70, 70)
+    assert {outcome.value for outcome in outcomes} == {True, False}, "exactly one must succeed"
+    assert balance == 30
 
 
-def test_a_withdrawal_that_loses_races_succeeds_if_money_remains(client, interrupted):
-    client.put(KEY, "100")
-    slow = interrupted(*[lambda: withdraw(client, KEY, 10)] * 3)
-    assert withdraw(slow, KEY, 70) is True, "try again after a failed condition"
-    assert balance(client) == 0
+@kvctl.simulate(linearizable=["account:"], faults=[], runs=20)
+def test_a_withdrawal_that_loses_races_succeeds_if_money_remains(sim):
+    outcomes, balance = withdraw_concurrently(sim, 20, 20, 20, 20, 20)
+    assert all(outcome.value for outcome in outcomes), "try again after a failed condition"
+    assert balance == 0
 
 
-def test_a_write_with_an_unknown_outcome_is_not_repeated(client, interrupted):
-    client.put(KEY, "100")
-    slow = interrupted(lambda: withdraw(client, KEY, 10))
-
-    def put_and_lose_the_response(*args, **options):
-        slow.put(*args, **options)
-        raise kvctl.IndeterminateError("the response was lost")
-
-    unlucky = SimpleNamespace(get=client.get, put=put_and_lose_the_response)
-    with pytest.raises(kvctl.IndeterminateError):
-        withdraw(unlucky, KEY, 40)
-    assert balance(client) == 50, "each of the two withdrawals must count exactly once"
+@kvctl.simulate(linearizable=["account:"], runs=100)
+def test_a_write_with_an_unknown_outcome_is_not_repeated(sim):
+    outcomes, balance = withdraw_concurrently(sim, 10, 10)
+    confirmed = sum(outcome.value is True for outcome in outcomes)
+    unknown = sum(not outcome.ok for outcome in outcomes)
+    assert balance <= 100 - 10 * confirmed, "a confirmed withdrawal was not subtracted"
+    assert balance >= 100 - 10 * (confirmed + unknown), "too much was subtracted"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -12,25 +13,39 @@ import pytest
 from kvctl.demos.command_executor import run_in_process
 
 SOLUTIONS = sorted((Path(__file__).parent / "course_solutions").glob("*.py"))
-MISTAKES = {
-    "first": [
-        ("if node not in found:", "if True:"),
-        (', mode="strict"', ""),
-        (", context=result.context", ""),
-        ("local.records.items() ^ remote", "local.records.items() - remote"),
-        ("sign = -1 if amount < 0 else 1", "sign = 1"),
-        ("except kvctl.ConditionFailedError", "except kvctl.StoreError"),
-    ],
-    "second": [
-        ('bisect_left(self.tokens, (position(key), ""))', "position(key) % len(self.tokens)"),
-        ("r=2", "r=1"),
-        ("context=result.context", "blind=True"),
-        ("local.hash == remote.hash", "False"),
-        ("max(self.subtotals.get(entry, 0), subtotal)", "self.subtotals.get(entry, 0) + subtotal"),
-        ("continue", "return False"),
-    ],
-}
-"""Sets of tempting wrong answers: one edit to the solution of each lesson."""
+MISTAKES = [
+    (1, "if node not in found:", "if True:"),
+    (1, 'bisect_left(self.tokens, (position(key), ""))', "position(key) % len(self.tokens)"),
+    (2, 'r=2, mode="strict"', "r=2"),
+    (2, 'w=2, mode="strict"', "w=2"),
+    (2, "r=2", "r=1"),
+    (2, "w=2", "w=1"),
+    (2, "r=2", "r=3"),
+    (2, "w=2", "w=3"),
+    (3, ", context=result.context", ""),
+    (3, "context=result.context", "blind=True"),
+    (3, "result.context", "client.get(key).context"),
+    (4, "local.records.items() ^ remote", "local.records.items() - remote"),
+    (4, "local.hash == remote.hash", "False"),
+    (5, "sign = -1 if amount < 0 else 1", "sign = 1"),
+    (5, "max(self.subtotals.get(entry, 0), subtotal)", "self.subtotals.get(entry, 0) + subtotal"),
+    (6, "except kvctl.ConditionFailedError", "except kvctl.StoreError"),
+    (6, "continue", "return False"),
+    (6, "while True", "for _ in range(3)"),
+    (6, "account.revision", "client.get(key).revision"),
+    (6, "continue", "continue\n        except kvctl.IndeterminateError: return False"),
+    (6, "continue", "continue\n        except kvctl.IndeterminateError: return True"),
+    (7, ", if_revision=current.revision", ""),
+    (7, "decisions[transfer_id] = accepted", 'account["decisions"] = {transfer_id: accepted}'),
+    (7, "decisions[transfer_id] = accepted", "if accepted: decisions[transfer_id] = True"),
+    (
+        7,
+        "debited =",
+        "if transfer_id.encode() in client.get(source).value: return True\n    debited =",
+    ),
+    (7, "continue", "continue\n        except kvctl.IndeterminateError: pass"),
+]
+"""Tempting wrong answers: a lesson, and one edit to its solution."""
 
 
 @pytest.fixture
@@ -39,35 +54,62 @@ def course(tmp_path):
     return tmp_path
 
 
-def run_tests(course):
+def run_tests(course, *options):
     """Return whether each test passed, by lesson."""
-    command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "--junitxml=report.xml"]
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-q",
+        "--tb=short",
+        "--junitxml=report.xml",
+        *options,
+    ]
     output = subprocess.run(command, cwd=course, capture_output=True, text=True, check=False).stdout
     print(output)
     results = {}
     for case in ElementTree.parse(course / "report.xml").iter("testcase"):
         assert case.find("error") is None and case.find("skipped") is None
         results.setdefault(case.get("classname"), []).append(case.find("failure") is None)
-    assert len(results) == len(SOLUTIONS) == 6
     return results
 
 
-def test_every_test_fails_on_the_starters(course):
-    assert [lesson for lesson, passed in run_tests(course).items() if any(passed)] == []
+def test_every_lesson_fails_on_its_starter(course):
+    assert [all(passed) for passed in run_tests(course).values()] == [False] * 7
 
 
-def test_every_test_passes_on_the_solutions(course):
+@pytest.mark.parametrize("options", [["--kvctl-runs=5"], pytest.param([], marks=pytest.mark.long)])
+def test_every_test_passes_on_the_solutions(course, options):
     for solution in SOLUTIONS:
         (course / solution.name).write_text(solution.read_text())
-    assert [lesson for lesson, passed in run_tests(course).items() if not all(passed)] == []
+    assert [all(passed) for passed in run_tests(course, *options).values()] == [True] * 7
 
 
-@pytest.mark.parametrize("name", MISTAKES)
-def test_every_lesson_catches_a_tempting_mistake(course, name):
-    for solution, (right, wrong) in zip(SOLUTIONS, MISTAKES[name], strict=True):
+@pytest.mark.parametrize(
+    "mistakes",
+    [
+        [mistake for mistake in MISTAKES if mistake[0] in (1, 4, 5)],
+        pytest.param(MISTAKES, marks=pytest.mark.long),
+    ],
+)
+def test_every_tempting_mistake_is_caught(course, mistakes):
+    for number, (lesson, right, wrong) in enumerate(mistakes):
+        solution, module = SOLUTIONS[lesson - 1], f"mistake{number}"
         assert right in solution.read_text()
-        (course / solution.name).write_text(solution.read_text().replace(right, wrong))
-    assert [lesson for lesson, passed in run_tests(course).items() if all(passed)] == []
+        (course / f"{module}.py").write_text(solution.read_text().replace(right, wrong))
+        tests = (course / f"test_lesson{lesson}.py").read_text()
+        (course / f"test_{module}.py").write_text(tests.replace(solution.stem, module))
+    results = run_tests(course, *(f"test_mistake{number}.py" for number in range(len(mistakes))))
+    verdicts = zip(mistakes, results.values(), strict=True)
+    assert [mistake for mistake, passed in verdicts if all(passed)] == []
+
+
+def test_pytest_options_replace_the_runs_and_the_seed(course):
+    def report(*options):
+        run_tests(course, "test_lesson7.py", "-x", "--kvctl-runs=3", *options)
+        return re.search(r'Run 1 of 3 .*?replay="(\d+)', (course / "report.xml").read_text(), re.S)
+
+    assert report()[1] != report("--kvctl-seed=1")[1]
 
 
 def test_writing_the_exercises_again_keeps_a_students_work(course):

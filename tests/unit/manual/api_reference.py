@@ -45,7 +45,16 @@ LEADING_NAMES = (
     *("connect_async", "AsyncClient", "Batch"),
 )
 """The names that most programs use, which precede the exceptions and the fixtures."""
-MAIN_NAMES = (*LEADING_NAMES, "Version", "Pending", "Home", "check", "History", "Verdict")
+MAIN_NAMES = (
+    *LEADING_NAMES,
+    *("simulate", "Simulation", "RunOutcome"),
+    "Version",
+    "Pending",
+    "Home",
+    "check",
+    "History",
+    "Verdict",
+)
 """The names that have a section and whose methods are public. Other types only carry data."""
 TYPE_GROUPS = {
     "Request types": ("kvctl.client",),

@@ -55,7 +55,7 @@ PAGE_GROUPS = {
     "assignments glossary",
     "Operations": "install commands dashboard settings membership data-centers upgrade "
     "performance troubleshooting coming-from",
-    "Observability and testing": "testing check scenarios monitoring",
+    "Observability and testing": "testing simulate check scenarios monitoring",
     "Integration": "python scripts json records redis http cassandra protocol",
 }
 """The sections of the `index` page."""

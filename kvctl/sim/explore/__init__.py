@@ -1,0 +1,14 @@
+"""`kvctl.simulate`, which searches for the interleaving and faults that break application code.
+
+A run is a function of its seed, which determines all timing, and of its list of faults. The search
+draws the faults while a run executes, and shrinks a failure by replaying it with fewer of them.
+
+* `search`: the decorator, which repeats, checks and shrinks runs.
+* `simulation`: the `sim` object that a test receives.
+* `run`: one execution of a test, with its limits and the points at which faults strike.
+* `schedule`: the choice of faults, and the text that replays them.
+* `cluster`: node crashes, network partitions, and the wait for convergence.
+* `traced_client`: the real client, with each request reported to the run.
+* `timeline`: the report of a failed run.
+* `patches`: simulated time and randomness for application code.
+"""

@@ -1,0 +1,140 @@
+"""The `sim` object that a simulated test receives, and the outcomes of its functions."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from kvctl.client.client import DEFAULT_TIMEOUT_S, Client
+from kvctl.errors import ClusterUnreachableError, SimulationError
+from kvctl.sim.explore.cluster import CONVERGENCE_TIMEOUT_S
+from kvctl.sim.explore.run import Run, actor_of
+from kvctl.sim.explore.timeline import short_repr
+from kvctl.sim.explore.traced_client import TracedClient
+from kvctl.sim.tasks import Signal
+from kvctl_node.errors import IndeterminateError, UnavailableError
+
+__tracebackhide__ = True
+
+AVAILABILITY_ERRORS = (UnavailableError, IndeterminateError, ClusterUnreachableError)
+
+
+@dataclass(frozen=True)
+class RunOutcome:
+    """How one function of `Simulation.run` ended."""
+
+    value: Any = None
+    """The function's return value, or None if it did not return."""
+    error: BaseException | None = None
+    """The `UnavailableError`, `IndeterminateError` or `ClusterUnreachableError` that it raised."""
+    crashed: bool = False
+    """Whether the simulator crashed the function."""
+
+    @property
+    def ok(self) -> bool:
+        """Whether the function returned."""
+        return self.error is None and not self.crashed
+
+
+class Simulation:
+    """A new, empty simulated cluster, which `simulate` passes to each run of a test."""
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+
+    def client(
+        self,
+        *,
+        timeout_s: float = DEFAULT_TIMEOUT_S,
+        dc: str | None = None,
+        level: str | None = None,
+    ) -> Client:
+        """Create a client to set up or check data. No faults occur outside `run`.
+
+        `timeout_s`, `dc` and `level` are as in `connect`.
+        """
+        return TracedClient(self._run, timeout_s=timeout_s, dc=dc, level=level)
+
+    def run(self, *functions: Callable[..., object]) -> list[RunOutcome]:
+        """Run functions concurrently under faults, then heal the cluster and let it converge.
+
+        An exception other than those of `RunOutcome.error` fails the test.
+
+        Args:
+            functions: Blocking functions. Each is passed its own client, unless it takes no
+                positional arguments.
+
+        Returns:
+            The outcome of each function, in the same order.
+        """
+        run, caller = self._run, actor_of(self._run)
+        if caller.number:
+            caller.abort(SimulationError("`sim.run` cannot be called from one of its functions"))
+        if not functions or not all(map(callable, functions)):
+            hint = "pass each function without calling it, as in `sim.run(checkout, checkout)`"
+            caller.abort(SimulationError("`sim.run` takes one or more functions", hint=hint))
+        with caller.step({}):
+            self._converge()
+            run.inject_initial_fault()
+            ended = Signal(run.cluster.time)
+            tasks = [
+                run.spawn(
+                    name, partial(self._call, function), AVAILABILITY_ERRORS, ended.notify
+                ).task
+                for name, function in zip(_names(functions), functions, strict=True)
+            ]
+            while not all(task.done for task in tasks):
+                ended.wait(run.limits.timeout_s)
+            self._converge()
+        return [RunOutcome(task.result, task.error, task.crashed) for task in tasks]
+
+    def _call(self, function: Callable[..., object]) -> object:
+        actor = actor_of(self._run)
+        actor.think()
+        result = function(self.client()) if _takes_client(function) else function()
+        reject_suspended(result)
+        if result is not None and not actor.task.crashed:
+            self._run.record(actor.task.name, f"returns {short_repr(result)}")
+        return result
+
+    def _converge(self) -> None:
+        run = self._run
+        left_s = run.deadline_s - run.cluster.time_s
+        run.deadline_s += 2 * CONVERGENCE_TIMEOUT_S
+        if not run.cluster.converge(run.driver.sleep):
+            hint = "this is a bug in kvctl; please report it with this test"
+            actor_of(run).abort(SimulationError("the cluster did not converge", hint=hint))
+        run.deadline_s = run.cluster.time_s + left_s
+
+
+def reject_suspended(result: object) -> None:
+    """Raise `SimulationError` if a call returned a coroutine or generator instead of running."""
+    if inspect.iscoroutine(result) or inspect.isgenerator(result):
+        result.close()
+    elif not inspect.isasyncgen(result):
+        return
+    raise SimulationError(
+        "asyncio and generator functions cannot be simulated",
+        hint="use ordinary functions and the blocking client",
+    )
+
+
+def _takes_client(function: Callable[..., object]) -> bool:
+    try:
+        inspect.signature(function).bind_partial(None)
+    except (TypeError, ValueError):
+        return False
+    return True
+
+
+def _names(functions: Sequence[Callable[..., object]]) -> list[str]:
+    """Return the functions' names. Duplicates get their position as a suffix."""
+    targets = [item.func if isinstance(item, partial) else item for item in functions]
+    names = [getattr(target, "__name__", type(target).__name__).strip("<>") for target in targets]
+    return [
+        f"{name}#{number}" if names.count(name) > 1 else name
+        for number, name in enumerate(names, 1)
+    ]

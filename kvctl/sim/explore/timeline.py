@@ -1,0 +1,139 @@
+"""The record of a run's requests and faults, and its rendering as a short report."""
+
+from __future__ import annotations
+
+import os
+import reprlib
+import sys
+import traceback
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from types import FrameType
+
+from kvctl.client.request import Page
+from kvctl.client.results import GetResult, IncrementResult, PutResult
+from kvctl.text.plural import pluralize
+
+ROWS_MAX = 16
+FAULT = "FAULT"
+_LIBRARIES = sys.stdlib_module_names - {"test"} | {"kvctl", "kvctl_node", "_pytest", "pluggy"}
+
+
+@dataclass
+class Event:
+    """One row of a timeline."""
+
+    time_s: float
+    actor: str
+    text: str
+    location: str = ""
+    result: str = ""
+    duration_s: float = 0.0
+    count: int = 1
+
+
+class _ShortRepr(reprlib.Repr):
+    def __init__(self) -> None:
+        super().__init__()
+        self.maxstring = 44
+
+    def repr_bytes(self, value: bytes, level: int) -> str:
+        return self.repr_str(value.decode(errors="replace"), level)
+
+    def repr_instance(self, value: object, level: int) -> str:
+        # Another object's repr could contain its address, which differs on replay.
+        is_plain = value is None or isinstance(value, bool | float)
+        return repr(value) if is_plain else f"<{type(value).__name__}>"
+
+
+short_repr = _ShortRepr().repr
+
+
+def is_application(module: str) -> bool:
+    """Return whether a module is outside kvctl, pytest and the standard library."""
+    return module.partition(".")[0] not in _LIBRARIES
+
+
+def locate(frames: Iterable[tuple[FrameType, int]]) -> str:
+    """Return the file and line of the first frame that belongs to the application."""
+    for frame, line in frames:
+        if is_application(frame.f_globals.get("__name__", "")):
+            return f"{os.path.basename(frame.f_code.co_filename)}:{line}"  # noqa: PTH119 - faster
+    return ""
+
+
+def locate_caller() -> str:
+    """Return the application's line that is executing."""
+    return locate(traceback.walk_stack(sys._getframe()))
+
+
+def locate_error(error: BaseException) -> str:
+    """Return the application's line at which `error` was raised."""
+    return locate(reversed(list(traceback.walk_tb(error.__traceback__))))
+
+
+def describe_result(result: object) -> str:
+    """Summarize what a request returned or raised."""
+    if isinstance(result, Page):
+        return pluralize(len(result.entries), "key")
+    if isinstance(result, IncrementResult):
+        return str(result.total)
+    if isinstance(result, GetResult):
+        values = [
+            short_repr(version.value if version.elements is None else set(version.elements))
+            for version in result.siblings
+        ]
+        text = f"siblings {', '.join(values)}" if len(values) > 1 else "".join(values)
+        text, nodes = text or "not found", result.replied
+    elif isinstance(result, PutResult):
+        text, nodes = "ok", result.acked
+    else:
+        return type(result).__name__
+    if result.revision is None:
+        return f"{text} [{','.join(sorted(nodes))}]"
+    return f"{text}, revision {result.revision}"
+
+
+def render(events: Sequence[Event], *, in_full: bool) -> list[str]:
+    """Return the lines of a timeline. Unless `in_full`, there are at most `ROWS_MAX`."""
+    rows = list(events) if in_full else _merge_repeats(events)
+    kept = set(range(len(rows))) if in_full else _select(rows)
+    actor_width = max(len(rows[index].actor) for index in kept)
+    location_width = max(len(rows[index].location) for index in kept)
+    lines = []
+    for index, row in enumerate(rows):
+        if index in kept:
+            text = f"{row.text} -> {row.result}" if row.result else row.text
+            text += f" after {row.duration_s:.1f}s" if row.duration_s >= 0.5 else ""
+            text += f" ({row.count} times)" if row.count > 1 else ""
+            source = f"{row.actor:{actor_width}}  {row.location:{location_width}}"
+            lines.append(f"{row.time_s:7.3f}s  {source}  {text}")
+        elif index + 1 in kept:
+            lines.append("     ...")
+    return lines
+
+
+def _merge_repeats(events: Sequence[Event]) -> list[Event]:
+    rows: list[Event] = []
+    latest: dict[str, Event] = {}
+    for event in events:
+        last = latest.get(event.actor)
+        call = event.text, event.location, event.result
+        if last and event.result and call == (last.text, last.location, last.result):
+            last.count += 1
+            continue
+        if event.actor == FAULT:
+            latest.clear()
+        latest[event.actor] = replace(event)
+        rows.append(latest[event.actor])
+    return rows
+
+
+def _select(rows: Sequence[Event]) -> set[int]:
+    """Return the rows that are nearest to a fault or to the end, leaving room to mark the gaps."""
+    anchors = [index for index, row in enumerate(rows) if row.actor == FAULT] + [len(rows) - 1]
+    ranked = sorted(range(len(rows)), key=lambda index: min(abs(index - at) for at in anchors))
+    kept = ranked[:ROWS_MAX]
+    while len(kept) + sum(index - 1 not in kept for index in kept if index) > ROWS_MAX:
+        kept.pop()
+    return set(kept)

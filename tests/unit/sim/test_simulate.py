@@ -1,0 +1,214 @@
+"""`kvctl.simulate`, used as an application's tests use it."""
+
+import functools
+import gc
+import itertools
+import os
+import random
+import secrets
+import subprocess
+import sys
+import threading
+import time
+import uuid
+import weakref
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from time import monotonic
+
+import pytest
+
+import kvctl
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl.sim.driver import Driver
+from kvctl.sim.hosts import WALL_START_MS
+from tests.support.buggy_programs import PROGRAMS, search
+
+
+def write(client):
+    client.put("k", "v")
+
+
+def simulate(*functions, runs=1, **options):
+    """Run the functions, and return the outcomes of every execution."""
+    outcomes = []
+    kvctl.simulate(runs=runs, **options)(lambda sim: outcomes.extend(sim.run(*functions)))()
+    return outcomes
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_bug_is_found_shrunk_and_replayed_and_its_fix_passes(name) -> None:
+    _, *timeline, last = search(name).splitlines()
+    assert len(timeline) <= 16
+    assert "buggy_programs.py:" in timeline[-1]
+    replay = last.split('"')[1]
+    assert search(name, replay=replay, runs=1).splitlines()[-1].split() == timeline[-1].split()
+    for fault in replay.split()[1:]:
+        assert "replayed" not in (search(name, replay=replay.replace(fault, ""), runs=1) or "")
+    assert search(name, fixed=True, replay=replay, runs=5) is None
+
+
+@pytest.mark.long
+def test_reports_do_not_depend_on_the_hash_seed(request) -> None:
+    code = "from tests.support.buggy_programs import *; print(*map(search, PROGRAMS))"
+    first, second = (
+        subprocess.check_output(
+            [sys.executable, "-c", code],
+            env={**os.environ, "PYTHONHASHSEED": seed},
+            cwd=request.config.rootpath,
+        )
+        for seed in "12"
+    )
+    assert first == second
+
+
+@pytest.mark.parametrize("batched", [False, True])
+@pytest.mark.parametrize(
+    ("fault", "expected"),
+    [
+        ("lost-request", (False, True, False)),
+        ("lost-reply", (False, True, True)),
+        ("app-crash", (True, False, False)),
+        ("app-crash:1s", (True, False, True)),
+        ("app-pause:6s", (False, False, True)),
+    ],
+)
+def test_outcome_of_each_fault(fault, expected, batched) -> None:
+    def write_in_batch(client):
+        with client.batch() as batch:
+            pending = batch.put("k", "v")
+        pending.result()
+
+    @kvctl.simulate(runs=1, replay=f"0 1.1:{fault}")
+    def test(sim):
+        (outcome,) = sim.run(write_in_batch if batched else write)
+        is_unknown = isinstance(outcome.error, kvctl.IndeterminateError)
+        seen.append((outcome.crashed, is_unknown, sim.client().get("k").found))
+
+    seen = []
+    test()
+    assert seen[0] == expected
+
+
+@pytest.mark.slow
+class TestBesidePytestFeatures:
+    @pytest.mark.parametrize("fault", ["partition", "node-crash"])
+    def test_replicas_have_converged_after_run(self, fault) -> None:
+        @kvctl.simulate(r=1, w=1, faults=[fault], runs=12)
+        def test(sim):
+            outcomes = sim.run(*[lambda client: client.increment("k")] * 3)
+            assert not any(outcome.crashed for outcome in outcomes)
+            (total,) = {sim.client().get("k", via=node).total for node in ("n1", "n2", "n3")}
+            assert total >= sum(outcome.ok for outcome in outcomes)
+
+        test()
+
+    @kvctl.simulate(runs=1)
+    @pytest.mark.parametrize("value", [7])
+    def test_method_gets_fixtures_and_parameters(self, tmp_path, sim, value) -> None:
+        assert sim.run(lambda: (value, tmp_path.is_dir()))[0].value == (7, True)
+
+
+@dataclass
+class Order:
+    created: datetime = field(default_factory=datetime.now)
+
+
+def back_off(sleep=time.sleep):
+    sleep(20)
+
+
+def test_time_and_randomness_are_simulated_only_inside_a_run() -> None:
+    def observe():
+        started_s = monotonic()
+        back_off()
+        assert monotonic() - started_s == pytest.approx(20)
+        for now_s in time.time(), datetime.now(UTC).timestamp(), Order().created.timestamp():
+            assert now_s == pytest.approx(WALL_START_MS / 1000 + 20, abs=1)
+        return uuid.uuid4(), secrets.token_hex(), random.random()
+
+    def state():
+        return time.sleep, monotonic, back_off.__defaults__, datetime.now, random.getstate()
+
+    before = state()
+    first, replayed, second = simulate(observe, runs=2, faults=[])
+    assert first == replayed != second
+    assert state() == before
+
+
+def poll_forever():
+    while True:
+        with suppress(BaseException):
+            time.sleep(0.5)
+
+
+def spin():
+    while True:
+        pass
+
+
+async def coroutine():
+    pass
+
+
+def unavailable():
+    raise kvctl.UnavailableError("always")
+
+
+cached_client = functools.cache(kvctl.connect)
+numbers = itertools.count()
+
+
+@pytest.mark.parametrize(
+    ("function", "options", "message"),
+    [
+        (poll_forever, {"timeout_s": 2}, "poll_forever did not finish within 2 simulated"),
+        (poll_forever, {"steps_max": 3}, "within 3 requests"),
+        pytest.param(spin, {"stall_s": 1}, "simulator at test_simulate.py", marks=pytest.mark.slow),
+        (lambda: threading.Thread().start(), {}, "cannot start a thread"),
+        (coroutine, {}, "asyncio"),
+        (lambda: write(kvctl.connect_async()), {}, "asyncio"),
+        (unavailable, {}, "no function completed"),
+        (lambda: write(cached_client()), {}, "outside the run that created it"),
+        (lambda client: client.get(str(next(numbers))), {}, "differently on replay"),
+        (None, {}, "takes one or more functions"),
+    ],
+)
+def test_code_that_cannot_be_simulated_gets_an_error(function, options, message) -> None:
+    with pytest.raises(kvctl.SimulationError, match=message):
+        simulate(function, **options)
+
+
+def test_client_of_another_cluster_is_refused() -> None:
+    other = Driver(SimulatedCluster(partitions=8), 0).client("other")
+    with pytest.raises(kvctl.SimulationError, match="client of a real cluster"):
+        simulate(lambda: write(other))
+    assert not other.get("k").found
+
+
+def test_other_exceptions_fail_the_test_with_a_short_report() -> None:
+    def divide(client):
+        return len([client.get(str(number)) for number in range(30)]) / 0
+
+    with pytest.raises(ZeroDivisionError) as failure:
+        simulate(divide)
+    assert len(failure.value.__notes__[0].splitlines()) == 18
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"runs": 0}, {"nodes": "3"}, {"faults": ["fire"]}, {"replay": "1 1.1:node-crash:1s:n9"}],
+)
+def test_invalid_arguments_are_rejected(options) -> None:
+    with pytest.raises(kvctl.InvalidRequestError):
+        kvctl.simulate(**options)
+
+
+@pytest.mark.slow
+def test_finished_runs_are_freed() -> None:
+    clients = weakref.WeakSet()
+    simulate(lambda client: (clients.add(client), write(client)), runs=6, faults=["app-crash"])
+    gc.collect()
+    assert len(clients) <= 1  # The last thread may not have exited yet.
