@@ -172,11 +172,12 @@ class Connection:
             return None
         replies = decode_replies(frame)
         self.backlog_bytes = 0
-        response_count = sum(
-            [len(reply.ids) if type(reply) is PutsDone else 1 for reply in replies]
-        )
+        left = self.in_flight - len(replies)
+        for reply in replies:
+            if type(reply) is PutsDone:
+                left -= len(reply.ids) - 1
         # Clamp at zero, because an abandoned attempt has already been subtracted.
-        self.in_flight = max(0, self.in_flight - response_count)
+        self.in_flight = max(0, left)
         return replies
 
     def read_monitor(self) -> str:
@@ -206,7 +207,7 @@ class Connection:
         """Send the queued requests until none is left or the channel would block."""
         assert self.channel is not None
         while self.unsent:
-            count = self._count_for_frame()
+            count = 1 if len(self.unsent) == 1 else self._count_for_frame()
             frame = encode_frame([pending.request for pending in self.unsent[:count]])
             if not self.channel.send(frame):
                 self.is_send_blocked = True

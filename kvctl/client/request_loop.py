@@ -261,6 +261,16 @@ class RequestLoop:
         wait_s = self._sweep_at - self.monotonic() if blocks and not self._completed else 0.0
         ready = self._transport.wait(int(wait_s * 1000) + 1 if wait_s > 0.0 else 0)
         now = self.monotonic()
+        if ready:
+            self._read(ready, now)
+        if now >= self._sweep_at:
+            self._sweep(now)
+            self._sweep_at = now + SWEEP_INTERVAL_S
+        if self._completed:
+            self._run_callbacks()
+
+    def _read(self, ready: Iterable[int], now: float) -> None:
+        """Handle the replies on the ready descriptors, and then the broken connections."""
         changed: list[Connection] = []
         for descriptor in ready:
             connection = self._group.by_descriptor.get(descriptor)
@@ -277,10 +287,6 @@ class RequestLoop:
             if failure:
                 self._drain(connection, now)
                 self._on_connection_lost(connection, failure, now)
-        if now >= self._sweep_at:
-            self._sweep(now)
-            self._sweep_at = now + SWEEP_INTERVAL_S
-        self._run_callbacks()
 
     def _extend_unsent_deadlines(self, now: float) -> None:
         """Extend the deadlines of unsent requests by the time that the loop was not running.

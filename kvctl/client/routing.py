@@ -242,6 +242,8 @@ def _least_busy(replicas: Sequence[Connection], rotation: int) -> Connection:
     """Return the replica with the fewest outstanding requests. `rotation` breaks ties."""
     best = replicas[rotation % len(replicas)]
     fewest = best.outstanding
+    if not fewest:
+        return best
     for replica in replicas:
         if (count := replica.outstanding) < fewest:
             best, fewest = replica, count

@@ -14,6 +14,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
+from msgspec.structs import replace
+
 from kvctl.client.connection import ConnectionState
 from kvctl.client.request import Driver, Pending, PendingProbe
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
@@ -55,6 +57,8 @@ class TopologyRefresher:
         """Whether a node has reported that the cluster has enabled counters and sets."""
         self._refresh_due_at = 0.0
         self._has_completed = False
+        self._description: Description | None = None
+        """The description that the router and the connections match, without its ID."""
         self._stale_at = self._loop.monotonic() + STALE_AFTER_S
         self._last_request: Pending | None = None
         """The latest topology request, or None if the refresher has not been started."""
@@ -93,6 +97,7 @@ class TopologyRefresher:
     def on_connection_lost(self, now: float) -> None:
         """Adopt the nodes in `cluster.json`, and bring the next refresh forward."""
         self._refresh_due_at = min(self._refresh_due_at, now + REFRESH_AFTER_FAILURE_S)
+        self._description = None
         if seeds := self._seed_nodes():
             endpoints = {spec.name: spec.client_endpoint for spec in seeds}
             self._set_nodes(endpoints, {spec.name: spec.dc for spec in seeds}, now)
@@ -138,12 +143,16 @@ class TopologyRefresher:
             return
         self.accepts_expiry = self.accepts_expiry or reply.expiry
         self.accepts_data_types |= reply.data_types
+        router, description = self._loop.router, replace(reply, id=0)
+        if description == self._description and router.connections.keys() == reply.clients.keys():
+            return  # Decoding the ring and refilling the router's cache take milliseconds.
         try:
             topology = decode_topology(reply)
         except ProtocolError:
             return  # A node that cannot describe the ring can still serve requests.
         self._set_nodes(topology.clients, reply.centers, pending.finished_at)
-        self._loop.router.set_topology(topology)
+        router.set_topology(topology)
+        self._description = description
 
     def _set_nodes(self, endpoints: Mapping[str, str], dcs: Mapping[str, str], now: float) -> None:
         """Add, move and drop connections to match `endpoints`. Open connections are left alone."""
