@@ -15,6 +15,7 @@ PADDING reserves the space. If the system does not allow this, the child execute
 
 from __future__ import annotations
 
+import argparse
 import gc
 import json
 import os
@@ -37,6 +38,7 @@ def main() -> int:
     requests = json.load(sys.stdin)  # Unlike msgspec, `json` preserves paths that are not UTF-8.
     with suppress(StoreError):  # Each node reports a bad configuration itself.
         initial_topology(load_config(Path(sys.argv[1], "cluster.json")))  # The result is cached.
+    argparse.ArgumentParser()  # The first parser imports several more modules.
     gc.freeze()
     gc.enable()
     # The children wait for the end of this pipe. Running nodes would slow down the remaining forks,

@@ -23,6 +23,8 @@ from kvctl_node.protocol.status import NodeSnapshot
 
 _REQUEST_TIMEOUT_S = 0.25
 """The timeout for one round of status queries. A node that is starting is retried in the next."""
+_TIMEOUT_PER_NODE_S = 0.05
+"""Many starting nodes get a longer round, because all of them must respond within the same one."""
 _POLL_INTERVAL_S = 0.02
 _UNSYNCED_STATES = ("rebuilding", JOINING)
 """The states in which a node may not know the current membership."""
@@ -46,7 +48,8 @@ def wait_until_ready(
     """
     awaited_names = list(awaited)
     # Do not shorten the last round, because busy nodes would then appear unresponsive.
-    round_s = min(_REQUEST_TIMEOUT_S, max(0.01, timeout_s))
+    round_s = max(_REQUEST_TIMEOUT_S, _TIMEOUT_PER_NODE_S * len(awaited_names))
+    round_s = min(round_s, max(0.01, timeout_s))
     with AdminConnections(config, directory.keys) as connections:
         for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
             running = _running(directory, processes, awaited_names)

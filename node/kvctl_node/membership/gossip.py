@@ -61,17 +61,22 @@ class Gossip:
         return encode_digest(self.members.values())
 
     def on_digest(
-        self, entries: Sequence[DigestEntry], now_s: float, rng: random.Random
+        self,
+        entries: Sequence[DigestEntry],
+        now_s: float,
+        rng: random.Random,
+        *,
+        complete: bool = True,
     ) -> GossipReply:
         """Build the reply to a digest.
 
         The reply contains the deltas that the sender lacks, and requests those that this node
-        lacks.
+        lacks. Unless the digest is `complete`, the reply covers only the listed members.
         """
         listed = {entry.member for entry in entries}
         unlisted = [
             DigestEntry(identifier, 0, 0, 0)
-            for identifier in self.members
+            for identifier in (self.members if complete else ())
             if identifier not in listed
         ]
         local_records = [

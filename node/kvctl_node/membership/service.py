@@ -20,7 +20,7 @@ from typing import Any
 
 from kvctl_node.config import ClusterConfig
 from kvctl_node.membership.cluster_clock import ClusterClock
-from kvctl_node.membership.digest import DigestEntry, decode_digest
+from kvctl_node.membership.digest import DigestEntry, decode_digest, encode_digest
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.membership.gossip import Gossip, is_newer
@@ -39,6 +39,8 @@ INDIRECT_CHECK_PEERS = 3
 """The number of live peers to query about a member that cannot be probed directly."""
 PUSH_TARGETS_MAX = 8
 """The most peers that a new observation is pushed to. The others learn it through gossip."""
+FULL_GREETING_PEERS_MAX = 10
+"""With more peers than this, two nodes that meet exchange only their own records."""
 PING_PAUSE_S = 0.001
 """The minimum delay between return pings, which limits them to one per turn."""
 
@@ -226,7 +228,7 @@ class MembershipService:
         """Probe a newly connected peer immediately and start a gossip exchange with it."""
         if peer in self.detector.members:
             self._probe(peer, now, pause_s=0.0)
-            self.send_digest(peer)
+            self._greet(peer)
 
     def probe_all(self, now: Instant) -> None:
         """Probe every peer to announce that this node is responding again. Each peer then probes
@@ -325,7 +327,7 @@ class MembershipService:
             return False
         came_back = self.liveness.on_probe_response(sender, message.sequence, now)
         if came_back:
-            self.send_digest(sender)
+            self._greet(sender)
             self._evaluate([sender], now)
         return came_back
 
@@ -336,7 +338,7 @@ class MembershipService:
         """
         member = self.gossip.get_member(sender)
         if member.generation != message.generation:
-            self.send_digest(sender)
+            self._greet(sender)
         else:
             member.apply_heartbeat(message.heartbeat, now.monotonic_s)
 
@@ -349,18 +351,32 @@ class MembershipService:
 
     # ------------------------------------------------------------ gossip
 
-    def send_digest(self, peer: str) -> None:
-        """Start a gossip exchange with a peer."""
-        member, entries = self.gossip.get_member(peer), self.gossip.digest()
+    def _greet(self, peer: str) -> None:
+        """Start a gossip exchange with a peer that has just connected, returned or restarted.
+
+        At startup, every pair of nodes does this, so full digests would cost cubic time in total.
+        """
+        if len(self.liveness.peers) <= FULL_GREETING_PEERS_MAX:
+            self.send_digest(peer)
+        elif GossipDigest not in map(type, self._outbox.to_peers.get(peer, ())):
+            self.send_digest(peer, complete=False)
+
+    def send_digest(self, peer: str, *, complete: bool = True) -> None:
+        """Start a gossip exchange about all members, or only about this node and the peer."""
+        member = self.gossip.get_member(peer)
+        entries = self.gossip.digest() if complete else encode_digest((self.gossip.own, member))
         epoch, uuid = self._epochs_seen.get(member.id, 0), member.storage_uuid
-        self._outbox.send(peer, GossipDigest(entries, True, member.generation, epoch, uuid))
+        digest = GossipDigest(entries, complete, member.generation, epoch, uuid)
+        self._outbox.send(peer, digest)
 
     def on_gossip_digest(self, sender: str, message: GossipDigest, now: Instant) -> bool:
         """Reply to a digest. Return True if it shows that this node's disk is stale."""
         entries = decode_digest(message.entries)
         own_entries = (entry for entry in entries if entry.member == self.gossip.own.id)
         is_stale = self._detect_stale_disk(sender, message, next(own_entries, None))
-        reply = self.gossip.on_digest(entries, now.monotonic_s, self._rng)
+        reply = self.gossip.on_digest(
+            entries, now.monotonic_s, self._rng, complete=message.complete
+        )
         if reply.deltas or reply.wanted:
             self._outbox.send(sender, reply)
         return is_stale

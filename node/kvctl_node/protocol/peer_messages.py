@@ -300,7 +300,7 @@ class GossipDigest(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=7
     entries: bytes
     """The packed digest, 20 bytes per member (see `kvctl_node.membership.digest`)."""
     complete: bool
-    """Always true. The field remains because field order is part of the wire format."""
+    """Whether the digest lists every known member. If not, the reply may omit the others."""
     your_generation: int = 0
     """The receiver's highest known generation, which lets it detect a restored stale disk."""
     your_actor_epoch: int = 0
