@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 
 from kvctl_node.errors import StoreError
-from tests.benchmarks.loads import WORKLOADS, Load, Result, RunFailedError
+from tests.benchmarks.loads import WORKLOADS, Load, Result, Row, RunFailedError
 from tests.benchmarks.report import PAGE, format_report, format_row, update_page
 from tests.benchmarks.stores import STORES, connect_cassandra
 
@@ -33,7 +33,7 @@ def parse_arguments() -> argparse.Namespace:
     option("--rounds", type=int, default=3, help="Runs per store and workload (default: 3).")
     option("--seconds", type=float, default=5.0, help="Duration of each run (default: 5).")
     option("--warm-up", type=float, default=5.0, help="Warm-up seconds per row (default: 5).")
-    option("--write", action="store_true", help=f"Replace those stores' rows in {PAGE.name}.")
+    option("--write", action="store_true", help=f"Replace the table in {PAGE.name}.")
     option("--cassandra-url", metavar="URL", help="Cassandra cluster to use instead of a new one.")
     option("--cassandra-pids", metavar="PID", type=int, nargs="+", help="That cluster's processes.")
     arguments = parser.parse_args()
@@ -45,6 +45,8 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("--rounds, --seconds and --warm-up must be positive")
     if bool(arguments.cassandra_url) != bool(arguments.cassandra_pids):
         parser.error("--cassandra-url and --cassandra-pids must be used together")
+    if arguments.write and len(arguments.stores) < len(STORES):
+        parser.error("--write requires all stores, so that the whole table comes from one run")
     return arguments
 
 
@@ -62,11 +64,9 @@ def warm_up(load: Load, workload: str, seconds: float) -> None:
 
 def run_rounds(
     loads: Sequence[Load], rounds: int, seconds: float, warm_up_s: float
-) -> dict[tuple[str, str], list[Result]]:
+) -> dict[Row, list[Result]]:
     """Warm up, run each entry of `loads` in turn, and return the results of every round."""
-    results: dict[tuple[str, str], list[Result]] = {
-        (workload, load.name): [] for load in loads for workload in load.workloads
-    }
+    results: dict[Row, list[Result]] = {}
     for load in loads:
         print(f"warming up {load.name}", file=sys.stderr)
         for workload in load.workloads:
@@ -76,9 +76,10 @@ def run_rounds(
             selected = [load for load in loads if workload in load.workloads]
             for load in selected if number % 2 else reversed(selected):
                 result = load.run(workload, seconds)
-                results[workload, load.name].append(result)
-                row = format_row(workload, load.name, result)
-                print(f"round {number} {row} load {os.getloadavg()[0]:.1f}", file=sys.stderr)
+                row = Row(load.in_flight, workload, load.name)
+                results.setdefault(row, []).append(result)
+                line = format_row(row, result)
+                print(f"round {number} {line} load {os.getloadavg()[0]:.1f}", file=sys.stderr)
     return results
 
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import csv
+import os
 import resource
 import subprocess
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from random import SystemRandom
+from itertools import cycle
+from random import SystemRandom, randbytes
 from typing import NamedTuple, Protocol
 
 import psutil
@@ -39,11 +41,19 @@ class Result(NamedTuple):
     client_cpu_us: float
 
 
+class Row(NamedTuple):
+    """The identity of a row in the table."""
+
+    in_flight: int
+    workload: str
+    store: str
+
+
 class Load(Protocol):
     """A store together with the client that drives it."""
 
     name: str
-    """The name in the table. Its first word identifies the store."""
+    in_flight: int
     workloads: Sequence[str]
 
     def run(self, workload: str, seconds: float) -> Result:
@@ -60,6 +70,7 @@ class BenchLoad:
     wait_until_idle: Callable[[Client], None] | None = None
     """A wait for background work, whose CPU time counts toward the run that caused it."""
     workloads: Sequence[str] = ("put", "get")
+    in_flight = IN_FLIGHT
     _runs: list[int] = field(default_factory=list)
 
     def run(self, workload: str, seconds: float) -> Result:
@@ -104,6 +115,51 @@ class BenchLoad:
 
 
 @dataclass
+class SerialLoad:
+    """A loop of blocking calls, as in a script. Every read is verified."""
+
+    name: str
+    put: Callable[[str, bytes], object]
+    get: Callable[[str], object]
+    servers: Sequence[psutil.Process]
+    workloads: Sequence[str] = ("put", "get")
+    in_flight = 1
+    _values: dict[str, bytes] = field(default_factory=dict)
+
+    def run(self, workload: str, seconds: float) -> Result:
+        if not self._values:
+            prefix = os.urandom(4).hex()
+            for number in range(KEYS):
+                self._write(f"{prefix}/{number}")
+        request = self._write if workload == "put" else self._read
+        keys, latencies_ms = cycle(list(self._values)), []
+        servers_before_s, client_before_s = _cpu_s(self.servers), time.process_time()
+        started = time.perf_counter()
+        while (now := time.perf_counter()) < started + seconds or not latencies_ms:
+            request(next(keys))
+            latencies_ms.append((time.perf_counter() - now) * 1000)
+        client_s = time.process_time() - client_before_s
+        servers_s = _cpu_s(self.servers) - servers_before_s
+        latencies_ms.sort()
+        count = len(latencies_ms)
+        return Result(
+            count / (now - started),
+            latencies_ms[count // 2],
+            latencies_ms[count * 99 // 100],
+            servers_s * 1e6 / count,
+            client_s * 1e6 / count,
+        )
+
+    def _write(self, key: str) -> None:
+        value = self._values[key] = randbytes(VALUE_BYTES)
+        self.put(key, value)
+
+    def _read(self, key: str) -> None:
+        if self.get(key) != self._values[key]:
+            raise RunFailedError(f"{self.name} returned a wrong value for {key}")
+
+
+@dataclass
 class RedisBenchmarkLoad:
     """Redis's own load generator, with one connection per request in flight and no pipelining."""
 
@@ -111,6 +167,7 @@ class RedisBenchmarkLoad:
     port: int
     servers: Sequence[psutil.Process]
     workloads: Sequence[str] = ("put", "get")
+    in_flight = IN_FLIGHT
     _ops_per_s: dict[str, float] = field(default_factory=dict)
 
     def run(self, workload: str, seconds: float) -> Result:

@@ -9,17 +9,24 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import psutil
+from redis import Redis
 
 import kvctl
 from kvctl.bench.echo_baseline import wait_for_compaction
 from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster
 from kvctl.cassandra.local.keyspace import serving_url
 from kvctl.cassandra.local.processes import find_processes
+from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import cluster_directory
 from kvctl.stores.client_adapter import StoreClient, connect_external
 from kvctl.stores.target import RequestOptions
-from tests.benchmarks.loads import WORKLOADS, BenchLoad, Load, RedisBenchmarkLoad
-from tests.cluster.check.external_stores import etcd_cluster, processes_in, redis_cluster
+from tests.benchmarks.loads import WORKLOADS, BenchLoad, Load, RedisBenchmarkLoad, SerialLoad
+from tests.cluster.check.external_stores import (
+    etcd_cluster,
+    processes_in,
+    redis_cluster,
+    redis_server,
+)
 
 NODES = 3
 REQUEST_TIMEOUT_S = 30.0
@@ -31,11 +38,26 @@ _CASSANDRA_OPTIONS = RequestOptions(timeout_s=REQUEST_TIMEOUT_S)
 def start_builtin(stack: ExitStack) -> list[Load]:
     """Start the built-in store with its default settings, and twice with linearizable keys."""
     return [
+        *_builtin_serial_loads(stack),
         _builtin_load(stack, "", WORKLOADS),
         _builtin_load(stack, ", linearizable", ("put", "get"), linearizable=[""]),
         _builtin_load(
             stack, ", linearizable, fsync", ("put",), linearizable=[""], durability="fsync"
         ),
+    ]
+
+
+def _builtin_serial_loads(stack: ExitStack) -> list[Load]:
+    cluster = stack.enter_context(kvctl.Cluster(nodes=NODES))
+    cluster.set_gateway(GatewaySettings(port=0))
+    client, gateway = cluster.client(timeout_s=REQUEST_TIMEOUT_S), cluster.gateway()
+    redis = stack.enter_context(Redis("127.0.0.1", gateway["port"]))
+    nodes = [psutil.Process(pid) for pid in cluster.running_pids().values()]
+    servers = [*nodes, psutil.Process(gateway["pid"])]
+    name = f"kvctl {kvctl.__version__}"
+    return [
+        SerialLoad(name, client.put, lambda key: client.get(key).value, nodes),
+        SerialLoad(f"{name}, Redis gateway", redis.set, redis.get, servers),
     ]
 
 
@@ -56,9 +78,16 @@ def start_redis(stack: ExitStack) -> list[Load]:
     servers = list(processes_in(directory))
     port = int(url.rpartition(":")[2])
     return [
+        _single_redis_load(stack),
         RedisBenchmarkLoad("Redis Cluster, C client", port, servers),
         BenchLoad("Redis Cluster", stack.enter_context(connect_external(url)), servers),
     ]
+
+
+def _single_redis_load(stack: ExitStack) -> Load:
+    directory = _server_directory(stack)
+    redis = stack.enter_context(Redis.from_url(stack.enter_context(redis_server(directory))))
+    return SerialLoad("Redis, one server", redis.set, redis.get, list(processes_in(directory)))
 
 
 def start_etcd(stack: ExitStack) -> list[Load]:
@@ -66,7 +95,11 @@ def start_etcd(stack: ExitStack) -> list[Load]:
     directory = _server_directory(stack)
     url = stack.enter_context(etcd_cluster(directory, NODES))
     client = stack.enter_context(connect_external(url))
-    return [BenchLoad("etcd", client, list(processes_in(directory)))]
+    store, servers = stack.enter_context(client.borrow_store()), list(processes_in(directory))
+    return [
+        SerialLoad("etcd", store.write, lambda key: store.read(key).values[0], servers),
+        BenchLoad("etcd", client, servers),
+    ]
 
 
 def start_cassandra(stack: ExitStack) -> list[Load]:
