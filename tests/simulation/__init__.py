@@ -3,13 +3,24 @@
     python -m tests.simulation --seeds 1000            run many seeds
     python -m tests.simulation --seed 42               run one seed and print its steps
     python -m tests.simulation --seed 42 --lab FILE    shrink a failure for `kvctl lab`
+    python -m tests.simulation.reach                   list the branches that seeds never execute
+    python -m tests.simulation.repin                   find a seed for each mutant
 
-`seeds.py` and `simulation.py` drive a run, and `options.py` derives its parameters from the seed.
+`seeds.py` and `simulation.py` drive a run, and `options.py` and `tiny_limits.py` derive its
+parameters from the seed. `cases.py` lists the mutants that runs must catch.
 
-`world/` contains the clients, the fault injector (`nemesis.py`) and the checkers. `oracle.py`
-checks responses and records, `disk_oracle.py` checks disk writes, and `topology_oracle.py` checks
-topology changes. `violation.py` lists the invariants by number, and `recording_hosts.py` records
-each step. `evictions.py` recognizes the one documented exception, so any failing seed is a bug.
+In `world/`, `clients.py` and `transfers.py` use the real client, and `nemesis.py` injects faults.
+`violation.py` lists the invariants by number, and these modules check them:
+
+    oracle, disk_oracle     every response and disk write for a plain key
+    client_oracle           what the client library reported
+    register_oracle         linearizable keys
+    update_oracle           the values of counters and sets; `typed_dots` checks their dots
+    scan_oracle             scans and backups
+    topology_oracle         topology changes
+    epilogue, progress      the healed cluster
+
+The checkers allow for the documented exceptions, so any failing seed is a bug.
 
 `lab_export/` converts a failure to a lab script, and `consensus/` simulates topology consensus on
 its own.

@@ -1,17 +1,22 @@
 """The options of a run, all derived from its seed (swarm testing).
 
 A run with every kind of fault would rarely make enough progress to reach subtle bugs, so each run
-enables a random subset of faults at random rates.
+enables a random subset of faults, kinds of key, operations and tiny limits. Most runs are small,
+because many small runs try more combinations than a few large ones.
 
 Fault budget: destroying W disks can lose an acknowledged write. Therefore, at most W - 1 nodes,
-chosen in advance (`expendable`), ever have their disks wiped, restored or corrupted.
+chosen in advance (`expendable`), ever have their disks wiped, restored or corrupted. Linearizable
+keys, data centers and membership changes each lower that limit (`_expendable_max`).
 """
 
 from __future__ import annotations
 
 import random
+from collections import Counter
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from typing import TypeVar
 
 import msgspec
 
@@ -24,6 +29,24 @@ from kvctl_node.config import (
     RepairConfig,
     TimingConfig,
 )
+from kvctl_node.config.data_centers import majority
+from tests.simulation.tiny_limits import SETTINGS, draw_constants, draw_some
+from tests.simulation.world.keys import CRDTS, LINEARIZABLE, LINEARIZABLE_PREFIX, Kind
+
+T = TypeVar("T")
+
+CLUSTER_ID = "simulation"
+MODES = {
+    "dc": (0.07, "multiple data centers"),
+    "expiry": (0.3, "values that expire"),
+    "crdt": (0.35, "counters and sets"),
+    "linearizable": (0.35, "linearizable keys"),
+    "transfers": (0.45, "scans, backups, restores and loads"),
+    "pruning": (0.35, "a vector clock limit that keys exceed"),
+    "tiny": (0.4, "tiny limits, pages and tables"),
+    "membership": (0.2, "membership changes"),
+}
+"""The share of seeds that have each feature, and its description. Features are independent."""
 
 
 class Fault(Enum):
@@ -38,6 +61,8 @@ class Fault(Enum):
     PAUSE = "a process is paused temporarily"
     SLOW_NODE = "a node's turns are slow"
     BAD_LINK = "a link drops, duplicates and delays messages"
+    CLIENT_LINK = "the clients' links to a node drop, delay or reset requests or responses"
+    CLIENT_INTERRUPT = "a user abandons the requests in flight"
     DISK_FULL = "a disk is temporarily full"
     MASS_RESTART = "all processes crash simultaneously"
     REBOOT = "a host reboots and gets a new boot ID"
@@ -59,7 +84,7 @@ DESTRUCTIVE = frozenset({Fault.BIT_FLIP, Fault.WIPE, Fault.RESTORE})
 
 
 class Action(Enum):
-    """An operation that a client can perform."""
+    """An operation on a plain value."""
 
     GET = "get"
     BLOCKING_GET = "blocking get"
@@ -68,6 +93,15 @@ class Action(Enum):
     CONTEXT = "put with the last context"
     READ_MODIFY_WRITE = "get, then put with its context"
     DELETE = "delete"
+
+
+class Transfer(Enum):
+    """An operation on many keys."""
+
+    SCAN = "scan"
+    BACKUP = "backup"
+    RESTORE = "restore --replace"
+    LOAD = "load"
 
 
 TIMING = TimingConfig(
@@ -81,6 +115,12 @@ TIMING = TimingConfig(
     clock_skew_ms=100,
 )
 """Timing settings that are about five times as fast as the defaults."""
+SLOW_GOSSIP = msgspec.structs.replace(
+    TIMING, gossip_interval_ms=500, link_dead_after_ms=1_000, suspect_after_ms=1_500
+)
+"""The timing of most runs, because gossip is the main cost of a simulated second."""
+HOPS_MAX = 16
+"""The number of sequential messages that fit in the replica timeout on a healthy network."""
 
 
 @dataclass(frozen=True)
@@ -110,11 +150,21 @@ class Options:
     expendable: tuple[str, ...]
     timing: TimingConfig
     repair: RepairConfig
-    clock_entries: int
-    gather_s: float
-    """How long requests to a node are collected into one frame. Zero disables batching."""
-    contact_points: tuple[str, ...]
-    """The nodes that clients try first."""
+    clock_entries: int = 100
+    """Unlike in a real cluster, this may be below 2N + 4."""
+    kinds: dict[Kind, int] = field(default_factory=lambda: {Kind.PLAIN: 1})
+    """The relative weight of each kind of key."""
+    transfers: dict[Transfer, int] = field(default_factory=dict)
+    """The relative weight of each transfer."""
+    transfer_share: float = 0.0
+    batch_share: float = 0.0
+    via_share: float = 0.0
+    """The fractions of actions that are transfers, are batches, and name their coordinator."""
+    reconnect_share: float = 0.0
+    """The fraction of actions after which a user replaces its client."""
+    client_skew_ms: int = 0
+    starts_partitioned: bool = False
+    """Whether the clients start in a long network partition that the nodes have noticed."""
     centers: str = ""
     """One data center letter per node, or empty for a single data center."""
     replicas: dict[str, int] = field(default_factory=dict)
@@ -123,11 +173,9 @@ class Options:
     """Evictable request IDs kept per key. The value is small so that runs reach the cap."""
     ttl_share: float = 0.0
     """The fraction of puts that have an expiry."""
-    siblings_max: int = LimitsConfig().siblings_max
-    linearizable: bool = False
-    """Whether all keys are linearizable."""
-    crdt: bool = False
-    """Whether all keys are counters and sets."""
+    limits: dict[str, int] = field(default_factory=dict)
+    constants: dict[str, int] = field(default_factory=dict)
+    """The settings and module constants that have tiny values (see `tiny_limits`)."""
 
     def config(self) -> ClusterConfig:
         """Build and validate the cluster configuration."""
@@ -143,18 +191,34 @@ class Options:
             quorum=self.quorum,
             replicas=self.replicas,
             partitions=16,
-            cluster_id="simulation",
+            cluster_id=CLUSTER_ID,
             limits=LimitsConfig(
-                clock_entries=self.clock_entries,
-                recent_requests_max=self.requests_kept,
-                siblings_max=self.siblings_max,
+                clock_entries=100, recent_requests_max=self.requests_kept, **self.limits
             ),
             timing=self.timing,
             repair=self.repair,
-            linearizable=("k",) if self.linearizable else (),
+            linearizable=(LINEARIZABLE_PREFIX,) if self.linearizable else (),
         )
         config.validate()
-        return config
+        limits = msgspec.structs.replace(config.limits, clock_entries=self.clock_entries)
+        return msgspec.structs.replace(config, limits=limits)
+
+    @property
+    def linearizable(self) -> bool:
+        """Whether some keys are linearizable."""
+        return any(kind in self.kinds for kind in LINEARIZABLE)
+
+    @property
+    def healthy_latency_s(self) -> tuple[float, float]:
+        """The run's latency, limited to what lets every request finish in time."""
+        low_s, high_s = self.latency_s
+        return low_s, min(high_s, self.timing.replica_timeout_ms / 1000 / HOPS_MAX)
+
+    @property
+    def is_fault_free(self) -> bool:
+        """Whether the run has no faults, and its links are reliable and fast enough."""
+        is_fast = self.latency_s == self.healthy_latency_s and self.timeout_s >= 1.5
+        return is_fast and not self.faults and self.links == LinkQuality()
 
     @property
     def names(self) -> list[str]:
@@ -169,85 +233,134 @@ class Options:
         return self.centers[index % len(self.centers)] if self.centers else ""
 
 
-def draw_options(seed: int) -> Options:
-    """Return the options that this seed determines."""
+def draw_options(seed: int, required: Collection[str] = ()) -> Options:
+    """Return the options that this seed determines, with at least the `required` modes."""
     rng = random.Random(seed)
-    nodes = rng.choice([2, 3, 3, 3, 4, 5, 5, 6, 7])
-    quorum = _draw_quorum(rng, nodes)
-    faults = _draw_faults(rng)
-    destroys = bool(DESTRUCTIVE & faults.keys())
-    names = [f"n{number}" for number in range(1, nodes + 1)]
-    expendable = tuple(sorted(rng.sample(names, quorum.w - 1))) if destroys else ()
-    if not expendable:
-        faults = {fault: weight for fault, weight in faults.items() if fault not in DESTRUCTIVE}
-    reaps = rng.random() < 0.3
-    hint_ttl_ms = rng.choice([1_000, 60_000])
-    timing = msgspec.structs.replace(TIMING, hint_ttl_ms=1_000 if reaps else hint_ttl_ms)
-    options = Options(
+    modes = {name for name, (share, _) in MODES.items() if rng.random() < share}.union(required)
+    options = _draw_base(seed, rng)
+    steps = (_with_keys, _with_limits, _with_data_centers, _with_faults, _with_fault_budget)
+    for step in steps:
+        options = step(options, modes, random.Random(f"{seed} {step.__name__}"))
+    return options
+
+
+def _draw_base(seed: int, rng: random.Random) -> Options:
+    is_large = rng.random() < 0.1
+    nodes = rng.choice([3, 4, 5, 5, 6, 7] if is_large else [2, 3, 3, 3, 3, 4, 4, 5])
+    reaps, skewed = rng.random() < 0.2, rng.random() < 0.5
+    timing = TIMING if rng.random() < 0.15 else SLOW_GOSSIP
+    hint_ttl_ms = 1_000 if reaps else rng.choice([1_000, 60_000])
+    return Options(
         seed=seed,
         nodes=nodes,
         zones=rng.choice([0, 0, 0, 2, 3]),
-        quorum=quorum,
-        keys=rng.randint(1, 4),
-        clients=rng.randint(1, 5),
-        actions=_draw_actions(rng),
-        actions_max=rng.randint(30, 120),
+        quorum=_draw_quorum(rng, nodes),
+        keys=rng.choice([1, 2, 4, 8] if is_large else [1, 1, 2, 3]),
+        clients=rng.randint(3, 8) if is_large else rng.randint(1, 4),
+        actions=_draw_weights(rng, Action) or {Action.READ_MODIFY_WRITE: 1},
+        actions_max=rng.randint(60, 200) if is_large else rng.randint(20, 60),
         think_s=rng.choice([0.005, 0.05, 0.2]),
-        timeout_s=rng.choice([0.6, 1.5, 4.0]),
+        timeout_s=rng.choice([0.6, 1.5, 1.5, 4.0]),
         latency_s=rng.choice([(0.0005, 0.002), (0.001, 0.02), (0.0001, 0.1)]),
         links=_draw_links(rng),
-        skewed=rng.random() < 0.5,
-        faults=faults,
+        skewed=skewed,
+        faults={},
         fault_interval_s=rng.choice([0.1, 0.3, 1.0]),
-        expendable=expendable,
-        timing=timing,
+        expendable=(),
+        timing=msgspec.structs.replace(timing, hint_ttl_ms=hint_ttl_ms),
         repair=RepairConfig(
-            compare_interval_ms=rng.choice([1_000, 3_000]),
+            compare_interval_ms=rng.choice([1_000, 3_000, 3_000]),
             recheck_pause_ms=500,
             rebuild_interval_ms=rng.choice([2_000, 60_000]),
             reap_grace_ms=7_500 if reaps else 3_600_000,
             reap_interval_ms=500 if reaps else 0,
         ),
-        clock_entries=2 * quorum.n + 4 if rng.random() < 0.2 else 100,
-        gather_s=0.0,
-        contact_points=tuple(names),
+        batch_share=rng.choice([0.0, 0.0, 0.15, 0.8]),
+        via_share=rng.choice([0.0, 0.0, 0.3, 0.8]),
+        reconnect_share=rng.choice([0.0, 0.3, 1.0]),
+        client_skew_ms=timing.clock_skew_ms // 2 if skewed else 0,
+        requests_kept=rng.choice([2, 32, 32]),
     )
-    if random.Random(f"{seed} requests").random() < 0.3:
-        options = replace(options, requests_kept=2)
-    if random.Random(f"{seed} clocks").random() < 0.3:
-        options.faults[Fault.CLOCK] = 1
-    if nodes > quorum.n and random.Random(f"{seed} moves").random() < 0.5:
-        options.faults[Fault.MOVE] = 2
-    if random.Random(f"{seed} members").random() < 0.3:
-        options.faults.update({Fault.JOIN: 2, Fault.LEAVE: 2, Fault.CANCEL: 1})
-    if MEMBERSHIP_FAULTS & options.faults.keys():
-        options = _preserve_voter_majority(options)
-    return _with_batching(rng, options) if rng.random() < 0.5 else options
 
 
-def _preserve_voter_majority(options: Options) -> Options:
-    """Limit disk faults to a minority of nodes, since losing half requires manual recovery."""
-    expendable = options.expendable[: (options.nodes - 1) // 2]
-    kept = {
-        fault: weight
-        for fault, weight in options.faults.items()
-        if expendable or fault not in DESTRUCTIVE
-    }
-    return replace(options, expendable=expendable, faults=kept)
-
-
-def _with_batching(rng: random.Random, options: Options) -> Options:
-    """Return options in which many clients send batched requests to a few nodes."""
-    contact_points = rng.sample(options.names, rng.choice([1, 1, 2]))
+def _with_keys(options: Options, modes: set[str], rng: random.Random) -> Options:
+    kinds: dict[Kind, int] = {}
+    for mode, group in (("crdt", CRDTS), ("linearizable", LINEARIZABLE)):
+        if mode in modes:
+            kinds |= _draw_weights(rng, group) or {group[0]: 3}
+    if not kinds or rng.random() < 0.6:
+        kinds[Kind.PLAIN] = 3
+    transfers = _draw_weights(rng, Transfer) or {Transfer.RESTORE: 1}
     return replace(
         options,
-        clients=rng.randint(6, 16),
-        think_s=rng.choice([0.02, 0.1]),
-        actions_max=3 * options.actions_max,
-        timeout_s=rng.choice([1.5, 4.0]),
-        gather_s=rng.choice([0.01, 0.1]),
-        contact_points=tuple(contact_points),
+        kinds=kinds,
+        ttl_share=rng.choice([0.3, 0.6, 1.0]) if "expiry" in modes else 0.0,
+        transfers=transfers if "transfers" in modes else {},
+        transfer_share=rng.choice([0.1, 0.3]),
     )
+
+
+def _with_limits(options: Options, modes: set[str], rng: random.Random) -> Options:
+    share = rng.choice([0.2, 0.5]) if "tiny" in modes else 0.0
+    return replace(
+        options,
+        clock_entries=rng.choice([1, 1, 2, 3]) if "pruning" in modes else 100,
+        limits=draw_some(rng, SETTINGS, share),
+        constants=draw_constants(rng, share),
+    )
+
+
+def _with_data_centers(options: Options, modes: set[str], rng: random.Random) -> Options:
+    if "dc" not in modes:
+        return options
+    sizes = rng.choice([(3, 3), (2, 2), (2, 3), (4, 2), (3, 1), (2, 2, 2), (3, 2, 2)])
+    centers = "".join(name * size for name, size in zip("abc", sizes, strict=False))
+    replicas = {name: rng.randint(1, min(3, size)) for name, size in Counter(centers).items()}
+    n = sum(replicas.values())
+    quorum = QuorumConfig(n, majority(n), majority(n), options.quorum.mode)
+    return replace(options, nodes=len(centers), centers=centers, replicas=replicas, quorum=quorum)
+
+
+def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Options:
+    if "membership" not in modes and rng.random() < 0.15:
+        return replace(options, links=LinkQuality(), latency_s=options.healthy_latency_s)
+    special = CLOCK_FAULTS | MEMBERSHIP_FAULTS | MULTI_DC_FAULTS
+    share = rng.choice([0.1, 0.2, 0.4, 0.7])
+    faults = _draw_weights(rng, [fault for fault in Fault if fault not in special], share)
+    if rng.random() < 0.25:
+        faults[Fault.CLIENT_LINK] = 3  # Most retries come from this fault.
+    if rng.random() < 0.25:
+        faults[Fault.CLOCK] = 1
+        options = replace(options, client_skew_ms=rng.choice([options.client_skew_ms, 60_000]))
+    elif "expiry" in modes and rng.random() < 0.4:
+        faults[Fault.LONE_CLOCK] = 1
+    if "dc" in modes and rng.random() < 0.7:
+        faults[Fault.DC_OUTAGE] = 2
+    if options.nodes > options.quorum.n and rng.random() < 0.25:
+        faults[Fault.MOVE] = 2
+    if "membership" in modes:
+        faults |= {Fault.JOIN: 2, Fault.LEAVE: 2, Fault.CANCEL: 1}
+    return replace(options, faults=faults, starts_partitioned=bool(faults) and rng.random() < 0.25)
+
+
+def _with_fault_budget(options: Options, modes: set[str], rng: random.Random) -> Options:
+    if DESTRUCTIVE & options.faults.keys() and (count := _expendable_max(options)):
+        return replace(options, expendable=tuple(sorted(rng.sample(options.names, count))))
+    faults = {fault: weight for fault, weight in options.faults.items() if fault not in DESTRUCTIVE}
+    return replace(options, faults=faults)
+
+
+def _expendable_max(options: Options) -> int:
+    """Return the number of disks that can be lost without voiding a documented guarantee."""
+    limits = []
+    if options.kinds.keys() - set(LINEARIZABLE):
+        # A write at the level `local` is stored only by a majority in one data center.
+        limits += [w - 1 for w in (options.quorum.w, *map(majority, options.replicas.values()))]
+    if options.linearizable:
+        limits.append((options.quorum.n - 1) // 2)
+    if MEMBERSHIP_FAULTS & options.faults.keys():
+        limits.append((options.nodes - 1) // 2)  # Losing half requires manual recovery.
+    return min(limits)
 
 
 def _draw_quorum(rng: random.Random, nodes: int) -> QuorumConfig:
@@ -259,18 +372,8 @@ def _draw_quorum(rng: random.Random, nodes: int) -> QuorumConfig:
     return QuorumConfig(n, r, w, rng.choice(["strict", "sloppy"]))
 
 
-def _draw_faults(rng: random.Random) -> dict[Fault, int]:
-    share = rng.choice([0.0, 0.2, 0.4, 0.7])
-    return {
-        fault: rng.choice([1, 3])
-        for fault in Fault
-        if fault not in CLOCK_FAULTS | MEMBERSHIP_FAULTS | MULTI_DC_FAULTS and rng.random() < share
-    }
-
-
-def _draw_actions(rng: random.Random) -> dict[Action, int]:
-    weights = {action: rng.choice([1, 3]) for action in Action if rng.random() < 0.6}
-    return weights or {Action.READ_MODIFY_WRITE: 1}
+def _draw_weights(rng: random.Random, choices: Iterable[T], share: float = 0.6) -> dict[T, int]:
+    return {choice: rng.choice([1, 3]) for choice in choices if rng.random() < share}
 
 
 def _draw_links(rng: random.Random) -> LinkQuality:

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pprint import pformat
 
-from tests.simulation.crdt.simulation import UpdateSimulation
-from tests.simulation.linearizable.simulation import RegisterSimulation
 from tests.simulation.options import Fault, Options, draw_options
 from tests.simulation.simulation import Simulation
 from tests.simulation.world.recording_hosts import RecordedStep
@@ -17,15 +15,14 @@ from tests.simulation.world.violation import Violation
 
 @dataclass
 class RunSummary:
-    """The result of a run, in a form that can be passed between processes."""
+    """The result of a run."""
 
     options: Options
     violation: Violation | None
     simulated_s: float
     fingerprint: int
-    puts: Counter[str]
-    """The number of puts with each outcome."""
-    reads: int
+    outcomes: Counter[str]
+    """The number of calls with each outcome."""
     steps: list[RecordedStep]
     fired: set[Fault]
     """The faults that took effect."""
@@ -37,18 +34,25 @@ OptionsOverride = Callable[[Options], Options]
 def run_seed(seed: int, override: OptionsOverride | None = None) -> RunSummary:
     """Run the simulation for a seed, optionally overriding the options that it draws."""
     options = draw_options(seed)
-    options = options if override is None else override(options)
-    kind = RegisterSimulation if options.linearizable else Simulation
-    run = UpdateSimulation(options) if options.crdt else kind(options)
+    return run_options(options if override is None else override(options))
+
+
+def find_violation(seed: int, modes: Collection[str] = ()) -> Violation | None:
+    """Run a seed with at least these modes, and return its violation, if any."""
+    return run_options(draw_options(seed, modes)).violation
+
+
+def run_options(options: Options) -> RunSummary:
+    """Run one simulation."""
+    run = Simulation(options)
     run.play()
-    puts, reads = run.count_operations()
+    calls = [call for calls in run.client_oracle.calls.values() for call in calls]
     return RunSummary(
         options=run.options,
         violation=run.violation,
         simulated_s=run.time.time_s,
         fingerprint=run.fingerprint,
-        puts=puts,
-        reads=reads,
+        outcomes=Counter(call.outcome.value for call in calls),
         steps=run.steps,
         fired=run.nemesis.fired(),
     )

@@ -9,10 +9,15 @@ import pytest
 
 from kvctl_node.causality.causal_context import Dot
 from kvctl_node.causality.idempotency import IdempotencyLog, IdempotencyRecord
-from tests.simulation.seeds import run_seed
+from kvctl_node.config import QuorumConfig
+from kvctl_node.protocol.client_messages import ClientPut, PutKind
+from tests.simulation.cases import three_nodes
+from tests.simulation.options import draw_options
+from tests.simulation.simulation import Simulation
 from tests.simulation.world import disk_oracle
 from tests.simulation.world.evictions import evicted_by_cap, is_retry_of_evicted
 from tests.simulation.world.history import Version
+from tests.simulation.world.violation import Violation
 
 
 def entry(number: int, attempt: int = 0) -> IdempotencyRecord:
@@ -60,11 +65,28 @@ def test_only_a_retry_on_a_node_that_missed_the_first_attempt_is_accepted() -> N
     assert not is_retry_of_evicted(replace(retry, known_attempts=frozenset({first.dot})), first)
 
 
-def test_the_pinned_seed_fails_without_evidence_of_the_eviction(
+def lose_a_request_id() -> None:
+    """Retry a put across a partition, while its first coordinator overwrites it past the cap."""
+    quorum = QuorumConfig(3, 1, 1, "strict")
+    run = Simulation(three_nodes(draw_options(0), quorum=quorum, requests_kept=1))
+    for name in run.hosts:
+        run.start(name)
+    run.run_for(0.5)
+    run.set_cuts({("n1", "n2"), ("n2", "n1"), ("n1", "n3"), ("n3", "n1")})
+    attempts = [("n1", 1, 0), ("n2", 1, 1), *(("n1", sequence, 0) for sequence in range(2, 8))]
+    for number, (via, sequence, attempt) in enumerate(attempts, 1):
+        fields = (number, b"k1", b"v%d" % sequence, PutKind.OVERWRITE, run.wall_ms + 1000)
+        run.send(via, ClientPut(*fields, 1, sequence, run.wall_ms, attempt))
+        run.run_for(0.01)
+    run.set_cuts(set())
+    run.converge()
+    run.check_final_state()
+
+
+def test_reappearing_write_is_a_violation_without_evidence_of_the_eviction(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    lose_a_request_id()
     monkeypatch.setattr(disk_oracle, "evicted_by_cap", Mock(return_value=set()))
-    violation = run_seed(30007230).violation
-    assert violation is not None, "the seed does not reach the documented case; pin another"
-    assert violation.number == 8
-    assert "the write was superseded as" in violation.detail
+    with pytest.raises(Violation, match="the write was superseded as"):
+        lose_a_request_id()

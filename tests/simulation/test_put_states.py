@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvctl_node.coordinator.put import TRANSITIONS, PutCoordinator, PutState
+from tests.simulation.cases import FULL_FRAMES, ISOLATED_COORDINATORS, RACES
 from tests.simulation.seeds import run_seed
-from tests.simulation.test_mutants import FULL_FRAMES, ISOLATED_COORDINATORS, RACES
 
 
 def test_puts_visit_every_state_through_declared_transitions(

@@ -25,7 +25,7 @@ def increment_folds_other_subtotals(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Updater, "increment", increment)
 
 
-def retry_is_applied_again(patch: pytest.MonkeyPatch) -> None:
+def retried_update_is_applied_again(patch: pytest.MonkeyPatch) -> None:
     """Treat a client's retry as a new update."""
     start = UpdateCoordinator.start
 

@@ -1,56 +1,14 @@
-"""Tests that the simulation of counters and sets catches their mutants, and passes without them."""
+"""Tests that directed schedules catch the mutants of counters and sets that `cases` omits."""
 
 from __future__ import annotations
 
-from dataclasses import replace
 from inspect import signature
 
 import pytest
 
 from kvctl.sim.cluster import SimulatedCluster
-from kvctl_node.config import QuorumConfig
 from tests.scenarios.requests import test_updates as updates
 from tests.simulation.crdt import mutants
-from tests.simulation.crdt.simulation import with_data_types
-from tests.simulation.data_centers import with_data_centers
-from tests.simulation.options import Fault
-from tests.simulation.seeds import run_seed
-
-
-def profile(mode, faults, **changes):
-    """Return an override for a three-node cluster with these faults."""
-    names = ("n1", "n2", "n3")
-    return lambda options: replace(
-        with_data_types(options),
-        nodes=3,
-        quorum=QuorumConfig(3, 2, 2, mode),
-        contact_points=names,
-        clock_entries=100,
-        faults=dict.fromkeys(faults, 1),
-        fault_interval_s=0.3,
-        **{"expendable": (), **changes},
-    )
-
-
-PARTITIONS = profile("strict", [Fault.PARTITION, Fault.PAUSE, Fault.KILL])
-WEAK_WRITES = lambda options: replace(PARTITIONS(options), quorum=QuorumConfig(3, 1, 1, "sloppy"))  # noqa: E731
-LOST_DISKS = profile("sloppy", [Fault.WIPE, Fault.RESTORE, Fault.PARTITION], expendable=("n1",))
-
-CASES = [
-    (mutants.increment_folds_other_subtotals, PARTITIONS, 1),
-    (mutants.retry_is_applied_again, PARTITIONS, 2),
-    (mutants.add_keeps_an_existing_dot, WEAK_WRITES, 20),
-]
-
-
-@pytest.mark.parametrize(("mutant", "override", "start"), CASES, ids=[c[0].__name__ for c in CASES])
-def test_simulation_catches_mutant(mutant, override, start, monkeypatch):
-    mutant(monkeypatch)
-    for seed in range(start, start + 40):
-        if (violation := run_seed(seed, override).violation) is not None:
-            assert violation.number in (31, 32), violation
-            return
-    raise AssertionError("the mutant survived")
 
 
 @pytest.mark.parametrize(
@@ -94,19 +52,3 @@ def test_directed_schedule_catches_mutant(mutant, schedule, monkeypatch):
     fixtures = [SimulatedCluster(3)] if signature(schedule).parameters else []
     with pytest.raises(AssertionError):
         schedule(*fixtures)
-
-
-@pytest.mark.parametrize(
-    "override",
-    [
-        PARTITIONS,
-        WEAK_WRITES,
-        LOST_DISKS,
-        lambda options: with_data_types(with_data_centers(options)),
-    ],
-    ids=["partitions", "weak writes", "lost disks", "data centers"],
-)
-def test_unmodified_code_passes(override):
-    summary = run_seed(0, override)
-    assert summary.violation is None
-    assert summary.puts["ok"]

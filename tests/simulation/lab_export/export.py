@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import product
 from string import ascii_lowercase
 
@@ -18,13 +19,19 @@ from tests.simulation.lab_export.checked_session import CheckedRun
 from tests.simulation.lab_export.recorded_run import RecordedRun
 from tests.simulation.lab_export.replay import Attempt, replay
 from tests.simulation.options import Options
+from tests.simulation.world.keys import Kind, kind_of
 
 SECTIONS = ("timing", "repair", "limits")
 SEEDS = range(12)
+CLIENT_INVARIANTS = range(33, 38)
 
 
-def export_failure(options: Options) -> str | None:
-    """Return a lab script that violates the same invariant, or None if no replay does.
+class ExportError(Exception):
+    """The reason why a run cannot be turned into a lab script."""
+
+
+def export_failure(options: Options) -> str:
+    """Return a lab script that violates the same invariant, or raise `ExportError`.
 
     The lab opens the script just before its last step, which is the step that fails.
     """
@@ -32,14 +39,23 @@ def export_failure(options: Options) -> str | None:
     recording.play()
     violation = recording.violation
     if violation is None:
-        return None
+        raise ExportError("the run violates no invariant")
+    if kind_of(violation.key) is not Kind.PLAIN:
+        raise ExportError("the replay does not support counters, sets or linearizable keys")
+    if violation.number in CLIENT_INVARIANTS:
+        raise ExportError(f"the replay does not check invariant {violation.number}")
+    # The lab validates its settings.
+    options = replace(options, clock_entries=max(options.clock_entries, 2 * options.quorum.n + 4))
     keys = dict.fromkeys((format_bytes(violation.key), ""))
     for holds_pings, seed, loses_others, key in product((False, True), SEEDS, (True, False), keys):
         attempt = Attempt(key, loses_others, holds_pings, seed)
         run = replay(lab_settings(options, seed), recording, attempt)
         if run.violation is not None and run.violation.number == violation.number:
             return _format_script(_shrink(run))
-    return None
+    raise ExportError(
+        "no replay reproduced the violation; the replay has no scans, restores, client link faults "
+        "or limits below the validated minimums"
+    )
 
 
 def _shrink(run: CheckedRun) -> CheckedRun:

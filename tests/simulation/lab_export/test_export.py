@@ -5,19 +5,24 @@ The lab must open the script just before the failing step.
 
 from __future__ import annotations
 
+from pathlib import Path
+from unittest.mock import Mock
+
 import pytest
 
 from kvctl.lab.steps.script import parse_script
 from kvctl.lab.steps.settings import parse_settings
 from kvctl_node.errors import StoreError
 from tests.simulation import mutants
+from tests.simulation.__main__ import main
+from tests.simulation.cases import CASES, Case, read_pins, three_nodes
 from tests.simulation.lab_export.checked_session import CheckedRun
 from tests.simulation.lab_export.export import export_failure, lab_settings
 from tests.simulation.lab_export.recorded_run import RecordedRun
 from tests.simulation.lab_export.replay import Attempt, replay
 from tests.simulation.options import Fault, draw_options
-from tests.simulation.seeds import run_seed
-from tests.simulation.test_mutants import CASES, Case, three_nodes
+from tests.simulation.simulation import Simulation
+from tests.simulation.world.violation import Violation
 
 pytestmark = pytest.mark.slow
 
@@ -44,22 +49,34 @@ def run_script(text: str) -> CheckedRun:
 
 
 @pytest.mark.parametrize(
-    "case", [seed for seed in CASES if seed.mutant in EXPORTED_MUTANTS], ids=str
+    "case",
+    [
+        pytest.param(case, marks=[] if case.mutant is EXPORTED_MUTANTS[0] else [pytest.mark.long])
+        for case in CASES
+        if case.mutant in EXPORTED_MUTANTS
+    ],
+    ids=str,
 )
 def test_mutant_failure_exports_to_short_script(
     case: Case, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    failing_seed, _ = case.search(read_pins()[str(case)])
     with monkeypatch.context() as patch:
         case.mutant(patch)
-        failing_seed = next(
-            seed for seed in case.seeds if run_seed(seed, override=case.profile).violation
-        )
-        text = export_failure(case.profile(draw_options(failing_seed)))
-        assert text is not None
+        text = export_failure(case.options(failing_seed))
         violation = run_script(text).violation
     assert violation is not None
     assert len(parse_script(text).lines) <= STEPS_MAX + 1, text
     assert run_script(text).violation is None, "the script should pass without the mutant"
+
+
+def test_command_explains_why_it_wrote_no_script(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(Simulation, "_play", Mock(side_effect=Violation(31, b"counter:1", "")))
+    assert main(["--seed", "0", "--lab", str(tmp_path / "failure.lab")]) == 1
+    assert "cannot export a lab script: the replay does not support" in capsys.readouterr().err
+    assert not any(tmp_path.iterdir())
 
 
 def test_run_stops_at_first_violation(monkeypatch: pytest.MonkeyPatch) -> None:

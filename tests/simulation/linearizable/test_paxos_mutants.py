@@ -1,4 +1,4 @@
-"""Tests that every Paxos mutant fails a directed schedule, and that random runs catch many too."""
+"""Tests that every Paxos mutant fails a directed schedule. `cases` has the random runs."""
 
 from __future__ import annotations
 
@@ -11,11 +11,8 @@ from tests.scenarios.linearizable import test_forwarding as forwarding
 from tests.scenarios.linearizable import test_requests as requests
 from tests.scenarios.linearizable import test_rounds as rounds
 from tests.scenarios.requests import test_lost_records as lost_records
-from tests.simulation.data_centers import with_data_centers
 from tests.simulation.linearizable import mutants
-from tests.simulation.linearizable.simulation import with_linearizable_keys
 from tests.simulation.mutants import response_sent_before_commit
-from tests.simulation.seeds import run_seed
 
 SCHEDULES = [
     (
@@ -126,16 +123,6 @@ SCHEDULES = [
         lost_records.test_lost_vote_does_not_allow_a_one_round_read,
     ),
 ]
-SEEDS = [
-    (mutants.accept_ignores_promises, 3),
-    (mutants.ballot_is_promised_twice, 3),
-    (mutants.unchosen_value_is_reported, 3),
-    (mutants.retry_is_applied_again, 12),
-    (mutants.outbid_write_is_applied_again, 10),
-    (mutants.proposed_write_is_reported_as_rejected, 1),
-    (mutants.batches_bypass_paxos, 1),
-]
-"""Mutants with a seed that catches them."""
 
 
 def name_of(value):
@@ -149,15 +136,6 @@ def test_directed_schedule_catches_mutant(mutant, schedule, monkeypatch):
         schedule()
 
 
-@pytest.mark.parametrize(("mutant", "seed"), SEEDS, ids=name_of)
-def test_simulation_catches_mutant(mutant, seed, monkeypatch):
-    mutant(monkeypatch)
-    violations = (
-        run_seed(item, with_linearizable_keys).violation for item in range(seed, seed + 40)
-    )
-    assert next(filter(None, violations)).number in (29, 30)
-
-
 def test_every_mutant_has_a_schedule():
     defined = {
         function
@@ -165,11 +143,3 @@ def test_every_mutant_has_a_schedule():
         if function.__module__ == mutants.__name__ and not name.startswith("_")
     }
     assert {mutant for mutant, _ in SCHEDULES} == defined | {response_sent_before_commit}
-
-
-@pytest.mark.parametrize("seed", range(4))
-def test_unmodified_code_is_linearizable(seed):
-    adapt = with_data_centers if seed % 2 else lambda options: options
-    summary = run_seed(seed, lambda options: with_linearizable_keys(adapt(options)))
-    assert summary.violation is None
-    assert summary.puts["ok"] and summary.reads

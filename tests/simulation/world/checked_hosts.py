@@ -18,6 +18,7 @@ from kvctl_node.topology.active_ring import ActiveRing
 from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
 from kvctl_node.topology.initial import initial_topology
 from tests.simulation.world.disk_oracle import DiskOracle
+from tests.simulation.world.keys import Kind, kind_of
 from tests.simulation.world.oracle import Oracle, decode_cached
 from tests.simulation.world.topology_oracle import TopologyOracle
 
@@ -25,11 +26,9 @@ from tests.simulation.world.topology_oracle import TopologyOracle
 class CheckedHosts(SimulatedHosts):
     """The hosts of a cluster. Any operation that violates an invariant raises `Violation`."""
 
-    oracle_class = Oracle
-
     def __init__(self, config: ClusterConfig, *more: Any, **options: Any) -> None:
         """Pass the remaining arguments to the next class in the method resolution order."""
-        self.oracle = self.oracle_class(self, config)
+        self.oracle = Oracle(self, config)
         self._topology_oracle = TopologyOracle(self.oracle)
         self._replica_sets: dict[tuple[bytes, bytes], tuple[str, ...]] = {}
         """The replica set of each key, by topology hash and key."""
@@ -157,8 +156,13 @@ class CheckedHosts(SimulatedHosts):
 
     def check_final_state(self) -> None:
         """Check the converged state of every key. Raise `Violation` if one is wrong."""
-        for key in self.oracle.keys:
-            self.oracle.check_final_state(key, self.content_at(self.replicas_of(key)[0], key))
+        for key in self.all_keys():
+            content = self.content_at(self.replicas_of(key)[0], key)
+            if kind_of(key) is Kind.PLAIN:
+                self.oracle.check_final_state(key, content)
+            elif content:
+                stored = decode_cached(content)
+                self.oracle.typed_dots.check_final_state(key, stored, self.oracle.destroyed)
 
     # ------------------------------------------------------------ Host callbacks
 

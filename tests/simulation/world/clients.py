@@ -1,279 +1,213 @@
-"""Simulated clients, which send one request at a time and retry like the client library.
+"""Simulated users, who run random actions through the real client and the real bulk transfers.
 
-Each attempt goes to one node. After a definite rejection, the client tries another node with the
-same attempt number. After a timeout, it increments the attempt number; the nodes know each
-attempt's deadline. Each client has its own wall clock.
-
-A client allows a node to forward an overwrite if the node is not currently a replica of the key, so
-`NOT_OWNER` rejections occur only during topology changes.
+A long-lived client sends all writes of a key to one replica. To make coordinators compete, users
+also name a node with `via`, and replace their client with a new one, which picks a random node.
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
-from functools import partial
-from typing import TYPE_CHECKING
+from collections import defaultdict
+from contextlib import suppress
+from itertools import count
+from typing import TYPE_CHECKING, Any
 
-import msgspec
+from msgspec.structs import replace
 
-from kvctl.sim.hosts import WALL_START_MS
-from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
-from kvctl_node.causality.context_token import encode_token
-from kvctl_node.causality.dvvset import decode_context, decode_object, encode_context
-from kvctl_node.config.data_centers import ConsistencyLevel
-from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import (
-    ClientExpiringPut,
-    ClientGet,
-    ClientPut,
-    ClientReply,
-    Failed,
-    GetDone,
-    PutDone,
-    PutKind,
-    RepairMode,
-)
-from tests.simulation.options import Action
+from kvctl.check.history.operation import Outcome
+from kvctl.client import Batch, Client, GetResult, PutResult
+from kvctl_node.errors import ConditionFailedError, InvalidRequestError
+from kvctl_node.protocol.client_messages import ClientUpdate, GetDone
+from tests.simulation.options import CLUSTER_ID, Action
+from tests.simulation.world.calls import Call
+from tests.simulation.world.client_oracle import OUTAGES
+from tests.simulation.world.keys import Kind, kind_of
+from tests.simulation.world.session import Session
+from tests.simulation.world.transfers import run_transfer
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
 
-ATTEMPT_SHARE = 0.5
-ATTEMPT_S_MIN = 0.1
-REJECTIONS_MAX = 5
-LATENCY_S = 0.0005
-TTLS_MS = (-60_000, 1, 50, 300, 2_000, 60_000)
+CENTURY_S = 100 * 365 * 86_400
+TTLS_S = (-60, 0.001, 0.05, 0.3, 2, CENTURY_S)
 """A negative TTL stands for an absolute expiry in the past."""
+CONCURRENT_REGISTER_CALLS_MAX = 2
+"""A limit per batch, because the search for a valid order is exponential in concurrent calls."""
 
-_RETRYABLE_FAILURES = (FailureKind.UNAVAILABLE, FailureKind.OVERLOADED)
-_KINDS = {
-    Action.OVERWRITE: PutKind.OVERWRITE,
-    Action.BLIND: PutKind.BLIND,
-    Action.CONTEXT: PutKind.CONTEXT,
-    Action.READ_MODIFY_WRITE: PutKind.CONTEXT,
-}
+Sender = Client | Batch
 
 
-def can_outlive_node(request: ClientGet | ClientPut) -> bool:
-    """Return True if this attempt can supersede a later write after its node has crashed."""
-    is_overwrite = isinstance(request, ClientPut) and request.kind == PutKind.OVERWRITE
-    return is_overwrite and request.may_forward
+class Interrupt(BaseException):
+    """A user's Ctrl-C, which abandons the current action."""
 
 
-class Client:
-    """A client that sends requests until the run's action budget is exhausted."""
+class User:
+    """A program that performs actions until the run's budget is exhausted."""
 
-    def __init__(self, number: int, cluster: Simulation) -> None:
-        self.number = number
-        self.idle = False
-        """Whether the client has finished."""
-        self._cluster, self._options = cluster, cluster.options
-        self._rng = random.Random(f"{self._options.seed} client {number}")
-        skew_ms = self._options.timing.clock_skew_ms // 2
-        self._ahead_ms = self._rng.randint(-skew_ms, skew_ms) if self._options.skewed else 0
-        self._contexts: dict[bytes, CausalContext] = {}
-        self._sequence = 0
-        self._request: ClientGet | ClientPut | None = None
-        self._via = ""
-        self._deadline_s = 0.0
-        self._rejected_by: list[str] = []
-        self._timed_out_at = ""
-        self._on_read: Callable[[bytes | None], None] | None = None
-        """The callback for the current read. It receives the content, or None if the read failed.
-        """
+    def __init__(self, number: int, world: Simulation) -> None:
+        self.name = f"c{number}"
+        self.is_acting = False
+        self._world, self._options = world, world.options
+        self._rng = rng = random.Random(f"{self._options.seed} client {number}")
+        self._values = (f"v{number}.{sequence}".encode() for sequence in count(1))
+        self._contexts: dict[bytes, list[str]] = defaultdict(list)
+        self._registers: dict[bytes, tuple[bytes | None, int]] = {}
+        """The last value and revision that the user saw in each register."""
+        skew_s = self._options.client_skew_ms / 1000
+        self._session = Session(
+            world,
+            self.name,
+            timeout_s=self._options.timeout_s,
+            wall_ahead_s=rng.uniform(-skew_s, skew_s),
+            dc=rng.choice(self._options.centers or [None]),
+        )
 
-    # ------------------------------------------------------------ Actions
-
-    def schedule_next(self) -> None:
-        """Schedule the next action after a random think time."""
-        wait_s = self._rng.expovariate(1 / self._options.think_s)
-        self._cluster.time.after(wait_s, self._act)
+    def run(self) -> None:
+        """Perform actions, with a random think time before each. Run this as a task."""
+        rng, options = self._rng, self._options
+        while self._world.take_action():
+            self._world.driver.sleep(rng.expovariate(1 / options.think_s))
+            self.is_acting = True
+            # The oracle judges the error of every request that was submitted.
+            with suppress(Interrupt, ConditionFailedError, InvalidRequestError, *OUTAGES):
+                self._act()
+            self.is_acting = False
+            for call in self._session.report():
+                self._on_call(call)
+            if rng.random() < options.reconnect_share:
+                self._session.reconnect()
+        self._session.close()
 
     def _act(self) -> None:
-        if not self._cluster.take_action():
-            self.idle = True
-            return
-        actions = self._options.actions
-        action = self._rng.choices(list(actions), list(actions.values()))[0]
-        key = f"k{self._rng.randint(1, self._options.keys)}".encode()
+        rng, options, client = self._rng, self._options, self._session.client
+        if options.transfers and rng.random() < options.transfer_share:
+            run_transfer(self._pick(options.transfers), self._world, client, rng, self._values)
+        elif rng.random() < options.batch_share:
+            self._send_batch(client)
+        else:
+            self._send(client, self._pick(options.kinds), self._via())
+
+    def _send_batch(self, client: Client) -> None:
+        """Pipeline requests. Half of the batches use one kind of key, which makes its keys hot."""
+        rng, via = self._rng, self._via()
+        kinds = [self._pick(self._options.kinds) for _ in range(rng.choice([3, 6, 6, 20]))]
+        if rng.random() < 0.5:
+            kinds = [kinds[0]] * len(kinds)
+        while kinds.count(Kind.REGISTER) > CONCURRENT_REGISTER_CALLS_MAX:
+            kinds.remove(Kind.REGISTER)
+        with client.batch(rng.choice([4, None, None]), ordered=rng.random() < 0.2) as batch:
+            for kind in kinds:
+                self._world.take_action(0.5)
+                self._send(batch, kind, via)
+
+    def _send(self, sender: Sender, kind: Kind, via: str | None) -> None:
+        rng = self._rng
+        key = kind.key(rng.randint(1, self._options.keys))
+        if kind in (Kind.COUNTER, Kind.SEQUENCE):
+            sender.increment(*self._world.next_increment(kind), via=via)
+        elif kind is Kind.REGISTER:
+            self._use_register(sender, key, via)
+        elif kind is Kind.SET:
+            self._update_set(sender, key, via=via)
+        elif kind is Kind.PLAIN or rng.random() < 0.4:
+            self._use_value(sender, key, via)
+        elif rng.random() < 0.5:
+            sender.increment(key, rng.randint(-9, 9), via=via, **self._expiry())
+        else:
+            self._update_set(sender, key, via=via, **self._expiry())
+
+    # ------------------------------------------------------------ Operations
+
+    def _use_value(self, sender: Sender, key: bytes, via: str | None) -> None:
+        rng, action = self._rng, self._pick(self._options.actions)
         if action in (Action.GET, Action.BLOCKING_GET):
-            self._get(key, blocking=action is Action.BLOCKING_GET)
-        elif action is Action.READ_MODIFY_WRITE:
-            self._get(key, blocking=False, then=lambda content: self._modify(key, content))
-        elif action is Action.DELETE:
-            kind = PutKind.CONTEXT if self._rng.random() < 0.5 else PutKind.OVERWRITE
-            self._put(key, kind, delete=True)
+            repair = "async" if action is Action.GET else "blocking"
+            sender.get(key, via=via, repair=repair, explain=rng.random() < 0.1, **self._quorum("r"))
+            return
+        options = {"via": via, **self._quorum("w")}
+        if action is Action.READ_MODIFY_WRITE and isinstance(sender, Client):
+            options["context"] = sender.get(key, via=self._via(), **self._quorum("r")).context
+        elif action is Action.BLIND:
+            options["blind"] = True
+        elif action is not Action.OVERWRITE and (action is not Action.DELETE or rng.random() < 0.5):
+            options["context"] = self._context(key)
+        if action is Action.DELETE:
+            sender.delete(key, **options)
         else:
-            self._put(key, _KINDS[action], delete=False)
+            sender.put(key, next(self._values), **options, **self._expiry())
 
-    def _modify(self, key: bytes, content: bytes | None) -> None:
-        if content is None:
-            self.schedule_next()
-        else:
-            self._put(key, PutKind.CONTEXT, delete=False)
-
-    # ------------------------------------------------------------ Requests
-
-    def _get(
-        self, key: bytes, *, blocking: bool, then: Callable[[bytes | None], None] | None = None
-    ) -> None:
-        r = self._options.quorum.r
-        if self._rng.random() < 0.2:
-            r = self._rng.randint(1, self._options.quorum.n)
-        if self._options.centers:
-            r = self._rng.choice(
-                [ConsistencyLevel.LOCAL, ConsistencyLevel.LOCAL, ConsistencyLevel.EACH, r]
-            )
-        self._on_read = then
-        repair = RepairMode.BLOCKING if blocking else RepairMode.ASYNC
-        self._submit(ClientGet(self._cluster.next_id(), key, 0, r=r, repair=repair))
-
-    def _put(self, key: bytes, kind: PutKind, *, delete: bool) -> None:
-        self._sequence += 1
-        seen = self._contexts.get(key, EMPTY_CONTEXT) if kind is PutKind.CONTEXT else EMPTY_CONTEXT
-        w = self._options.quorum.w
-        if self._rng.random() < 0.2:
-            w = self._rng.randint(w if self._options.expendable else 1, self._options.quorum.n)
-        if self._options.centers:
-            w = self._rng.choice(
-                [ConsistencyLevel.LOCAL, ConsistencyLevel.LOCAL, ConsistencyLevel.EACH, w]
-            )
-        now_s = self._cluster.time.time_s
-        value = None if delete else f"v{self.number}.{self._sequence}".encode()
-        build: Callable[..., ClientPut] = ClientPut
-        ttl_share = self._options.ttl_share
-        if ttl_share and not delete and self._rng.random() < ttl_share:
-            expires_ms = self._wall_ms(now_s) + self._rng.choice(TTLS_MS)
-            build = partial(ClientExpiringPut, expires_ms=expires_ms)
-        self._submit(
-            build(
-                id=self._cluster.next_id(),
-                key=key,
-                value=value,
-                kind=kind,
-                deadline_ms=0,
-                client=self.number,
-                sequence=self._sequence,
-                started_ms=self._wall_ms(now_s),
-                context=encode_token(encode_context(seen), cluster_id="simulation", key=key),
-                w=w,
-                may_forward=kind is not PutKind.OVERWRITE,
-            )
+    def _use_register(self, sender: Sender, key: bytes, via: str | None) -> None:
+        rng = self._rng
+        value, revision = self._registers.get(key, (None, 0))
+        condition = rng.choice(
+            [{}, {"if_revision": revision}, {"if_value": value}, {"context": self._context(key)}]
         )
-
-    def _wall_ms(self, time_s: float) -> int:
-        return WALL_START_MS + int(time_s * 1000) + self._ahead_ms
-
-    def _submit(self, request: ClientGet | ClientPut) -> None:
-        self._request = request
-        self._rejected_by = []
-        self._timed_out_at = ""
-        self._deadline_s = self._cluster.time.time_s + self._options.timeout_s
-        self._attempt()
-
-    def _attempt(self) -> None:
-        """Send the request to a node, with a share of the remaining time as its deadline."""
-        request = self._request
-        assert request is not None
-        now_s = self._cluster.time.time_s
-        contact_points = self._eligible_nodes(self._cluster.contact_points())
-        names = [name for name in contact_points if name not in self._rejected_by]
-        self._via = self._rng.choice(names or self._eligible_nodes(self._cluster.members()))
-        left_s = self._deadline_s - now_s
-        skew_s = self._options.timing.clock_skew_ms / 1000
-        attempt_s, node_s = left_s * ATTEMPT_SHARE, left_s * ATTEMPT_SHARE - skew_s
-        if node_s < ATTEMPT_S_MIN:
-            attempt_s = node_s = left_s
-        if isinstance(request, ClientPut) and self._via not in self._cluster.replicas_of(
-            request.key
-        ):
-            request = msgspec.structs.replace(request, may_forward=True)
-        # Unlike the real client, use a new ID for each attempt so that stale replies can be
-        # recognized.
-        request = msgspec.structs.replace(
-            request, id=self._cluster.next_id(), deadline_ms=self._wall_ms(now_s + node_s)
-        )
-        self._request = request
-        self._cluster.submit(self._via, request, self)
-        ends_s = now_s + attempt_s
-        self._cluster.time.at(ends_s, lambda: self._on_timeout(request.id))
-
-    def _eligible_nodes(self, names: list[str]) -> list[str]:
-        """Restrict the retry of a timed-out `local` put to the data center that received it."""
-        request, timed_out_at = self._request, self._timed_out_at
-        if not (
-            timed_out_at and isinstance(request, ClientPut) and request.w == ConsistencyLevel.LOCAL
-        ):
-            return names
-        dc_of = self._options.dc_of
-        return [name for name in names if dc_of(name) == dc_of(timed_out_at)]
-
-    def _on_timeout(self, request_id: int) -> None:
-        request = self._request
-        if request is None or request.id != request_id:
-            return
-        self._timed_out_at = self._timed_out_at or self._via
-        if self._cluster.time.time_s >= self._deadline_s - ATTEMPT_S_MIN:
-            self._fail()
-            return
-        if isinstance(request, ClientPut):
-            self._request = msgspec.structs.replace(request, attempt=request.attempt + 1)
-        self._attempt()
-
-    def on_disconnect(self, name: str) -> None:
-        """Handle a lost connection by retrying, unless the attempt can outlive its node."""
-        request = self._request
-        if request is None or self._via != name:
-            return
-        if not can_outlive_node(request):
-            self._cluster.time.after(LATENCY_S, lambda: self._on_timeout(request.id))
-
-    # ------------------------------------------------------------ Responses
-
-    def on_reply(self, reply: ClientReply) -> None:
-        """Handle a reply, ignoring replies to abandoned attempts."""
-        request = self._request
-        if request is None or reply.id != request.id:
-            return
-        if isinstance(reply, Failed):
-            self._on_failed(reply)
-            return
-        self._request = None
-        if isinstance(reply, PutDone):
-            self._contexts[request.key] = decode_context(reply.context)
-            self.schedule_next()
+        if rng.random() < 0.4:
+            sender.get(key, via=via)
+        elif rng.random() < 0.2:
+            sender.delete(key, via=via, **condition)
         else:
-            assert isinstance(reply, GetDone), reply
-            self._on_get_done(request.key, reply.content)
+            sender.put(key, next(self._values), via=via, **condition, **self._expiry())
 
-    def _on_failed(self, failed: Failed) -> None:
-        if failed.kind == FailureKind.NOT_OWNER:
-            self._request = msgspec.structs.replace(self._request, may_forward=True)
-            self._attempt()
-            return
-        self._rejected_by.append(self._via)
-        time_left = self._cluster.time.time_s < self._deadline_s - ATTEMPT_S_MIN
-        if (
-            failed.kind in _RETRYABLE_FAILURES
-            and len(self._rejected_by) < min(REJECTIONS_MAX, self._options.nodes)
-            and time_left
-        ):
-            self._attempt()
-        else:
-            self._fail()
+    def _update_set(self, sender: Sender, key: bytes, **options: Any) -> None:
+        """Add or remove an element. Elements go out of use, so an early error stays visible."""
+        age = len(self._world.client_oracle.calls[key]) // 4
+        update = sender.set_add if self._rng.random() < 0.6 else sender.set_remove
+        update(key, b"e%d" % (age + self._rng.randrange(2)), **options)
 
-    def _fail(self) -> None:
-        self._request = None
-        self._finish_action(None)
+    # ------------------------------------------------------------ Request options
 
-    def _on_get_done(self, key: bytes, content: bytes) -> None:
-        self._contexts[key] = decode_object(content).context if content else EMPTY_CONTEXT
-        self._finish_action(content)
+    def _pick(self, weights: dict[Any, int]) -> Any:
+        return self._rng.choices(list(weights), list(weights.values()))[0]
 
-    def _finish_action(self, content: bytes | None) -> None:
-        callback, self._on_read = self._on_read, None
-        if callback is None:
-            self.schedule_next()
-        else:
-            callback(content)
+    def _via(self) -> str | None:
+        if self._rng.random() < self._options.via_share:
+            return self._rng.choice(self._world.members())
+        return None
+
+    def _quorum(self, name: str) -> dict[str, Any]:
+        """Return the options for a read (`r`) or a write (`w`) quorum."""
+        rng, quorum = self._rng, self._world.config.quorum
+        if self._options.centers and rng.random() < 0.75:
+            return {"level": rng.choice(["local", "local", "each"])}
+        if rng.random() < 0.2:
+            lowest = quorum.w if name == "w" and self._options.expendable else 1
+            return {name: rng.randint(lowest, quorum.n)}
+        return {}
+
+    def _expiry(self) -> dict[str, Any]:
+        if self._rng.random() >= self._options.ttl_share:
+            return {}
+        ttl_s = self._rng.choice(TTLS_S)
+        return {"ttl_s": ttl_s} if ttl_s > 0 else {"expires_ms": self._world.wall_ms + ttl_s * 1000}
+
+    def _context(self, key: bytes) -> str:
+        """Return the user's latest causal context for the key, or sometimes an older one."""
+        contexts = self._contexts[key] or [GetResult(key, b"", cluster_id=CLUSTER_ID).context]
+        return self._rng.choice(contexts) if self._rng.random() < 0.2 else contexts[-1]
+
+    # ------------------------------------------------------------ Results
+
+    def _on_call(self, call: Call) -> None:
+        request, key = call.request, call.request.key
+        is_register = kind_of(key) is Kind.REGISTER
+        if isinstance(call.error, ConditionFailedError):
+            self._registers[key] = call.error.value, call.error.revision
+        elif call.outcome is Outcome.INFO and isinstance(request, ClientUpdate):
+            self._resend(request)
+        elif isinstance(call.reply, GetDone):
+            read = GetResult(key, call.reply.content, cluster_id=CLUSTER_ID)
+            self._contexts[key].append(read.context)
+            if is_register:
+                self._registers[key] = read.value, read.revision or 0
+        elif call.error is None:
+            self._contexts[key].append(PutResult(key, call.reply, cluster_id=CLUSTER_ID).context)
+            if is_register:
+                self._registers[key] = request.value, call.reply.revision if request.value else 0
+
+    def _resend(self, update: ClientUpdate) -> None:
+        """Retry an update, which the wire protocol allows but kvctl's own client never does."""
+        world = self._world
+        retry = replace(update, attempt=1, may_forward=True, deadline_ms=world.wall_ms + 1000)
+        via = self._rng.choice(world.members())
+        world.time.after(0, lambda: world.send(via, retry))

@@ -6,8 +6,9 @@ only one host has had a wrong clock, they must also stay close to the true time 
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict
-from itertools import takewhile
+from itertools import islice, takewhile
 
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.service import MembershipService
@@ -49,6 +50,14 @@ class ClusterTimes:
         corrections_ms = {self._correction_ms.get(name, 0), clock.correction_ms}
         self._readings[name] += [(now_s, clock.wall_ms + by_ms) for by_ms in corrections_ms]
         self._correction_ms[name] = clock.correction_ms
+
+    def first_reached_s(self, time_ms: int, since_s: float) -> float | None:
+        """Return when any node first read at least `time_ms` since `since_s`, or None."""
+        times_s = []
+        for readings in self._readings.values():
+            recent = readings[bisect_left(readings, (since_s,)) :]
+            times_s += islice((at_s for at_s, read_ms in recent if read_ms >= time_ms), 1)
+        return min(times_s, default=None)
 
     def bounds_ms(self, name: str, since_s: float) -> tuple[int, int]:
         """Return the node's lowest and highest reading since `since_s`."""

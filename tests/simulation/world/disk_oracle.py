@@ -9,7 +9,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from kvctl.sim.memory_storage import MemoryStorageEngine
-from kvctl_node.causality.causal_context import Dot
+from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.dvvset import Sibling, StoredObject
 from kvctl_node.causality.idempotency import decode_idempotency_log
 from kvctl_node.config.data_centers import majority
@@ -19,6 +19,7 @@ from kvctl_node.replication.handoff.hint_queue import DC_PREFIX
 from kvctl_node.ring.partition_map import ReplicaSet
 from tests.simulation.world.evictions import evicted_by_cap
 from tests.simulation.world.history import KeyHistory, Version
+from tests.simulation.world.keys import CRDTS, Kind, kind_of
 from tests.simulation.world.oracle import Oracle, decode_cached, format_dot, sibling_dots_of
 from tests.simulation.world.violation import Violation
 from tests.support.contexts import includes
@@ -76,6 +77,8 @@ class DiskOracle:
 
     def on_put(self, position: Position, old: Record | None, new: Record | None) -> None:
         """Check a change to a record, and register any versions that it creates."""
+        if kind_of(position.key) is not Kind.PLAIN:
+            return
         history = self._oracle.history(position.key)
         if new is None:
             if old is not None:
@@ -95,11 +98,18 @@ class DiskOracle:
         if old is None:
             return
         self._note_evictions(history, old, new)
-        if not (
-            self._oracle.prunes_clocks
-            or includes(stored.context, decode_cached(old.content).context)
-        ):
-            raise Violation(1, position.key, f"the causal context on {self._name} shrank")
+        before = decode_cached(old.content).context
+        if not includes(stored.context, before):
+            self._note_pruning(history, before, stored)
+
+    def _note_pruning(self, history: KeyHistory, before: CausalContext, new: StoredObject) -> None:
+        """Check that a context lost only superseded versions, and only because it was full."""
+        lost = {dot for dot in history.versions if before.covers(*dot)}
+        lost = {dot for dot in lost if not new.context.covers(*dot)}
+        is_full = len(new.context.vector) >= self._world.config.limits.clock_entries
+        if not is_full or lost - history.accounted_for({sibling.dot for sibling in new.siblings}):
+            raise Violation(1, history.key, f"the causal context on {self._name} shrank")
+        history.pruned.update(actor for actor, _, _ in new.context.missing(before))
 
     def _note_evictions(self, history: KeyHistory, old: Record, new: Record) -> None:
         evicted = evicted_by_cap(
@@ -114,7 +124,7 @@ class DiskOracle:
         self, history: KeyHistory, sibling: Sibling, stored: StoredObject, old: Record | None
     ) -> None:
         """Register a version that first appears in `stored`, which replaces the record `old`."""
-        write = history.writes[sibling.request]
+        write = history.write_of(sibling)
         sibling_dots = {other.dot for other in stored.siblings}
         first = Dot(sibling.actor, sibling.replaces) if sibling.replaces else None
         overtaken = frozenset(
@@ -198,8 +208,6 @@ class DiskOracle:
 
         Each set is paired with the nodes that do have it.
         """
-        if self._oracle.prunes_clocks:
-            return []
         ring, partition = self._world.ring_at(self._name), position.partition
         rows = [(ring.map.owners[partition], ring.read_w)]
         rows += [(ring.moving[partition], ring.moving_w)] if partition in ring.moving else []
@@ -227,11 +235,18 @@ class DiskOracle:
 
     def on_commit(self, records: dict[Position, Record | None]) -> None:
         """Check the turn's changes, and record them as durable."""
+        if not records:
+            return
         now_s = self._world.time.time_s
+        for position, record in records.items():
+            if record is not None and kind_of(position.key) in CRDTS:
+                stored = decode_cached(record.content)
+                self._oracle.typed_dots.on_commit(self._name, position.key, stored)
+        records = {at: record for at, record in records.items() if kind_of(at.key) is Kind.PLAIN}
         for history, version in self._created:
             version.durable = True
             self._check_not_reapplied(history, version, now_s)
-            self._check_no_later_write_superseded(history, version)
+            self._oracle.check_no_later_write_superseded(history, version)
             version.known_attempts = frozenset(
                 dot
                 for dot in version.write.dots
@@ -282,16 +297,6 @@ class DiskOracle:
                     f"{write} reached a quorum as {format_dot(dot)} at {settled_s:.3f} but was "
                     f"applied again as {format_dot(version.dot)}",
                 )
-
-    def _check_no_later_write_superseded(self, history: KeyHistory, version: Version) -> None:
-        write = version.write
-        for dot in sorted(version.seen_superseded):
-            later = history.versions[dot].write
-            if later.started_s > write.completed_s:
-                message = (
-                    f"{write} completed at {write.completed_s:.3f} but supersedes later {later}"
-                )
-                raise Violation(22, history.key, message)
 
     # ------------------------------------------------------------ Hints
 
@@ -360,7 +365,8 @@ class DiskOracle:
         if node in oracle.destroyed:
             return True
         held = oracle.disks[node].storage.committed(*position)
-        if held is not None and includes(decode_cached(held.content).context, stored.context):
-            return True
-        reaped = oracle.history(position.key).reaped_closure
-        return held is None and all(sibling.dot in reaped for sibling in stored.siblings)
+        history = oracle.history(position.key)
+        if held is not None:
+            context = decode_cached(held.content).context
+            return includes(context, stored.context.without(history.pruned))
+        return history.reaped_closure.issuperset(sibling.dot for sibling in stored.siblings)

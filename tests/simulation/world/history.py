@@ -12,10 +12,13 @@ from enum import Enum
 from math import inf
 
 from kvctl_node.causality.causal_context import CausalContext, Dot
+from kvctl_node.causality.dvvset import Sibling
 from kvctl_node.protocol.client_messages import PutKind
 
-Request = tuple[int, int]
-"""A request ID: (client, sequence)."""
+Request = tuple[int, int] | Dot
+"""A request ID: (client, sequence). Each version in a restore is a write of its own, and is
+identified by its dot, which the request determines.
+"""
 
 
 class PutState(Enum):
@@ -45,6 +48,8 @@ class Write:
     must_supersede: frozenset[Dot] = frozenset()
     """The versions that all replicas held when the write started."""
     expires_ms: int | None = None
+    restored_with: frozenset[Dot] = frozenset()
+    """All the dots of the restore that this write is part of."""
     evicted: set[Dot] = field(default_factory=set)
     """The expired versions that the write superseded to stay within the sibling limit."""
     ended_s: float = 0.0
@@ -53,6 +58,8 @@ class Write:
     completed_s: float = inf
     """When the latest attempt was acknowledged. The client waits until then."""
     outcome: PutState = PutState.UNKNOWN
+    reported_as_rejected: bool = False
+    """Whether the client library told its caller that the write was not applied."""
     retried: bool = False
     """Whether an attempt timed out and the client sent another."""
     coordinator: str = ""
@@ -145,6 +152,12 @@ class KeyHistory:
     """Tombstones that a primary replica has garbage-collected."""
     has_data_loss: bool = False
     """Whether any record of the key may have been corrupted, wiped or rolled back."""
+    pruned: set[str] = field(default_factory=set)
+    """The actors whose entries a node has pruned from the key's clock."""
+
+    def write_of(self, sibling: Sibling) -> Write | None:
+        """Return the write that a sibling claims to belong to."""
+        return self.writes.get(sibling.request) or self.writes.get(sibling.dot)
 
     def superseded_closure(self, roots: set[Dot], permanent: Set[Dot] = frozenset()) -> set[Dot]:
         """Return `roots` and all versions that they legitimately superseded, transitively.
@@ -201,6 +214,7 @@ class KeyHistory:
         tied = [
             (version, other)
             for versions in by_request.values()
+            if len(versions) > 1
             for version in versions
             for other in versions
             if version is not other and version.is_superseded_with(other)
@@ -243,4 +257,4 @@ class KeyHistory:
 
 
 def format_request(request: Request) -> str:
-    return f"c{request[0]}:{request[1]}"
+    return f"{request[0]}:{request[1]}"

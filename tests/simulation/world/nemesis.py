@@ -9,13 +9,17 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from functools import partial
+from typing import TYPE_CHECKING
 
+from kvctl.sim.client_links import StreamFault
 from kvctl.sim.hosts import CrashMoment
 from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import Link, LinkQuality
 from tests.simulation.options import CLOCK_FAULTS, Fault, Options
 from tests.simulation.world.member_changes import MemberChanges
-from tests.simulation.world.recording_hosts import RecordingHosts
+
+if TYPE_CHECKING:
+    from tests.simulation.simulation import Simulation
 
 CUT_S = (0.05, 4.0)
 PAUSE_S = (0.05, 3.0)
@@ -30,6 +34,8 @@ EFFECTS = {
     Fault.PAUSE: "pause",
     Fault.SLOW_NODE: "slow",
     Fault.BAD_LINK: "# bad link",
+    Fault.CLIENT_LINK: "# client link",
+    Fault.CLIENT_INTERRUPT: "# interrupt",
     Fault.DISK_FULL: "disk",
     Fault.BIT_FLIP: "damage",
     Fault.WIPE: "wipe",
@@ -46,7 +52,7 @@ EFFECTS = {
 class Nemesis:
     """The scheduler and injector of one run's faults."""
 
-    def __init__(self, cluster: RecordingHosts, options: Options, rng: random.Random) -> None:
+    def __init__(self, cluster: Simulation, options: Options, rng: random.Random) -> None:
         self._cluster = cluster
         self._options = options
         self._rng = rng
@@ -70,6 +76,8 @@ class Nemesis:
             Fault.PAUSE: self._pause,
             Fault.SLOW_NODE: self._slow,
             Fault.BAD_LINK: self._degrade_link,
+            Fault.CLIENT_LINK: self._degrade_client_link,
+            Fault.CLIENT_INTERRUPT: lambda: cluster.interrupt_user(rng),
             Fault.DISK_FULL: self._fill_disk,
             Fault.MASS_RESTART: self._restart_all,
             Fault.REBOOT: self._reboot,
@@ -94,7 +102,11 @@ class Nemesis:
         }
 
     def begin(self) -> None:
-        """Schedule the first fault."""
+        """Set up the initial network partition, if any, and schedule the first fault."""
+        if self._options.starts_partitioned:
+            noticed_s = self._options.timing.suspect_after_ms / 1000
+            self._cut(self._links_between(*self._two_groups()), noticed_s + CUT_S[1])
+            self._cluster.run_for(noticed_s)
         if self._options.faults:
             self._schedule_fault()
         if Fault.JOIN in self._options.faults:
@@ -123,6 +135,7 @@ class Nemesis:
         self._cuts.clear()
         cluster.set_cuts(set())
         cluster.network.quality.clear()
+        cluster.driver.links.faults.clear()
         cluster.network.default_quality = LinkQuality()
         for host in cluster.hosts.values():
             cluster.set_slow(host.name, 0.0)
@@ -205,6 +218,15 @@ class Nemesis:
         network = self._cluster.network
         network.quality[link] = quality
         self._later(self._rng.uniform(*CUT_S), partial(network.quality.pop, link, None))
+
+    def _degrade_client_link(self) -> None:
+        rng, faults = self._rng, self._cluster.driver.links.faults
+        name = rng.choice(list(self._cluster.hosts))
+        link = rng.choice([("client", name), (name, "client")])
+        delay = StreamFault(delay_s=rng.uniform(0.01, 2.0))
+        faults[link] = rng.choice([StreamFault(drop=True), StreamFault(reset=True), delay])
+        self._cluster.record_step(f"# client link {link[0]}>{link[1]}: {faults[link]}")
+        self._later(rng.uniform(*CUT_S), partial(faults.pop, link, None))
 
     # ------------------------------------------------------------ Process faults
 

@@ -1,4 +1,4 @@
-"""The oracle, which checks every disk write and response against the invariants.
+"""The oracle, which checks every disk write and response for a plain key.
 
 The oracle learns of each version in the turn that creates it, along with what the put was entitled
 to supersede. A blind put may supersede nothing, a put with a causal context what that context
@@ -20,10 +20,14 @@ timed out are checked too.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from functools import lru_cache
 from math import inf
 from typing import TYPE_CHECKING
 
+from kvctl.check.history.operation import Outcome
+from kvctl.sim.network import Link
+from kvctl_node.causality.backup_restore import restore_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.causality.dvvset import Sibling, StoredObject, decode_context, decode_object
@@ -39,17 +43,21 @@ from kvctl_node.protocol.client_messages import (
     PutKind,
     RepairMode,
 )
+from tests.simulation.world.calls import Call
 from tests.simulation.world.cluster_times import ClusterTimes
 from tests.simulation.world.evictions import is_retry_of_evicted
 from tests.simulation.world.history import (
     KeyHistory,
     PutState,
     Read,
+    Request,
     Version,
     Write,
     format_request,
 )
+from tests.simulation.world.keys import Kind, kind_of
 from tests.simulation.world.quorums import Quorums
+from tests.simulation.world.typed_dots import TypedDots
 from tests.simulation.world.violation import Violation
 
 if TYPE_CHECKING:
@@ -71,8 +79,6 @@ class Oracle:
     def __init__(self, world: CheckedHosts, config: ClusterConfig) -> None:
         self.world = world
         self.quorums = Quorums(config, world.dc_of)
-        self.prunes_clocks = config.limits.clock_entries < 100
-        """Whether vector clocks may be pruned, which can make old versions look concurrent."""
         timing = config.timing
         self.turnaround_s = (2 * timing.replica_timeout_ms + 4 * timing.clock_skew_ms) / 1000
         """The longest time that a request can remain active inside the cluster."""
@@ -85,9 +91,12 @@ class Oracle:
         """Whether no fallback nodes are in use: in strict mode, or while all nodes are healthy."""
         self.is_calm = False
         """Whether faults are limited enough that an overwrite can always read from some replica."""
-        self._gets: dict[int, tuple[ClientGet, float]] = {}
-        """Each pending get and its arrival time, by request ID."""
-        self._puts: dict[int, Write] = {}
+        self.typed_dots = TypedDots()
+        self._gets: dict[tuple[Link | None, int], tuple[ClientGet, float]] = {}
+        """Each get and its first arrival time, by client link and message ID."""
+        self._puts: dict[tuple[Link | None, int], list[Write]] = {}
+        self._writes: dict[Request, list[Write]] = {}
+        """The writes of each request. Only a restore has more than one."""
 
     def history(self, key: bytes) -> KeyHistory:
         """Return a key's history, creating it if needed."""
@@ -120,8 +129,6 @@ class Oracle:
                     f"{where} covers {format_dot(dot)} of {version.write} but holds neither it nor "
                     f"a successor, only {_format_dots(alive)}",
                 )
-        if self.prunes_clocks:
-            return
         for dot in alive:
             for other in alive & history.excluded_siblings(dot):
                 raise Violation(
@@ -155,7 +162,7 @@ class Oracle:
     def sibling_version(self, history: KeyHistory, sibling: Sibling) -> Version | None:
         """Check a sibling against the history, and return its version, or None if it is new."""
         request, dot = sibling.request, sibling.dot
-        write = history.writes.get(request)
+        write = history.write_of(sibling)
         if write is None:
             raise Violation(
                 21,
@@ -173,24 +180,80 @@ class Oracle:
 
     # ------------------------------------------------------------ Client requests
 
-    def on_request(self, request: ClientGet | ClientPut) -> None:
-        """Record the arrival of a request or a retry at a node."""
-        if isinstance(request, ClientGet):
-            self._gets[request.id] = request, self.world.time.time_s
+    def on_request(self, request: ClientGet | ClientPut, link: Link | None = None) -> None:
+        """Record the arrival of a request or a retry. `link` is None for a raw request."""
+        if kind_of(request.key) is not Kind.PLAIN:
             return
-        writes, name = self.history(request.key).writes, (request.client, request.sequence)
-        write = writes.get(name)
-        if write is None:
-            write = writes[name] = self._new_write(request)
-        elif write.outcome is PutState.REJECTED:
-            write.outcome = PutState.UNKNOWN
-        write.retried |= request.attempt > 0
-        write.last_id, write.completed_s = request.id, inf
-        self._puts[request.id] = write
+        if isinstance(request, ClientGet):
+            self._gets.setdefault((link, request.id), (request, self.world.time.time_s))
+            return
+        self._puts[link, request.id] = writes = self._writes_of(request)
+        for write in writes:
+            if write.outcome is PutState.REJECTED:
+                write.outcome = PutState.UNKNOWN
+                if not write.restored_with:
+                    write.expires_ms = request.expires_ms  # A TTL restarts after a rejection.
+            write.retried |= request.attempt > 0
+            if link is None:
+                write.last_id, write.completed_s = request.id, inf
+
+    def on_call(self, call: Call) -> None:
+        """Record the outcome that the client library reported for a write."""
+        history = self.history(call.request.key)
+        for write in self._writes_of(call.request):
+            write.reported_as_rejected = call.outcome is Outcome.FAIL
+            if call.error is None:
+                if write.outcome is not PutState.ACKED:
+                    raise Violation(19, write.key, f"{write} succeeded without an acknowledgment")
+                write.completed_s = call.ended_s
+                for dot in sorted(write.dots):
+                    self.check_no_later_write_superseded(history, history.versions[dot])
+
+    def check_no_later_write_superseded(self, history: KeyHistory, version: Version) -> None:
+        write = version.write
+        for dot in sorted(version.seen_superseded):
+            later = history.versions[dot].write
+            if later.started_s > write.completed_s:
+                message = (
+                    f"{write} completed at {write.completed_s:.3f} but supersedes later {later}"
+                )
+                raise Violation(22, history.key, message)
+
+    def _writes_of(self, request: ClientPut) -> list[Write]:
+        """Return the writes of a request, adding them to the history if they are new."""
+        name = request.client, request.sequence
+        if name not in self._writes:
+            is_restore = request.kind == PutKind.RESTORE
+            writes = self._restored_writes(request) if is_restore else [self._new_write(request)]
+            self._writes[name] = writes
+            self.history(request.key).writes.update({write.request: write for write in writes})
+        return self._writes[name]
+
+    def _restored_writes(self, request: ClientPut) -> list[Write]:
+        """Return a put with a causal context for each version in a restore."""
+        siblings = restore_object(
+            request.value,
+            EMPTY_CONTEXT,
+            request=(request.client, request.sequence),
+            stamp_ms=request.started_ms,
+            limits=self.quorums.config.limits,
+            allow_expiry=True,
+        ).siblings
+        return [
+            replace(
+                self._new_write(request),
+                request=sibling.dot,
+                kind=PutKind.CONTEXT,
+                value=sibling.value,
+                expires_ms=sibling.expires_ms,
+                restored_with=frozenset(other.dot for other in siblings),
+            )
+            for sibling in siblings
+        ]
 
     def _new_write(self, request: ClientPut) -> Write:
         quorum, seen = self.quorums.config.quorum, EMPTY_CONTEXT
-        if request.kind == PutKind.CONTEXT:
+        if request.kind in (PutKind.CONTEXT, PutKind.RESTORE):
             cluster_id = self.quorums.config.cluster_id
             seen = decode_token(request.context, cluster_id=cluster_id, key=request.key)
         return Write(
@@ -211,14 +274,13 @@ class Oracle:
         contents = {self.disks[name].content_of(key) for name in self.world.replicas_of(key)}
         return frozenset(sibling_dots_of(contents.pop()) if len(contents) == 1 else ())
 
-    def on_reply(self, reply: ClientReply) -> None:
+    def on_reply(self, reply: ClientReply, link: Link | None = None) -> None:
         """Check a node's response, even if its client has timed out."""
-        if reply.id in self._puts:
-            self._on_put_ended(self._puts.pop(reply.id), reply)
-        elif reply.id in self._gets:
-            request, started_s = self._gets.pop(reply.id)
-            if isinstance(reply, GetDone):
-                self._on_get_done(request, reply, started_s)
+        for write in self._puts.get((link, reply.id), ()):
+            self._on_put_ended(write, reply)
+        if isinstance(reply, GetDone) and (link, reply.id) in self._gets:
+            request, started_s = self._gets[link, reply.id]
+            self._on_get_done(request, reply, started_s)
 
     def _on_put_ended(self, write: Write, reply: ClientReply) -> None:
         if isinstance(reply, PutDone):
@@ -292,7 +354,8 @@ class Oracle:
                 history.superseded_closure(write.dots | history.reaped)
             )
         else:
-            allowed = {dot for dot in history.versions if write.seen.covers(*dot)} | write.dots
+            allowed = {dot for dot in history.versions if write.seen.covers(*dot)}
+            allowed |= write.dots | write.restored_with
         for dot, version in history.versions.items():
             if dot not in allowed and dot not in write.evicted and context.covers(*dot):
                 raise Violation(
@@ -357,9 +420,10 @@ class Oracle:
                 )
 
     def _check_monotonicity(self, history: KeyHistory, read: Read) -> None:
-        if not read.blocking or self.prunes_clocks:
+        if not read.blocking:
             return
         reaped = history.reaped_closure
+        accounted = history.accounted_for(sibling_dots_of(read.content) | read.hidden)
         read_quorum = self.quorums.for_read(read.r, read.coordinator)
         for earlier in history.reads:
             if not (earlier.blocking and earlier.strict and earlier.ended_s < read.started_s):
@@ -373,7 +437,8 @@ class Oracle:
                     earlier_quorum = self.quorums.for_read(earlier.r, earlier.coordinator)
                     is_guaranteed = earlier_quorum == read_quorum
                 seen_then = is_guaranteed and earlier.context.covers(*dot)
-                if seen_then and not read.context.covers(*dot) and dot not in reaped:
+                is_gone = dot in reaped or (dot.actor in history.pruned and dot in accounted)
+                if seen_then and not read.context.covers(*dot) and not is_gone:
                     raise Violation(
                         11,
                         read.key,
@@ -394,14 +459,14 @@ class Oracle:
                     8, key, f"{write} did not supersede a version that all replicas held"
                 )
             durable = [dot for dot in write.dots if history.versions[dot].durable]
-            if write.outcome is PutState.REJECTED and durable:
+            if durable and (write.outcome is PutState.REJECTED or write.reported_as_rejected):
                 raise Violation(21, key, f"{write} is stored as {_format_dots(durable)}")
-            if is_acked and not self.prunes_clocks:
+            if is_acked:
                 self._check_superseded_writes_are_gone(history, write, alive)
 
     def _check_no_superseded_attempt(self, history: KeyHistory, alive: set[Dot]) -> None:
         """Check that a write superseded under one dot does not survive under another."""
-        if self.prunes_clocks or history.has_data_loss:
+        if history.has_data_loss:
             return
         superseded: set[Dot] = set()
         for dot in alive:

@@ -16,8 +16,9 @@ from kvctl_node.causality.context_token import decode_token
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.admin_messages import NewMember
-from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientRequest, PutKind
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutKind
 from tests.simulation.world.checked_hosts import CheckedHosts
+from tests.simulation.world.keys import Kind, kind_of
 
 JUST_BEFORE_S = 1e-6
 
@@ -41,6 +42,7 @@ class RecordingHosts(CheckedHosts):
         self.steps: list[RecordedStep] = []
         self._boots: dict[str, int] = {}
         self._frames = 0
+        self._last_frame: tuple[str, str, float] | None = None
         self._attempted: set[tuple[int, int]] = set()
         super().__init__(config, *more, **options)
 
@@ -50,28 +52,26 @@ class RecordingHosts(CheckedHosts):
             RecordedStep(self.time.time_s - ago_s, line, key, self._frames if key else 0)
         )
 
-    def client_name(self, request_id: int) -> str:
-        """Return the name of the client that sent a request."""
-        raise NotImplementedError
-
     # ------------------------------------------------------------ Client requests
 
-    def send(self, via: str, *requests: ClientRequest) -> None:
-        self._frames += 1
-        for request in requests if self.hosts[via].node is not None else ():
-            if isinstance(request, ClientPut | ClientGet):
-                left_ms = max(1, request.deadline_ms - self.wall_ms)
-                flags = f"--via {via} --as {self.client_name(request.id)}"
-                line = f"{self._format_step(request)} {flags} --timeout {left_ms}ms"
-                self.record_step(line, key=request.key.decode())
-        super().send(via, *requests)
+    def record_request(self, client: str, via: str, request: ClientPut | ClientGet) -> None:
+        """Record the arrival of a request. The lab can replay only those for plain values."""
+        frame = client, via, self.time.time_s
+        self._frames += frame != self._last_frame
+        self._last_frame = frame
+        left_ms = max(1, request.deadline_ms - self.wall_ms)
+        is_restore = isinstance(request, ClientPut) and request.kind == PutKind.RESTORE
+        is_plain = kind_of(request.key) is Kind.PLAIN and not is_restore
+        step = self._format_step(request) if is_plain else f"# {request}"
+        flags = f"--via {via} --as {client} --timeout {left_ms}ms"
+        self.record_step(f"{step} {flags}", key=request.key.decode())
 
     def _format_step(self, request: ClientPut | ClientGet) -> str:
         """Format a request as a lab step."""
         key = quote_arg(request.key.decode())
         if isinstance(request, ClientGet):
             repair = " --repair blocking" if request.repair else ""
-            return f"get {key} -r {_format_quorum(request.r)}{repair}"
+            return f"get {key} -r {_format_quorum(request.r or self.config.quorum.r)}{repair}"
         if (request.client, request.sequence) in self._attempted:
             return "retry"
         self._attempted.add((request.client, request.sequence))
@@ -81,13 +81,13 @@ class RecordingHosts(CheckedHosts):
             else f"put {key} {quote_arg(request.value.decode())}"
         )
         if request.kind == PutKind.CONTEXT:
-            seen = decode_token(request.context, cluster_id="simulation", key=request.key)
+            seen = decode_token(request.context, cluster_id=self.config.cluster_id, key=request.key)
             command += " --blind" if seen == EMPTY_CONTEXT else " --context"
         elif request.kind == PutKind.BLIND:
             command += " --blind"
         if request.expires_ms is not None:
             command += f" --ttl {max(1, request.expires_ms - self.wall_ms)}ms"
-        return f"{command} -w {_format_quorum(request.w)}"
+        return f"{command} -w {_format_quorum(request.w or self.config.quorum.w)}"
 
     # ------------------------------------------------------------ Faults
 

@@ -31,6 +31,11 @@ INVARIANTS: Final = {
     30: "a write has one revision, which is higher than that of every earlier write",
     31: "a counter includes each acknowledged increment once, and any other at most once",
     32: "a set holds an added element until a remove sees it, and never afterward",
+    33: "a scan returns each key at most once, and omits no key that stayed unchanged",
+    34: "a backup that succeeds has every acknowledged write",
+    35: "a client that can reach a quorum succeeds despite a lasting fault",
+    36: "a run without faults has no unknown outcomes",
+    37: "after convergence, writes bring clocks and idempotency records within their limits",
 }
 
 

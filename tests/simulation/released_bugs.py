@@ -1,0 +1,79 @@
+"""Mutants that bring back bugs of earlier releases, or undo one part of a fix.
+
+Unlike most other mutants, these must be found by unmodified seeds.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from kvctl.client import request_loop
+from kvctl.client.request import Pending
+from kvctl.client.topology_refresh import TopologyRefresher
+from kvctl_node.causality.dvvset import StoredObject
+from kvctl_node.causality.pruning import prune_context
+from kvctl_node.coordinator.linearizable import proposer
+from kvctl_node.coordinator.scan import ScanCoordinator
+from kvctl_node.membership.identity import NodeIdentity
+from kvctl_node.protocol.client_messages import ClientDescribe
+from kvctl_node.replication.replica.local_replica import Replica
+
+
+def pruned_actor_mints_again(patch: pytest.MonkeyPatch) -> None:
+    """Keep using an actor whose clock entry was pruned, so that its counter restarts."""
+    patch.setattr(NodeIdentity, "retain_actor", lambda self, storage, actor, context: actor)
+
+
+def hard_cap_prunes_needed_entries(patch: pytest.MonkeyPatch) -> None:
+    """Prune a clock at four times its limit, even if a replica still has the old versions."""
+    prune = Replica._prune_clock
+
+    def prune_at_cap(self: Replica, key: bytes, stored: StoredObject, own_actor: str) -> Any:
+        limit = self.limits.clock_entries
+        if len(stored.context.vector) <= 4 * limit:
+            return prune(self, key, stored, own_actor)
+        pruned, dropped = prune_context(
+            stored, own_actor=own_actor, entries_max=limit, obsolete=stored.context
+        )
+        return pruned, {actor for actor, _, _ in dropped}
+
+    patch.setattr(Replica, "_prune_clock", prune_at_cap)
+
+
+def backup_ignores_unreachable_fallbacks(patch: pytest.MonkeyPatch) -> None:
+    """Assume that every acknowledged write is on W primary replicas."""
+    patch.setattr(ScanCoordinator, "_unseen_write_quorum", lambda self, horizon: ())
+
+
+def client_returns_to_a_node_that_resets(patch: pytest.MonkeyPatch) -> None:
+    """Treat a node as healthy as soon as its connection is reopened."""
+    patch.setattr(request_loop, "_update_health", lambda node, failure: node.mark_responsive())
+
+
+def topology_response_proves_health(patch: pytest.MonkeyPatch) -> None:
+    """Probe a silent node with a topology request, which faults on client links spare."""
+
+    def probe(self: TopologyRefresher, node: str, now: float) -> None:
+        request = ClientDescribe(self._loop.next_id())
+        self._loop.submit(Pending(self._loop, request, b"", now, now + 1, now + 1, via=node))
+
+    patch.setattr(request_loop, "_proves_responsive", lambda connection, pending: True)
+    patch.setattr(TopologyRefresher, "_probe", probe)
+
+
+def queueing_uses_up_the_replica_timeout(patch: pytest.MonkeyPatch) -> None:
+    """Start a queued Paxos round with whatever is left of one replica timeout."""
+
+    def lifetime_ms(request: Any, timing: Any, now: Any) -> int:
+        return min(request.deadline_ms - now.wall_ms, timing.replica_timeout_ms)
+
+    patch.setattr(proposer, "lifetime_ms", lifetime_ms)
+    patch.setattr(proposer, "queue_timeout_ms", lambda request, left_ms: left_ms)
+    patch.setattr(proposer.Proposer, "_has_time_for_rounds", lambda *_: True)
+
+
+def loads_never_prune(patch: pytest.MonkeyPatch) -> None:
+    """Let every load of a counter or a set add a clock entry for good."""
+    patch.setattr(Replica, "prune", lambda self, partition, key, local: local)
