@@ -21,7 +21,7 @@ from tests.simulation import mutants, released_bugs
 from tests.simulation.crdt import mutants as crdt_mutants
 from tests.simulation.linearizable import mutants as paxos_mutants
 from tests.simulation.mutants import Mutant
-from tests.simulation.options import TIMING, Action, Fault, Options, Transfer, draw_options
+from tests.simulation.options import TIMING, Action, Fault, Options, draw_options
 from tests.simulation.seeds import run_options
 from tests.simulation.world.keys import Kind
 from tests.simulation.world.violation import Violation
@@ -74,18 +74,19 @@ def make_profile(**changes: object) -> partial[Options]:
 
 CORRUPTION = make_profile(
     expendable=("n1",),
-    faults={Fault.BIT_FLIP: 3, Fault.PARTITION: 2, Fault.CUT: 1},
-    fault_interval_s=0.1,
+    faults={Fault.BIT_FLIP: 1},
+    fault_interval_s=0.03,
+    links=LinkQuality(loss=0.1, stragglers=0.4, straggle_s=0.3),
     latency_s=(0.0005, 0.002),
     think_s=0.02,
     timeout_s=0.6,
-    actions={Action.GET: 2, Action.OVERWRITE: 1, Action.BLIND: 2},
+    actions={Action.GET: 3, Action.BLIND: 1},
     actions_max=200,
     clients=8,
     via_share=1.0,
     reconnect_share=0.0,
 )
-"""A record on one disk is corrupted repeatedly while links are cut."""
+"""A record on one disk is corrupted repeatedly, on links that drop and delay messages."""
 CORRUPTION_WITH_R_ONE = make_profile(
     quorum=QuorumConfig(3, 1, 2, "strict"),
     expendable=("n1",),
@@ -262,10 +263,9 @@ def prunes(options: Options) -> bool:
     return options.clock_entries < 100
 
 
-def backs_up_with_fallbacks(options: Options) -> bool:
-    backs_up = bool(options.transfers.keys() & {Transfer.BACKUP, Transfer.RESTORE})
-    has_fallbacks = options.nodes > options.quorum.n or Fault.JOIN in options.faults
-    return backs_up and has_fallbacks and options.quorum.mode == "sloppy"
+def has_fallbacks(options: Options) -> bool:
+    has_spare_nodes = options.nodes > options.quorum.n or Fault.JOIN in options.faults
+    return has_spare_nodes and options.quorum.mode == "sloppy" and Kind.PLAIN in options.kinds
 
 
 CASES = [
@@ -331,7 +331,7 @@ CASES = [
     Case(paxos_mutants.batches_bypass_paxos, {29, 30}, partial(PROPOSERS, batch_share=0.8)),
     Case(released_bugs.pruned_actor_mints_again, {1, 2}, needs=prunes),
     Case(released_bugs.hard_cap_prunes_needed_entries, {4, 8}, needs=prunes),
-    Case(released_bugs.backup_ignores_unreachable_fallbacks, {34}, needs=backs_up_with_fallbacks),
+    Case(released_bugs.backup_ignores_unreachable_fallbacks, {34}, needs=has_fallbacks),
     Case(released_bugs.client_returns_to_a_node_that_resets, {35}),
     Case(released_bugs.topology_response_proves_health, {35}),
     Case(

@@ -38,10 +38,11 @@ T = TypeVar("T")
 CLUSTER_ID = "simulation"
 MODES = {
     "dc": (0.07, "multiple data centers"),
+    "zones": (0.1, "one replica in each of three zones, and zone outages"),
     "expiry": (0.3, "values that expire"),
     "crdt": (0.35, "counters and sets"),
     "linearizable": (0.35, "linearizable keys"),
-    "transfers": (0.45, "scans, backups, restores and loads"),
+    "transfers": (0.35, "scans, backups, restores and loads"),
     "pruning": (0.35, "a vector clock limit that keys exceed"),
     "tiny": (0.4, "tiny limits, pages and tables"),
     "membership": (0.2, "membership changes"),
@@ -238,7 +239,14 @@ def draw_options(seed: int, required: Collection[str] = ()) -> Options:
     rng = random.Random(seed)
     modes = {name for name, (share, _) in MODES.items() if rng.random() < share}.union(required)
     options = _draw_base(seed, rng)
-    steps = (_with_keys, _with_limits, _with_data_centers, _with_faults, _with_fault_budget)
+    steps = (
+        _with_keys,
+        _with_limits,
+        _with_zones,
+        _with_data_centers,
+        _with_faults,
+        _with_fault_budget,
+    )
     for step in steps:
         options = step(options, modes, random.Random(f"{seed} {step.__name__}"))
     return options
@@ -246,7 +254,7 @@ def draw_options(seed: int, required: Collection[str] = ()) -> Options:
 
 def _draw_base(seed: int, rng: random.Random) -> Options:
     is_large = rng.random() < 0.1
-    nodes = rng.choice([3, 4, 5, 5, 6, 7] if is_large else [2, 3, 3, 3, 3, 4, 4, 5])
+    nodes = rng.choice([3, 4, 5, 5, 6, 7] if is_large else [2, 3, 3, 3, 3, 3, 4, 4, 5])
     reaps, skewed = rng.random() < 0.2, rng.random() < 0.5
     timing = TIMING if rng.random() < 0.15 else SLOW_GOSSIP
     hint_ttl_ms = 1_000 if reaps else rng.choice([1_000, 60_000])
@@ -290,12 +298,15 @@ def _with_keys(options: Options, modes: set[str], rng: random.Random) -> Options
             kinds |= _draw_weights(rng, group) or {group[0]: 3}
     if not kinds or rng.random() < 0.6:
         kinds[Kind.PLAIN] = 3
-    transfers = _draw_weights(rng, Transfer) or {Transfer.RESTORE: 1}
+    transfers = _draw_weights(rng, Transfer) or {Transfer.SCAN: 1} if "transfers" in modes else {}
+    if "pruning" in modes and rng.random() < 0.5:  # Imports are what makes clocks long.
+        transfers |= {Transfer.RESTORE: 3, Transfer.LOAD: 1}
+        kinds[rng.choice([Kind.PLAIN, Kind.MIXED])] = 3
     return replace(
         options,
         kinds=kinds,
         ttl_share=rng.choice([0.3, 0.6, 1.0]) if "expiry" in modes else 0.0,
-        transfers=transfers if "transfers" in modes else {},
+        transfers=transfers,
         transfer_share=rng.choice([0.1, 0.3]),
     )
 
@@ -308,6 +319,13 @@ def _with_limits(options: Options, modes: set[str], rng: random.Random) -> Optio
         limits=draw_some(rng, SETTINGS, share),
         constants=draw_constants(rng, share),
     )
+
+
+def _with_zones(options: Options, modes: set[str], rng: random.Random) -> Options:
+    if "zones" not in modes:
+        return options
+    quorum = QuorumConfig(mode=rng.choice(["sloppy", options.quorum.mode]))
+    return replace(options, nodes=rng.choice([4, 4, 5]), zones=3, quorum=quorum)
 
 
 def _with_data_centers(options: Options, modes: set[str], rng: random.Random) -> Options:
@@ -323,7 +341,7 @@ def _with_data_centers(options: Options, modes: set[str], rng: random.Random) ->
 
 def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Options:
     if "membership" not in modes and rng.random() < 0.15:
-        return replace(options, links=LinkQuality(), latency_s=options.healthy_latency_s)
+        return _with_contention(options, rng)
     special = CLOCK_FAULTS | MEMBERSHIP_FAULTS | MULTI_DC_FAULTS
     share = rng.choice([0.1, 0.2, 0.4, 0.7])
     faults = _draw_weights(rng, [fault for fault in Fault if fault not in special], share)
@@ -340,7 +358,21 @@ def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Optio
         faults[Fault.MOVE] = 2
     if "membership" in modes:
         faults |= {Fault.JOIN: 2, Fault.LEAVE: 2, Fault.CANCEL: 1}
-    return replace(options, faults=faults, starts_partitioned=bool(faults) and rng.random() < 0.25)
+    is_partitioned = bool(faults) and rng.random() < (0.7 if "zones" in modes else 0.2)
+    return replace(options, faults=faults, starts_partitioned=is_partitioned)
+
+
+def _with_contention(options: Options, rng: random.Random) -> Options:
+    """Return options without faults, in which requests compete for few keys."""
+    return replace(
+        options,
+        links=LinkQuality(),
+        latency_s=rng.choice([options.healthy_latency_s, (0.015, 0.025)]),
+        timeout_s=max(options.timeout_s, 1.5),
+        keys=1,
+        batch_share=rng.choice([options.batch_share, 0.8]),
+        via_share=rng.choice([options.via_share, 0.0]),
+    )
 
 
 def _with_fault_budget(options: Options, modes: set[str], rng: random.Random) -> Options:

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from zlib import crc32
@@ -23,12 +24,14 @@ from kvctl.sim.driver import Driver, Task
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientRequest
 from tests.simulation.options import Fault, Options
 from tests.simulation.tiny_limits import patched_constants
-from tests.simulation.world.client_oracle import ClientOracle
+from tests.simulation.world.client_oracle import OUTAGES, ClientOracle
 from tests.simulation.world.clients import Interrupt, User
 from tests.simulation.world.epilogue import Epilogue
 from tests.simulation.world.keys import Kind
 from tests.simulation.world.nemesis import Nemesis
 from tests.simulation.world.recording_hosts import RecordingHosts
+from tests.simulation.world.session import Session
+from tests.simulation.world.transfers import back_up
 from tests.simulation.world.update_oracle import DIGITS
 from tests.simulation.world.violation import Violation, as_violation
 
@@ -38,6 +41,8 @@ CONVERGENCE_S_MAX = 60.0
 """A generous limit of many anti-entropy rounds. It checks that convergence happens at all."""
 STRAGGLERS_S = 2.0
 """The time for messages sent before healing to arrive over the worst link."""
+AUDIT_TIMEOUT_S = 0.6
+"""The timeout of the backup that ends the safety phase, while the faults are still in place."""
 POLL_INTERVAL_S = 0.25
 
 
@@ -133,6 +138,8 @@ class Simulation(RecordingHosts):
             self._users[self.driver.spawn(user.name, user.run, on_done=self._on_user_done)] = user
         self.time.run_until(lambda: not self._users, SAFETY_S_PER_ACTION * options.actions_max)
         self._actions_left = 0
+        with suppress(*OUTAGES):
+            back_up(self, Session(self, "auditor", timeout_s=AUDIT_TIMEOUT_S).client)
         self.nemesis.heal()
         if not self.time.run_until(lambda: not self._users, CONVERGENCE_S_MAX):
             raise Violation(17, b"", f"a client still blocks {CONVERGENCE_S_MAX} s after healing")

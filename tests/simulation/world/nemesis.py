@@ -156,7 +156,11 @@ class Nemesis:
         return [(sender, receiver) for sender in names for receiver in names if sender != receiver]
 
     def _two_groups(self) -> tuple[set[str], set[str]]:
+        """Split the hosts at random, or separate one zone from the others."""
         names = list(self._cluster.hosts)
+        if (zones := self._options.zones) and self._rng.random() < 0.7:
+            zone = set(names[self._rng.randrange(self._options.nodes) % zones :: zones])
+            return zone, set(names) - zone
         self._rng.shuffle(names)
         size = self._rng.randint(1, len(names) - 1)
         return set(names[:size]), set(names[size:])

@@ -36,8 +36,9 @@ def check_lasting_fault(
     counters = [key for key in world.all_keys() if kind_of(key) in (Kind.COUNTER, Kind.SEQUENCE)]
     if not (keys := writable + counters):
         return
-    quorum, replicas = world.config.quorum, world.replicas_of(rng.choice(keys))
-    victim = rng.choice([replicas[0], rng.choice(world.members())])
+    keys = rng.sample(keys, rng.choice([1, len(keys)]))
+    quorum, replicas = world.config.quorum, world.replicas_of(keys[0])
+    victim = replicas[0] if rng.random() < 0.7 else rng.choice(world.members())
     world.oracle.primaries_only = quorum.mode == "strict"
     is_down = _inject(world, victim, rng)
     others = [name for name in world.members() if name != victim]
@@ -64,7 +65,7 @@ def check_lasting_fault(
 
 def _inject(world: Simulation, victim: str, rng: random.Random) -> bool:
     """Inject a fault, and let the nodes notice it. Return False if it affects only clients."""
-    fault = rng.choice(["kill", "kill", "client", "client", "pause", "isolate"])
+    fault = rng.choice(["kill", "kill", "client", "client", "client", "pause", "isolate"])
     if fault == "client":
         link = rng.choice([("client", victim), (victim, "client")])
         world.driver.links.faults[link] = stream_fault = rng.choice(CLIENT_FAULTS)
