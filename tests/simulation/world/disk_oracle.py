@@ -103,12 +103,16 @@ class DiskOracle:
             self._note_pruning(history, before, stored)
 
     def _note_pruning(self, history: KeyHistory, before: CausalContext, new: StoredObject) -> None:
-        """Check that a context lost only superseded versions, and only because it was full."""
+        """Check that a context was full, and lost only versions that are gone everywhere."""
         lost = {dot for dot in history.versions if before.covers(*dot)}
         lost = {dot for dot in lost if not new.context.covers(*dot)}
         is_full = len(new.context.vector) >= self._world.config.limits.clock_entries
         if not is_full or lost - history.accounted_for({sibling.dot for sibling in new.siblings}):
             raise Violation(1, history.key, f"the causal context on {self._name} shrank")
+        for name in set(self._world.members()) - self._oracle.destroyed - {self._name}:
+            if held := lost & sibling_dots_of(self._world.content_at(name, history.key)):
+                detail = f"{self._name} pruned {format_dot(min(held))}, which {name} still holds"
+                raise Violation(8, history.key, detail)
         history.pruned.update(actor for actor, _, _ in new.context.missing(before))
 
     def _note_evictions(self, history: KeyHistory, old: Record, new: Record) -> None:
