@@ -32,7 +32,7 @@ MANAGEMENT_MESSAGES = (
     *(wire.Description, wire.StatusDone, wire.QuorumSet, wire.AdminDone),
 )
 _Message = TypeVar("_Message")
-_RESETS_REMEMBERED = 256
+_REMEMBERED_MAX = 256
 
 
 class ClientLinks:
@@ -52,8 +52,10 @@ class ClientLinks:
         self._limits = limits
         self._traffic = traffic
         self._send = send
-        self._reset: deque[bytes] = deque(maxlen=_RESETS_REMEMBERED)
+        self._reset: deque[bytes] = deque(maxlen=_REMEMBERED_MAX)
         """The connections that a counted fault has reset. Their other messages are not counted."""
+        self._probes: deque[tuple[bytes, int]] = deque(maxlen=_REMEMBERED_MAX)
+        """The connection and request ID of recent health checks, which read the empty key."""
         self.delayed_requests: LinkDelays[bytes] = LinkDelays()
         self.delayed_replies: LinkDelays[bytes] = LinkDelays()
 
@@ -65,6 +67,11 @@ class ClientLinks:
             for frame in self.delayed_requests.take_due(now_s)
         ]
         for client, requests in arrived:
+            self._probes.extend(
+                (client, request.id)
+                for request in requests
+                if isinstance(request, wire.ClientGet) and not request.key
+            )
             immediate, by_due_s = self._apply(faults, client, requests)
             if immediate:
                 passed.append((client, immediate))
@@ -103,9 +110,9 @@ class ClientLinks:
         delayed: dict[float, list[_Message]] = {}
         now_s, common = self._clock.now().monotonic_s, faults.apply(len(affected))
         for index, message in enumerate(affected):
-            effect = (
-                common if isinstance(common, Disruption) else self._count(faults, client, common)
-            )
+            effect = common
+            if not isinstance(effect, Disruption) and not self._is_probe(client, message):
+                effect = self._count(faults, client, effect)
             if effect is Disruption.RESET:
                 self._traffic.dropped["link_fault"] += len(affected) - index
                 self._send(client, wire.RESET_FRAME, 0)
@@ -117,6 +124,13 @@ class ClientLinks:
             else:
                 immediate.append(message)
         return immediate, delayed
+
+    def _is_probe(self, client: bytes, message: object) -> bool:
+        """Return whether a message is a client's health check, or the reply to one."""
+        return (
+            isinstance(message, wire.ClientGet | wire.Failed)
+            and (client, message.id) in self._probes
+        )
 
     def _count(self, faults: StreamFaults, client: bytes, delay_s: float) -> float | Disruption:
         """Apply the counted faults to one message, which the others delay by `delay_s`."""
