@@ -1277,7 +1277,7 @@ NAMES: dict[str, dict[str, str]] = {
         "CHANGE_S": "CHANGE_TIMEOUT_S",
         "DIES_WITHIN_S": "CRASH_TIMEOUT_S",
         "LOOK_EVERY_S": "POLL_INTERVAL_S",
-        "MENDED_WITHIN_S": "HEAL_TIMEOUT_S",
+        "MENDED_WITHIN_S": "OPEN_TIMEOUT_S",
         "Newcomers": "TemporaryNodes",
         "OPENS_WITHIN_S": "OPEN_TIMEOUT_S",
         "course_of": "fault_lifecycle",

@@ -48,6 +48,7 @@ PURE_FOR_KVCTL = (
 IMPURE_FOR_KVCTL = (
     "kvctl_node.runtime.curve_keys",  # creates and loads keys
     "kvctl_node.runtime.python_gc",  # runs GC between turns, in any process
+    "kvctl_node.runtime.faults.shared_counts",  # counts a fault's messages, in any process
     "kvctl_node.runtime.fd_limits",  # computes a node's open file limit
     "kvctl_node.runtime.transport.poller",  # polls ZeroMQ sockets, in any process
     "kvctl_node.storage.migrations",  # upgrades the data format of stopped nodes

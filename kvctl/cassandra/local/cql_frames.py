@@ -39,7 +39,7 @@ class _Message(NamedTuple):
 
 
 class _Segment(NamedTuple):
-    payload: slice
+    payload: slice[int, int, None]
     original_bytes: int
     """The payload's size before compression, or 0 if it is not compressed."""
     is_self_contained: bool

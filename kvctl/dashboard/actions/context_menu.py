@@ -78,7 +78,7 @@ def node_menu_items(context: RenderContext, name: str) -> list[MenuItem]:
         choices += [
             MenuItem("c", f"skew the clock of {name}", ("clock", name), ("--skew", "1h")),
             MenuItem("s", f"slow down the disk of {name}", ("disk", name), ("--delay", "200ms")),
-            MenuItem("f", f"fill the disk of {name}", ("disk", name), ("--full",)),
+            MenuItem("u", f"fill up the disk of {name}", ("disk", name), ("--full",)),
         ]
     return [
         *choices,

@@ -6,6 +6,7 @@ A definition's module is imported when the command is first used, which keeps st
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from inspect import Signature
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kvctl.cli.app import find_command
@@ -54,9 +55,14 @@ class Syntax(NamedTuple):
 
     @property
     def usage(self) -> str:
-        """The command's name and positional arguments, such as `kill [NODE...]`."""
+        """The command's name, arguments and required options, such as `kill [NODE...]`."""
         arguments = (_format_argument(param) for param in self._parameters() if not param.flags)
-        return " ".join((self.path, *arguments))
+        required = (
+            f"{param} {param.metavar}"
+            for param in self._parameters()
+            if param.flags and param.default is Signature.empty
+        )
+        return " ".join((self.path, *arguments, *required))
 
     @property
     def summary(self) -> str:
@@ -130,4 +136,5 @@ def _format_argument(param: Parameter) -> str:
     text = param.metavar.strip("[]")
     if param.is_variadic and not text.endswith("..."):
         text += "..."
-    return f"[{text}]" if param.default in ((), "") or param.choices else text
+    is_optional = param.default in ((), "") or (param.kind is int and param.default is None)
+    return f"[{text}]" if is_optional or param.choices else text

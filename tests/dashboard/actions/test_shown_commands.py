@@ -234,7 +234,8 @@ def test_every_cli_command_works_at_the_prompt_or_is_marked_shell_only() -> None
 
 def test_every_usage_line_parses_and_has_no_shell_metacharacters() -> None:
     for name in COMMANDS.keys() - DASHBOARD_ONLY_COMMANDS:
-        line = COMMANDS[name].usage.replace("...", "")
+        line = COMMANDS[name].usage.replace("...", "").replace("[N]", "[5]")
+        line = line.replace("DURATION", "1s")
         bare = re.sub(r"\[[^]]*\]", "", line)
         choices = [
             choice for group in re.findall(r"\[([^]]*)\]", line) for choice in group.split("|")

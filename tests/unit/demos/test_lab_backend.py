@@ -21,7 +21,7 @@ from kvctl_node.errors import ConfigError, InvalidRequestError
 DEMOS = [
     pytest.param(name, marks=[pytest.mark.slow] * (name == "grow"))
     for name in scenario_names()
-    if not load_bundled_scenario(name).other_engines
+    if not load_bundled_scenario(name).other_engines and name != "bad-hosts"
 ]
 
 
@@ -29,6 +29,12 @@ def test_a_demo_that_needs_cassandra_is_rejected_in_the_lab() -> None:
     result = run_in_process("default", ["demo", "last-write-wins", "--lab"], b"")
     assert result.code == 2
     assert "more than one engine" in result.stderr
+
+
+def test_a_demo_with_disk_faults_is_rejected_in_the_lab() -> None:
+    result = run_in_process("default", ["demo", "bad-hosts", "--lab"], b"")
+    assert result.code == 2
+    assert "omit --lab" in result.stderr
 
 
 @pytest.mark.parametrize("name", DEMOS)
