@@ -11,10 +11,6 @@ defaults:
     shell: bash # enables pipefail, so that `tee` does not hide a failure
 jobs:
   simulation:
-    strategy:
-      fail-fast: false
-      matrix:
-        flags: ["--seeds 3000", "--seeds 1000 --dc"]
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
@@ -23,11 +19,11 @@ jobs:
         with:
           python-version: "3.13"
       - run: pip install -c requirements.lock -e '.[dev,web]'
-      - name: Run fresh seeds
+      - name: Run fresh seeds, which cover every mode
         # Each run starts at its own multiple of 10,000. Re-running a job repeats its seeds.
         run: >-
           python -m tests.simulation --start "${GITHUB_RUN_ID}0000" --jobs "$(nproc)"
-          ${{ matrix.flags }} | tee search.log
+          --seeds 10000 | tee search.log
       - name: Show how to replay the failures
         if: failure()
         run: |

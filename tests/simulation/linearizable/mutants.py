@@ -213,7 +213,11 @@ def scrub_trusts_a_higher_ballot(patch: pytest.MonkeyPatch) -> None:
 def ceiling_is_not_streamed(patch: pytest.MonkeyPatch) -> None:
     """Copy a source's records, but not its ballot ceiling."""
     reply = responder.MerkleReply
-    patch.setattr(responder, "MerkleReply", lambda *args: replace(reply(*args), ballot_ceiling=0))
+    patch.setattr(
+        responder,
+        "MerkleReply",
+        lambda *args, **fields: replace(reply(*args, **fields), ballot_ceiling=0),
+    )
 
 
 def cloned_disk_votes_at_once(patch: pytest.MonkeyPatch) -> None:
