@@ -11,6 +11,7 @@ generator, and draws nothing from that of the hosts.
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Callable
 from typing import Any
@@ -95,9 +96,17 @@ class Driver:
         `name` identifies the client in `links`, and several clients may share it. Faults do not
         apply to an `exempt` client.
         """
+        last_s = 0.0
+
+        def monotonic() -> float:
+            # The client orders events by their timestamps, so no two readings may be equal.
+            nonlocal last_s
+            last_s = max(self.hosts.time.time_s, math.nextafter(last_s, math.inf))
+            return last_s
+
         return Environment(
             SimulatedTransport(self.links, name, is_exempt=exempt),
-            self.monotonic,
+            monotonic,
             lambda: self.wall() + wall_ahead_s,
             random.Random(self._rng.getrandbits(64)),
         )

@@ -59,6 +59,15 @@ class FaultyCluster(SimulatedCluster):
         self.heal()
         return "the partition heals"
 
+    def has_detected_faults(self) -> bool:
+        """Return whether every running node knows exactly which peers it can reach."""
+        running = self.running()
+        return all(
+            self.can_reach(name, peer) == (peer in running and (name, peer) not in self.cut)
+            for name, peer in permutations(self.hosts, 2)
+            if name in running
+        )
+
     def converge(self, sleep: Callable[[float], None]) -> bool:
         """End all faults, and repair until the replicas agree. Return False on timeout."""
         sleep(FAULT_DELAY_HOPS * self.latency_s[1])  # Let the last requests and faults arrive.
@@ -83,7 +92,7 @@ class FaultyCluster(SimulatedCluster):
                 return False
             if parts.requests.in_flight.unanswered:
                 return False
-        return all(self.can_reach(*pair) for pair in permutations(self.hosts, 2))
+        return self.has_detected_faults()
 
     def _replicas_agree(self) -> bool:
         disks, ring = {name: host.storage for name, host in self.hosts.items()}, self.ring

@@ -16,7 +16,7 @@ from typing import NamedTuple, NoReturn
 from kvctl.errors import SimulationError
 from kvctl.sim.client_links import StreamFault
 from kvctl.sim.driver import Driver
-from kvctl.sim.explore.cluster import FAULT_DELAY_HOPS, FaultyCluster
+from kvctl.sim.explore.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S, FaultyCluster
 from kvctl.sim.explore.schedule import AT_SLEEP, AT_START, Fault, Kind, Schedule, Weights
 from kvctl.sim.explore.timeline import FAULT, Event, locate, locate_caller, locate_error
 from kvctl.sim.tasks import Task, TaskKilled, TaskStalled
@@ -27,8 +27,6 @@ __tracebackhide__ = True
 LATENCIES_S = ((0.0005, 0.002), (0.0005, 0.002), (0.0002, 0.01))
 THINK_TIMES_S = (0.001, 0.01, 0.04)
 """Mean delays before a request. Short ones overlap requests, and long ones reorder them."""
-DETECTION_S = 3.0
-"""The time in which nodes stop sending requests to an unreachable peer."""
 
 current_actor: ContextVar[Actor | None] = ContextVar("current_actor", default=None)
 
@@ -55,6 +53,8 @@ class Run:
         self.limits, self.schedule = limits, schedule
         self.events: list[Event] = []
         self.actors: list[Actor] = []
+        self.clients: list[object] = []
+        """Kept alive, or the garbage collector would end their open steps at arbitrary times."""
         self.failure: Failure | None = None
         self.cluster = FaultyCluster(config, schedule.seed, self.record_fault)
         self.driver = Driver(self.cluster, schedule.seed, stall_s=limits.stall_s)
@@ -133,7 +133,8 @@ class Run:
         if fault := self.schedule.fault_at((len(self.actors), 0), AT_START, None, 0):
             self.deadline_s += fault.seconds
             self.cluster.inject(fault)
-            self.driver.sleep(DETECTION_S)
+            while not self.cluster.has_detected_faults():
+                self.driver.sleep(POLL_INTERVAL_S)
 
 
 @dataclass

@@ -126,7 +126,7 @@ class RandomSchedule(Schedule):
             return Fault(position, kind)
         half = len(self._nodes) // 2
         count = 1 if kind is Kind.NODE_CRASH else rng.choice((half, rng.randint(1, half)))
-        seconds = rng.choice((0.1, 1, 4, 10) if position[1] else (5, 10))
+        seconds = rng.choice((0.1, 1, 4, 10) if position[1] else (6, 10))
         return Fault(position, kind, seconds, tuple(sorted(rng.sample(self._nodes, count))))
 
 

@@ -77,6 +77,7 @@ class TracedClient(Client):
         name = f"client-{actor.rng.getrandbits(64)}"
         super().__init__(run.cluster.config, run.driver.environment(name), **options)
         self._loop.run, self._loop.name = run, name
+        run.clients.append(self)
         if actor.number and actor.rng.random() < 0.5:
             # Behave like a long-lived client, which routes by key and rotates among the replicas.
             self.set_next_request_id(actor.rng.randrange(1000))
@@ -99,8 +100,11 @@ class TracedClient(Client):
             finally:
                 self._loop.is_in_call = False
             event.result = describe_result(result)
+        actor = actor_of(self._loop.run)
         if has_condition(options) and 0 < (ttl_s := options.get("ttl_s") or 0) <= LEASE_S_MAX:
-            actor_of(self._loop.run).lease_s = ttl_s
+            actor.lease_s = ttl_s
+        if actor.lease_s:
+            actor.sleep(0)  # The lease can expire before the function acts on this reply.
         return result
 
 

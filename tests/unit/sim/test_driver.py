@@ -97,3 +97,12 @@ def test_interrupted_task_can_clean_up(driver) -> None:
     task.interrupt(KeyboardInterrupt())
     assert driver.wait_until(lambda: task.done, 1)
     assert driver.client("b").get("cleanup").found
+
+
+def test_idle_client_reconnects_to_a_restarted_node(driver) -> None:
+    client = driver.client("a")
+    client.put("k", "v", via="n1")
+    driver.hosts.kill("n1")
+    driver.hosts.start("n1")
+    driver.sleep(0.5)
+    assert client.get("k", via="n1").found

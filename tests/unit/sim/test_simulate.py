@@ -212,3 +212,21 @@ def test_finished_runs_are_freed() -> None:
     simulate(lambda client: (clients.add(client), write(client)), runs=6, faults=["app-crash"])
     gc.collect()
     assert len(clients) <= 1  # The last thread may not have exited yet.
+
+
+@pytest.mark.slow
+def test_lease_can_expire_before_its_holder_uses_an_external_resource() -> None:
+    @kvctl.simulate(linearizable=["lock"], faults=["app-pause"])
+    def test(sim):
+        def work(client):
+            while True:
+                with suppress(kvctl.ConditionFailedError):
+                    return tokens.append(client.put("lock", "", if_absent=True, ttl_s=1).revision)
+                time.sleep(0.5)
+
+        tokens = []
+        sim.run(work, work)
+        assert tokens == sorted(tokens)
+
+    with pytest.raises(AssertionError):
+        test()
