@@ -51,9 +51,9 @@ def _builtin_serial_loads(stack: ExitStack) -> list[Load]:
     cluster = stack.enter_context(kvctl.Cluster(nodes=NODES))
     cluster.set_gateway(GatewaySettings(port=0))
     client, gateway = cluster.client(timeout_s=REQUEST_TIMEOUT_S), cluster.gateway()
-    redis = stack.enter_context(Redis("127.0.0.1", gateway["port"]))
+    redis = stack.enter_context(Redis("127.0.0.1", gateway.port))
     nodes = [psutil.Process(pid) for pid in cluster.running_pids().values()]
-    servers = [*nodes, psutil.Process(gateway["pid"])]
+    servers = [*nodes, psutil.Process(gateway.pid)]
     name = f"kvctl {kvctl.__version__}"
     return [
         SerialLoad(name, client.put, lambda key: client.get(key).value, nodes),
