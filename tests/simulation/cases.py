@@ -329,6 +329,16 @@ CASES = [
     Case(paxos_mutants.outbid_write_is_applied_again, {29, 30, 31}, PROPOSERS),
     Case(paxos_mutants.proposed_write_is_reported_as_rejected, {29, 30, 31}, PROPOSERS),
     Case(paxos_mutants.batches_bypass_paxos, {29, 30}, partial(PROPOSERS, batch_share=0.8)),
+    Case(
+        released_bugs.lost_member_serves_again,
+        {40},
+        needs=lambda options: Fault.LOSE in options.faults,
+    ),
+    Case(
+        released_bugs.force_removal_asks_a_waiting_node,
+        {41},
+        needs=lambda options: Fault.LEAVE in options.faults,
+    ),
     Case(released_bugs.pruned_actor_mints_again, {1, 2}, needs=prunes),
     Case(released_bugs.hard_cap_prunes_needed_entries, {4, 8}, needs=prunes),
     Case(released_bugs.backup_ignores_unreachable_fallbacks, {34}, needs=has_fallbacks),

@@ -45,7 +45,7 @@ MODES = {
     "transfers": (0.35, "scans, backups, restores and loads"),
     "pruning": (0.35, "a vector clock limit that keys exceed"),
     "tiny": (0.4, "tiny limits, pages and tables"),
-    "membership": (0.2, "membership changes"),
+    "membership": (0.2, "membership and quorum changes"),
 }
 """The share of seeds that have each feature, and its description. Features are independent."""
 
@@ -76,12 +76,16 @@ class Fault(Enum):
     JOIN = "a node joins, possibly replacing another"
     LEAVE = "a node is decommissioned"
     CANCEL = "a membership change is canceled"
+    LOSE = "an expendable node is force-removed, and may come back"
+    QUORUM = "R, W and the quorum mode change"
+    OPERATOR_INTERRUPT = "an operator's command is interrupted or killed"
 
 
-MEMBERSHIP_FAULTS = frozenset({Fault.MOVE, Fault.JOIN, Fault.LEAVE, Fault.CANCEL})
+MEMBERSHIP_FAULTS = frozenset({Fault.MOVE, Fault.JOIN, Fault.LEAVE, Fault.CANCEL, Fault.LOSE})
+OPERATOR_FAULTS = MEMBERSHIP_FAULTS | {Fault.QUORUM, Fault.OPERATOR_INTERRUPT}
 MULTI_DC_FAULTS = frozenset({Fault.DC_OUTAGE})
 CLOCK_FAULTS = frozenset({Fault.CLOCK, Fault.LONE_CLOCK})
-DESTRUCTIVE = frozenset({Fault.BIT_FLIP, Fault.WIPE, Fault.RESTORE})
+DESTRUCTIVE = frozenset({Fault.BIT_FLIP, Fault.WIPE, Fault.RESTORE, Fault.LOSE})
 
 
 class Action(Enum):
@@ -225,14 +229,6 @@ class Options:
     def names(self) -> list[str]:
         return [f"n{number}" for number in range(1, self.nodes + 1)]
 
-    def dc_of(self, name: str) -> str:
-        """Return a node's data center, or "" if there is only one.
-
-        Nodes that join later reuse the letters of `centers` in order.
-        """
-        index = int(name.removeprefix("n")) - 1
-        return self.centers[index % len(self.centers)] if self.centers else ""
-
 
 def draw_options(seed: int, required: Collection[str] = ()) -> Options:
     """Return the options that this seed determines, with at least the `required` modes."""
@@ -342,7 +338,7 @@ def _with_data_centers(options: Options, modes: set[str], rng: random.Random) ->
 def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Options:
     if "membership" not in modes and rng.random() < 0.15:
         return _with_contention(options, rng)
-    special = CLOCK_FAULTS | MEMBERSHIP_FAULTS | MULTI_DC_FAULTS
+    special = CLOCK_FAULTS | OPERATOR_FAULTS | MULTI_DC_FAULTS
     share = rng.choice([0.1, 0.2, 0.4, 0.7])
     faults = _draw_weights(rng, [fault for fault in Fault if fault not in special], share)
     if rng.random() < 0.25:
@@ -358,6 +354,8 @@ def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Optio
         faults[Fault.MOVE] = 2
     if "membership" in modes:
         faults |= {Fault.JOIN: 2, Fault.LEAVE: 2, Fault.CANCEL: 1}
+        faults |= _draw_weights(rng, [Fault.LOSE, Fault.OPERATOR_INTERRUPT])
+        faults |= _draw_weights(rng, [Fault.QUORUM], 0.3)
     is_partitioned = bool(faults) and rng.random() < (0.7 if "zones" in modes else 0.2)
     return replace(options, faults=faults, starts_partitioned=is_partitioned)
 

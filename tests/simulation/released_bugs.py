@@ -12,10 +12,13 @@ import pytest
 from kvctl.client import request_loop
 from kvctl.client.request import Pending
 from kvctl.client.topology_refresh import TopologyRefresher
+from kvctl.cluster.membership import propose
 from kvctl_node.causality.dvvset import StoredObject
 from kvctl_node.causality.pruning import prune_context
 from kvctl_node.coordinator.linearizable import proposer
 from kvctl_node.coordinator.scan import ScanCoordinator
+from kvctl_node.core.admin.topology import TopologyHandlers
+from kvctl_node.core.node import Node
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.protocol.client_messages import ClientDescribe
 from kvctl_node.replication.replica.local_replica import Replica
@@ -40,6 +43,24 @@ def hard_cap_prunes_needed_entries(patch: pytest.MonkeyPatch) -> None:
         return pruned, {actor for actor, _, _ in dropped}
 
     patch.setattr(Replica, "_prune_clock", prune_at_cap)
+
+
+def lost_member_serves_again(patch: pytest.MonkeyPatch) -> None:
+    """Treat a member that restarts after it was declared lost like any other."""
+    patch.setattr(Node, "_is_fenced", lambda self, name: False)
+
+
+def force_removal_asks_a_waiting_node(patch: pytest.MonkeyPatch) -> None:
+    """Request the plan from the first remaining node, which refuses until it has caught up."""
+    topology_for = TopologyHandlers._topology_for
+
+    def in_configured_order(nodes: Any, request: Any, responses: Any) -> list[str]:
+        return [name for name in nodes.names if name in responses and name not in request.remove]
+
+    patch.setattr(propose, "_planners", in_configured_order)
+    patch.setattr(
+        TopologyHandlers, "_topology_for", lambda self, recovery: topology_for(self, recovery=False)
+    )
 
 
 def backup_ignores_unreachable_fallbacks(patch: pytest.MonkeyPatch) -> None:

@@ -159,6 +159,8 @@ class Simulation(RecordingHosts):
         while problem:
             self.run_for(POLL_INTERVAL_S)
             key, problem = self.find_divergence()
+            if not self.nemesis.members.is_idle:  # Its commands have their own timeouts.
+                deadline_s, problem = self.time.time_s + CONVERGENCE_S_MAX, "operator"
             if problem and self.time.time_s >= deadline_s:
                 number = 7 if key else 17
                 raise Violation(number, key, f"{problem} {CONVERGENCE_S_MAX} s after healing")

@@ -156,7 +156,7 @@ class SimulatedDeployment(LockedDeployment):
 
     def save(self, config: ClusterConfig) -> None:
         _check_alive()
-        self._hosts.config = config
+        self._hosts.config = replace(config, limits=self.config.limits)  # They may be tiny.
 
     def record(self, run: ClusterRun) -> None:
         _check_alive()

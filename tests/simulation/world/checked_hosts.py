@@ -106,7 +106,7 @@ class CheckedHosts(SimulatedHosts):
         """Return `(key, reason)` if the cluster has not converged, or `(b"", "")` if it has."""
         members = self.members()
         for name, host in self.hosts.items():
-            if host.retired:
+            if host.retired and name not in members:
                 continue
             if name not in members:
                 return b"", f"{name} is running but is not a member"
@@ -188,6 +188,10 @@ class CheckedHosts(SimulatedHosts):
 
     def _on_replaced(self, name: str) -> None:
         self.oracle.disks[name].on_replaced()
+        self.on_disk_lost(name)
+
+    def on_disk_lost(self, name: str) -> None:
+        """Stop expecting a node to have the writes that it acknowledged."""
         self.oracle.destroyed.add(name)
         for key in self.all_keys():
             self.oracle.history(key).has_data_loss = True

@@ -50,7 +50,7 @@ class ClientOracle:
 
     def on_call(self, call: Call) -> None:
         """Check a finished call, and add it to the history."""
-        key, error, quorum = call.request.key, call.error, self._world.config.quorum
+        key, error, quorum = call.request.key, call.error, self._oracle.quorums.config.quorum
         kind = kind_of(key)
         self.calls[key].append(call)
         self._quorums_overlap &= quorum.mode == "strict" and quorum.r + quorum.w > quorum.n

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import LinkQuality
+from tests.simulation.operator.recovery import check_recovery
 from tests.simulation.options import CLOCK_FAULTS, Fault
 from tests.simulation.world.keys import Kind, kind_of
 from tests.simulation.world.progress import check_lasting_fault, check_records_shrink
@@ -62,6 +63,8 @@ class Epilogue:
             for name in world.running():
                 world.kill(name)
         world.converge()
+        if Fault.LEAVE in self._options.faults and rng.random() < 0.6:
+            check_recovery(world, rng)
         user.reconnect()
         for key in keys:
             values = user.get(key).values

@@ -15,8 +15,8 @@ from kvctl.sim.client_links import StreamFault
 from kvctl.sim.hosts import CrashMoment
 from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import Link, LinkQuality
-from tests.simulation.options import CLOCK_FAULTS, Fault, Options
-from tests.simulation.world.member_changes import MemberChanges
+from tests.simulation.operator.commands import Operator
+from tests.simulation.options import CLOCK_FAULTS, MEMBERSHIP_FAULTS, Fault, Options
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
@@ -45,6 +45,9 @@ EFFECTS = {
     Fault.JOIN: ("add", "replace"),
     Fault.LEAVE: "remove",
     Fault.CANCEL: "cancel",
+    Fault.LOSE: ("remove --lost", "replace --lost"),
+    Fault.QUORUM: "# config set",
+    Fault.OPERATOR_INTERRUPT: "# signal",
 }
 """The start of the line that the cluster logs when a fault takes effect."""
 
@@ -65,7 +68,7 @@ class Nemesis:
         """When each fault was attempted. One has no effect if, say, no node is left to kill."""
         self._stays_down = ""
         """The node being stopped, which must not be restarted automatically."""
-        self.members = MemberChanges(cluster, options, rng)
+        self.members = Operator(cluster, random.Random(f"{options.seed} operator"))
         self._injectors: dict[Fault, Callable[[], None]] = {
             Fault.CUT: self._cut_link,
             Fault.PARTITION: self._partition,
@@ -90,6 +93,9 @@ class Nemesis:
             Fault.JOIN: self.members.join,
             Fault.LEAVE: self.members.leave,
             Fault.CANCEL: self.members.cancel,
+            Fault.LOSE: self.members.force_remove,
+            Fault.QUORUM: self.members.set_quorum,
+            Fault.OPERATOR_INTERRUPT: self.members.interrupt,
         }
 
     def fired(self) -> set[Fault]:
@@ -107,10 +113,11 @@ class Nemesis:
             noticed_s = self._options.timing.suspect_after_ms / 1000
             self._cut(self._links_between(*self._two_groups()), noticed_s + CUT_S[1])
             self._cluster.run_for(noticed_s)
+        # The nodes reject a change while a member is unreachable, so one starts before the faults.
+        if changes := [f for f in self._options.faults if f in MEMBERSHIP_FAULTS - {Fault.CANCEL}]:
+            self._injectors[self._rng.choice(changes)]()
         if self._options.faults:
             self._schedule_fault()
-        if Fault.JOIN in self._options.faults:
-            self.members.poll()
 
     def _schedule_fault(self) -> None:
         wait_s = self._rng.expovariate(1 / self._options.fault_interval_s)
@@ -130,7 +137,6 @@ class Nemesis:
     def heal(self) -> None:
         """Heal every reversible fault, and stop injecting new ones."""
         self._active = False
-        self.members.winding_down = True
         cluster = self._cluster
         self._cuts.clear()
         cluster.set_cuts(set())
@@ -148,6 +154,7 @@ class Nemesis:
             if host.node is None and not host.retired:
                 cluster.start(host.name)
         self._cluster.record_step("# all faults healed")
+        self.members.recover()
 
     # ------------------------------------------------------------ Network faults
 
@@ -184,7 +191,7 @@ class Nemesis:
 
     def _isolate_dc(self) -> None:
         """Partition a data center from the others, keeping its internal links."""
-        dc_by_node = {name: self._options.dc_of(name) for name in self._cluster.hosts}
+        dc_by_node = {name: self._cluster.dc_of(name) for name in self._cluster.hosts}
         isolated = self._rng.choice(sorted(set(dc_by_node.values())))
         inside = {name for name, dc in dc_by_node.items() if dc == isolated}
         self._cut(

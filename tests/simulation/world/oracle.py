@@ -25,13 +25,15 @@ from functools import lru_cache
 from math import inf
 from typing import TYPE_CHECKING
 
+from msgspec import structs
+
 from kvctl.check.history.operation import Outcome
 from kvctl.sim.network import Link
 from kvctl_node.causality.backup_restore import restore_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.causality.dvvset import Sibling, StoredObject, decode_context, decode_object
-from kvctl_node.config import ClusterConfig
+from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
     ClientGet,
@@ -89,6 +91,7 @@ class Oracle:
         """Nodes whose disks lost acknowledged data."""
         self.primaries_only = config.quorum.mode == "strict"
         """Whether no fallback nodes are in use: in strict mode, or while all nodes are healthy."""
+        self.has_mixed_quorums = False
         self.is_calm = False
         """Whether faults are limited enough that an overwrite can always read from some replica."""
         self.typed_dots = TypedDots()
@@ -97,6 +100,27 @@ class Oracle:
         self._puts: dict[tuple[Link | None, int], list[Write]] = {}
         self._writes: dict[Request, list[Write]] = {}
         """The writes of each request. Only a restore has more than one."""
+
+    def allow_quorum(self, quorum: QuorumConfig) -> None:
+        """Expect only what both these defaults and all earlier ones guarantee.
+
+        The nodes adopt new defaults one by one, and those do not apply to existing data.
+        """
+        config = self.quorums.config
+        old = config.quorum
+        if quorum == old:
+            return
+        mode = old.mode if old.mode == quorum.mode else "sloppy"
+        weakest = QuorumConfig(
+            max(old.n, quorum.n), min(old.r, quorum.r), min(old.w, quorum.w), mode
+        )
+        self.quorums = Quorums(structs.replace(config, quorum=weakest), self.world.dc_of)
+        self.has_mixed_quorums = True
+        self.primaries_only &= self.is_calm or mode == "strict"
+        for history in self.keys.values():
+            for write in history.writes.values():
+                write.w = min(write.w, weakest.w)
+                write.strict &= mode == "strict"
 
     def history(self, key: bytes) -> KeyHistory:
         """Return a key's history, creating it if needed."""

@@ -5,7 +5,6 @@ The steps are printed with a violation, and `lab_export` replays them.
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from typing import Any, NamedTuple
 
 from kvctl.lab.steps.in_flight import quote_arg
@@ -15,7 +14,6 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import ConsistencyLevel
-from kvctl_node.protocol.admin_messages import NewMember
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutKind
 from tests.simulation.world.checked_hosts import CheckedHosts
 from tests.simulation.world.keys import Kind, kind_of
@@ -101,17 +99,6 @@ class RecordingHosts(CheckedHosts):
                 )
         self.network.cut.clear()
         self.network.cut.update(links)
-
-    def on_change(self, joining: Collection[NewMember], leaving: Collection[str]) -> None:
-        """Record a request to add, remove or replace a node."""
-        if leaving:
-            for name in leaving:
-                self.record_step(f"{'replace' if joining else 'remove'} {name}")
-        else:
-            for member in joining:
-                self.record_step(
-                    f"add {member.name}" + (f" --dc {member.center}" if member.center else "")
-                )
 
     def start(self, name: str) -> None:
         boots = self.hosts[name].boots

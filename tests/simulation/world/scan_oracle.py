@@ -88,5 +88,5 @@ class ScanOracle:
         if write.strict:
             needed = quorums.for_write(write.w, write.coordinator)
             return quorums.must_overlap(needed, QuorumRequirement(self._r))
-        is_default = quorum == self._world.config.quorum and quorum.mode == "sloppy"
+        is_default = not self._oracle.has_mixed_quorums and quorum.mode == "sloppy"
         return self._is_backup and is_default and write.w >= quorum.w and not history.has_data_loss

@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from kvctl.sim.hosts import Host
+from kvctl_node.config import QuorumConfig
 from kvctl_node.core.node import Node
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
 from kvctl_node.topology.transitions import transition_error
@@ -29,8 +30,6 @@ class TopologyOracle:
 
     def __init__(self, oracle: Oracle) -> None:
         self._oracle, self._world = oracle, oracle.world
-        quorum = oracle.quorums.config.quorum
-        self._r, self._w = quorum.r, quorum.w
         self.decided: dict[int, ClusterMap] = {}
         """Every topology that a node has adopted, by epoch."""
         self._newest: dict[str, ClusterMap] = {}
@@ -38,12 +37,18 @@ class TopologyOracle:
         self._rings: dict[str, tuple[int, int]] = {}
         """Each node's start count and the epoch of its active ring."""
 
+    @property
+    def _quorum(self) -> QuorumConfig:
+        return self._oracle.quorums.config.quorum
+
     def on_turn(self, host: Host, node: Node) -> None:
         """Check any topology or ring change that the turn made."""
         log, uuid = node.parts.consensus.topology_log, node.identity.storage_uuid
         newest = log.newest
         if self._newest.get(uuid) is not newest and not log.is_provisional:
             self._check_topology(host.name, uuid, newest)
+        if counted := node.parts.ring.lost & node.parts.membership.liveness.reachable:
+            raise Violation(40, b"", f"{host.name} sends requests to {sorted(counted)}")
         ring = (host.start_count, node.parts.ring.map.epoch)
         if self._rings.get(host.name) != ring:
             self._rings[host.name] = ring
@@ -86,10 +91,10 @@ class TopologyOracle:
             if ring.owns(partition) and node.parts.replica.read_for_quorum(partition, key)[1]:
                 by_ring.setdefault(ring.map.epoch, []).append(name)
         for epoch, replicas in by_ring.items():
-            if len(replicas) < self._r:
+            if len(replicas) < self._quorum.r:
                 continue
             for write, lacking in self._missing_writes(history, replicas):
-                if len(lacking) >= self._r:
+                if len(lacking) >= self._quorum.r:
                     raise Violation(
                         24,
                         key,
@@ -101,7 +106,7 @@ class TopologyOracle:
         rows = switched.new.rows
         row = rows[self._world.partition_of(key)]
         for write, lacking in self._missing_writes(history, row):
-            if len(row) - len(set(lacking) - self._oracle.destroyed) < switched.new.w:
+            if len(row) - len(set(lacking) - self._oracle.destroyed) < min(switched.new.w, write.w):
                 raise Violation(
                     25,
                     key,
@@ -127,6 +132,8 @@ class TopologyOracle:
 
     def _must_be_visible(self, write: Write) -> bool:
         is_strict = (
-            write.strict and write.w >= self._w and self._r + self._w > self._oracle.quorums.n
+            write.strict
+            and write.w >= self._quorum.w
+            and self._quorum.r + self._quorum.w > self._oracle.quorums.n
         )
         return is_strict and write.outcome is PutState.ACKED

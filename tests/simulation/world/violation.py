@@ -36,6 +36,8 @@ INVARIANTS: Final = {
     35: "a client that can reach a quorum succeeds despite a lasting fault",
     36: "a run without faults has no unknown outcomes",
     37: "after convergence, writes bring clocks and idempotency records within their limits",
+    40: "a member that is marked as lost counts toward no quorum",
+    41: "the documented recovery commands restore the cluster",
 }
 
 
