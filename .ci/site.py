@@ -2,11 +2,13 @@
 """Build the documentation site: `.ci/site.py DIR`.
 
 Every page is generated from an existing source: the README, the manual (`kvctl help --write`) and
-each command's `--help`. Requires mkdocs, but no network access.
+each command's `--help`. The browser lab goes in `DIR/lab`. The build needs the `site` extra and
+Node.js, and downloads the lab's pinned dependencies from npm and PyPI.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import re
 import shutil
@@ -14,7 +16,10 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from importlib.util import find_spec
 from pathlib import Path
+
+from browser_lab import build_lab
 
 from kvctl.cli.registry import SECTIONS
 
@@ -32,8 +37,11 @@ theme:
 plugins: [search]
 extra_css: [style.css]
 markdown_extensions: [tables, fenced_code]
+validation:
+  anchors: warn
 nav:
   - Overview: index.md
+  - Lab in your browser: lab/index.html
 {nav}
   - Contributing: contributing.md
   - Changelog: changes.md
@@ -51,6 +59,11 @@ PAGES = {
     "changes.md": ".github/CHANGELOG.md",
 }
 _LINK = re.compile(r"(!?)\[([^]]*)\]\((?!https?:|#)([^)]*)\)")
+_LAB_BUTTON = (
+    '\n\n<p><a class="btn" href="{root}lab/index.html">Open the lab in your browser</a></p>\n'
+)
+_LAB_PAGES = ("index.md", "manual/lab.md", "manual/learn.md", "manual/assignments.md")
+"""The pages with a button below the title. Their sources cannot know where the site is hosted."""
 _MANUAL = "kvctl/manual/topics"
 
 
@@ -80,12 +93,15 @@ def command_pages(docs: Path) -> Iterator[str]:
 def page_of(document: Path, docs: Path) -> str:
     """Convert a repository document to a site page, and copy its images to `docs`.
 
-    Links to files other than manual pages become plain text.
+    Links to files that are not on the site become plain text.
     """
 
     def link(found: re.Match[str]) -> str:
         mark, text, target = found.groups()
-        if target.startswith(_MANUAL):
+        for page, source in PAGES.items():
+            if (document.parent / target).resolve() == (ROOT / source).resolve():
+                return f"[{text}]({page})"
+        if _MANUAL in target:
             return f"[{text}](manual/{Path(target).name})"
         if not mark:
             return text
@@ -102,6 +118,10 @@ def write_docs(docs: Path) -> str:
     for page, document in PAGES.items():
         (docs / page).write_text(page_of(ROOT / document, docs), encoding="utf-8")
     run_kvctl("help", "--write", str(docs / "manual"))
+    for page in _LAB_PAGES:
+        button = _LAB_BUTTON.format(root="../" * page.count("/"))
+        text = (docs / page).read_text(encoding="utf-8")
+        (docs / page).write_text(text.replace("\n", button, 1), encoding="utf-8")
     manual = [
         f"      - {page.stem}: manual/{page.name}" for page in sorted(docs.glob("manual/*.md"))
     ]
@@ -111,13 +131,21 @@ def write_docs(docs: Path) -> str:
 
 def main() -> int:
     """Build the site in the directory given on the command line."""
-    site = Path(sys.argv[1]).absolute()
+    parser = argparse.ArgumentParser(description="Build the documentation site and the lab.")
+    parser.add_argument("directory", type=Path, help="a new directory, or an earlier build")
+    site = parser.parse_args().directory.absolute()
+    if any(site.glob("*")) and not (site / "manual/lab.html").exists():  # mkdocs would erase it.
+        parser.error(f"{site} is neither empty nor an earlier build")
+    if not shutil.which("npm"):
+        parser.error("npm was not found; install Node.js 18 or later")
+    if not find_spec("mkdocs"):
+        parser.error("mkdocs was not found; run `pip install -c requirements.lock '.[site]'`")
     with tempfile.TemporaryDirectory() as scratch:
         docs = Path(scratch, "docs")
-        docs.mkdir()
+        build_lab(docs / "lab", Path(scratch, "lab"))
         config = Path(scratch, "mkdocs.yml")
         config.write_text(CONFIG.format(docs=docs, site=site, nav=write_docs(docs)))
-        build = [sys.executable, "-m", "mkdocs", "build", "--strict", "--quiet", "-f", str(config)]
+        build = [sys.executable, "-m", "mkdocs", "build", "--strict", "-f", str(config)]
         return subprocess.run(build, check=False).returncode
 
 

@@ -65,7 +65,7 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.13"
-      - run: pip install -e . mkdocs && .ci/site.py site
+      - run: pip install -c requirements.lock '.[site]' && .ci/site.py site
       - uses: actions/upload-artifact@v4
         with:
           name: site

@@ -34,7 +34,7 @@ REBOUND_HOST = "rebound.example"
 """A host name that the browser resolves to loopback, to simulate DNS rebinding."""
 _FLAGS = (
     "--headless",
-    "--no-sandbox",
+    *(["--no-sandbox"] if os.geteuid() == 0 else []),  # Its sandbox refuses to run as root.
     "--disable-gpu",
     "--disable-software-rasterizer",
     "--disable-extensions",

@@ -17,14 +17,7 @@ from aiohttp import web
 from kvctl.api import Cluster
 from kvctl.engine.reports import UP
 from tests.cluster.command_process import start_kvctl
-from tests.dashboard.end_to_end.browser import (
-    DEADLINE_S,
-    REBOUND_HOST,
-    Browse,
-    Browser,
-    browser_session,
-    find_browser,
-)
+from tests.dashboard.end_to_end.browser import DEADLINE_S, REBOUND_HOST, Browse, Browser
 from tests.dashboard.end_to_end.test_dashboard_pty import shows_all_up, states
 from tests.support.ports import free_ports
 
@@ -34,16 +27,6 @@ LOOPBACK = {"127.0.0.1", "localhost"}
 
 TIMELINE_EVENT = re.compile(r"\d\d:\d\d:\d\d\.\d\d\d +[●◇│]")
 """A timeline row: the event's time, followed by the node lanes."""
-
-
-@pytest.fixture(scope="module")
-def browse(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browse]:
-    """A shared browser, since starting one takes longer than a test."""
-    found = find_browser()
-    if found is None:
-        pytest.skip("Chromium is not installed")
-    with browser_session(found, tmp_path_factory.mktemp("browser") / "profile") as browse:
-        yield browse
 
 
 @pytest.fixture

@@ -1,0 +1,228 @@
+"""Tests for the lab on the documentation site, served as static files to a real browser."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from threading import Thread
+
+import pytest
+
+from kvctl.lab.examples import EXAMPLES, example_text
+from kvctl.lab.puzzles.puzzle import LIBRARY
+from tests.dashboard.end_to_end.browser import DEADLINE_S, Browse, Browser
+
+pytestmark = pytest.mark.long
+
+ROOT = Path(__file__).parents[3]
+MARKUP = "<img src=x> [b]bold[/b]"
+HOMEWORK = f"""\ufeff# Homework {MARKUP}\r
+# Read a stale value. \x1b[2J {MARKUP}\r
+# hint: Use two coordinators.\r
+cluster r=1 w=1\r
+expect old(cart) > 0\r
+"""
+PLAY_SCRIPTS = """
+import msgspec
+from kvctl.lab.steps.script import parse_script
+from kvctl.lab.steps.state_document import run_document
+
+def play(text):
+    run = parse_script(text).run_to_end()
+    journal = [(entry.kind, entry.node, entry.other, entry.text) for entry in run.cluster.journal]
+    return msgspec.json.encode([journal, run_document(run)]).decode()
+"""
+KEY_CODES = {"Enter": 13, "Escape": 27, "ArrowLeft": 37, "ArrowRight": 39}
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The built site. Set KVCTL_TEST_SITE to test an existing build."""
+    if existing := os.environ.get("KVCTL_TEST_SITE"):
+        return Path(existing).absolute()
+    directory = tmp_path_factory.mktemp("www") / "kvctl"
+    subprocess.run([sys.executable, ROOT / ".ci/site.py", directory], check=True)
+    return directory
+
+
+@pytest.fixture
+def url(site: Path, tmp_path: Path) -> Iterator[str]:
+    """The site's URL, on a new origin with empty storage. The server also has `/hw1.lab`."""
+    (tmp_path / "kvctl").symlink_to(site)
+    (tmp_path / "hw1.lab").write_bytes(HOMEWORK.encode())
+    handler = partial(SimpleHTTPRequestHandler, directory=tmp_path)
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}/kvctl"
+        server.shutdown()
+
+
+class LabTab:
+    """A student's view of the lab page."""
+
+    def __init__(self, browser: Browser) -> None:
+        self.browser = browser
+
+    async def shows(self, text: str, *, present: bool = True) -> None:
+        """Wait until the terminal or the rest of the page shows `text`, or no longer does."""
+        shown = ""
+        try:
+            async with asyncio.timeout(DEADLINE_S):
+                while not shown or (text in " ".join(shown.split())) != present:
+                    await asyncio.sleep(0.1)
+                    shown = await self.browser.evaluate("document.body.innerText") or ""
+                    assert "the lab has stopped" not in shown, (shown, self.browser.console)
+        except TimeoutError as error:
+            raise AssertionError(f"{text!r}:\n{shown}\n{self.browser.console}") from error
+
+    async def press(self, *keys: str) -> None:
+        for key in keys:
+            if key not in KEY_CODES:
+                await self.browser.press(key)
+                continue
+            for kind in ("keyDown", "keyUp"):
+                await self.browser.call(
+                    "Input.dispatchKeyEvent",
+                    type=kind,
+                    key=key,
+                    windowsVirtualKeyCode=KEY_CODES[key],
+                )
+
+    async def click(self, text: str) -> None:
+        """Click the lowest occurrence of `text` in the terminal."""
+        x, y = await self.browser.evaluate(
+            f"""{{const box = [...document.querySelectorAll('.xterm-rows span')]
+                .findLast(span => span.textContent.includes({json.dumps(text)}))
+                .getBoundingClientRect(); [box.x + box.width / 2, box.y + box.height / 2]}}"""
+        )
+        for kind in ("mousePressed", "mouseReleased"):
+            await self.browser.call(
+                "Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1
+            )
+
+    async def paste(self, text: str) -> None:
+        await self.browser.evaluate(
+            f"""{{const clipboardData = new DataTransfer();
+            clipboardData.setData('text/plain', {json.dumps(text)});
+            const event = new ClipboardEvent('paste', {{clipboardData}});
+            document.activeElement.dispatchEvent(event)}}"""
+        )
+
+    async def choose_file(self, kind: str, path: Path) -> None:
+        expression = f"document.getElementById('{kind}-file')"
+        field = (await self.browser.call("Runtime.evaluate", expression=expression))["result"]
+        await self.browser.call(
+            "DOM.setFileInputFiles", files=[str(path)], objectId=field["objectId"]
+        )
+
+    async def resize(self, width: int, height: int) -> None:
+        size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
+        await self.browser.call("Emulation.setDeviceMetricsOverride", **size)
+
+
+def test_a_student_solves_a_teachers_puzzle_and_the_download_passes_grading(
+    browse: Browse, url: str, tmp_path: Path
+) -> None:
+    solutions = [tmp_path / "ann.lab", tmp_path / "hw1-solution.lab"]
+
+    async def scenario(browser: Browser) -> None:
+        tab = LabTab(browser)
+        await browser.call("Page.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
+        await browser.open(f"{url}/manual/lab.html")
+        await tab.shows("Open the lab in your browser")
+        await browser.evaluate("document.querySelector('p > a.btn').click()")
+        await tab.shows("no messages in flight")
+        await tab.choose_file("puzzle", tmp_path / "hw1.lab")
+        await tab.shows(f"[2J {MARKUP}")
+        await tab.press(*"pcart apples", "Enter", "e", *"pcart pears --via n1", "Enter")
+        await tab.shows("n1 stored cart = pears")
+
+        await browser.leave()
+        await browser.open(f"{url}/lab/#puzzle=/hw1.lab")
+        await tab.shows("n1 stored cart = pears")
+        await tab.press(*"rcart --via n2", "Enter")
+        await tab.shows("Solved: ")
+        await tab.press(*":save ann.lab", "Enter")
+        await tab.shows("saved ann.lab")
+        await browser.call("Runtime.evaluate", expression="download.click()", userGesture=True)
+        await browser.until(lambda _: all(path.exists() for path in solutions))
+        assert await browser.evaluate("document.images.length") == 0
+        assert not [other for other in browser.requested if re.match(r"https?://(?!127\.)", other)]
+
+    browse(scenario)
+    grade = [sys.executable, "-m", "kvctl", "lab", "grade", tmp_path / "hw1.lab", *solutions]
+    subprocess.run(grade, check=True)
+
+
+def test_the_page_accepts_the_mouse_pasting_resizing_and_bad_links(
+    browse: Browse, url: str
+) -> None:
+    async def scenario(browser: Browser) -> None:
+        tab = LabTab(browser)
+        await browser.open(f"{url}/lab/#puzzle=old-value")
+        await tab.shows("Not solved yet")
+        await tab.paste("put cart a\r\nsettle\r\nput cart b --via n1\r\nget cart --via n2\r\n")
+        await tab.shows("Run 4 pasted commands")
+        await tab.press("y")
+        await tab.shows("ran 4 pasted commands")
+        await tab.shows("A stale read ✓")
+        await tab.press("n")
+        await tab.shows("siblings(cart) > 1")
+
+        for fragment, error in {
+            "puzzle=<img>": "unknown puzzle '<img>'",
+            "puzzle=missing.lab": "HTTP 404",
+            "puzzle=../index.html": "of index.html",
+            "script=packages.zst": "larger than 256 KiB",
+            "script=a.lab&data=A": "missing or corrupt",
+        }.items():
+            await browser.evaluate(f"location.hash = '{fragment}'")
+            await tab.shows(error)
+            assert await browser.evaluate("location.hash") == "#puzzle=two-siblings"
+
+        await browser.evaluate("location.hash = 'script=paxos'")
+        await tab.shows("> put lock ann")
+        await tab.press("ArrowRight")
+        await tab.shows("prepare lock: ballot 1")
+        await tab.click("timeline")
+        await tab.shows("lab › timeline")
+        await tab.press("?")
+        await tab.shows("space-time diagram")
+        await tab.press("Escape", *"12345789")
+        await tab.resize(700, 500)
+        await tab.shows("press v for the diagram")
+        await browser.call("Emulation.clearDeviceMetricsOverride")
+
+    browse(scenario)
+
+
+def test_every_built_in_script_has_the_same_events_as_natively(browse: Browse, url: str) -> None:
+    scripts = {name: example_text(name) for name in EXAMPLES}
+    scripts |= {path.name: path.read_text(encoding="utf-8") for path in LIBRARY.glob("*.lab")}
+    scripts["bulk steps"] = "fill 20\nscan\nbench --keys 40 --time 20ms\nadd n4\nsettle 2s\n"
+    native = {}
+    exec(PLAY_SCRIPTS, native)
+
+    async def scenario(browser: Browser) -> None:
+        await browser.open(f"{url}/lab/vendor/")  # A page that does not start its own Python.
+        await browser.until_true("location.pathname.endsWith('/vendor/')")
+        await browser.evaluate(
+            f"""import('{url}/lab/python.js').then(module => module.loadPython()).then(python => {{
+                window.play = python.runPython({json.dumps(PLAY_SCRIPTS + "play")}); }})"""
+        )
+        for name, text in scripts.items():
+            result = await browser.evaluate(
+                f"try {{ play({json.dumps(text)}) }} catch (e) {{ `${{e}}` }}"
+            )
+            assert result.startswith("["), result
+            assert json.loads(result) == json.loads(native["play"](text)), name
+
+    browse(scenario)
