@@ -63,6 +63,7 @@ from kvctl_node.protocol.client_messages import (
     ScanDone,
 )
 from kvctl_node.protocol.peer_messages import ReplicaRefused, ReplicaScan, ReplicaScanReply
+from kvctl_node.protocol.trace_messages import NEXT_ROUND
 from kvctl_node.replication.replica.range_scan import END_OF_SCAN, PAGE_KEYS_MAX, read_range
 from kvctl_node.ring.partition_map import ReplicaSet
 
@@ -101,9 +102,10 @@ class ScanCoordinator(RequestCoordinator):
         if not 0 <= request.partition < here.ring.map.partitions:
             self.fail(FailureKind.INVALID, f"unknown token range {request.partition}")
             return
-        self._query(here.liveness.filter_reachable(self._nodes_to_query(here.ring.map.members)))
+        nodes = self._nodes_to_query(here.ring.map.members)
+        self._query(here.liveness.filter_reachable(nodes), now)
 
-    def _query(self, nodes: Iterable[str]) -> None:
+    def _query(self, nodes: Iterable[str], now: Instant) -> None:
         """Start a round: request a page from `nodes`, and read the local one."""
         here, request = self.here, self._request
         message = ReplicaScan(
@@ -124,7 +126,7 @@ class ScanCoordinator(RequestCoordinator):
             self._pages[here.name] = read_range(here.ring, here.replica, message)
         except CorruptRecordError as error:
             here.outbox.record("scan_incomplete", reason=error.message)
-        self._check_progress()
+        self._check_progress(now)
 
     def unfinished_requests(self) -> list[UnfinishedRequest]:
         return [(self._request, self.origin)]
@@ -135,25 +137,36 @@ class ScanCoordinator(RequestCoordinator):
         elif isinstance(message, ReplicaScanReply) and sender in self._waiting:
             self._waiting.remove(sender)
             self._pages[sender] = message
-            self._check_progress()
+            self._check_progress(now)
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
         if peer in self._waiting:
             self._waiting.remove(peer)
-            self._check_progress()
+            self._check_progress(now)
 
     def on_deadline(self, now: Instant) -> None:
         self._waiting.clear()
-        self._check_progress(may_retry=False)
+        self._check_progress(now, may_retry=False)
 
-    def _check_progress(self, *, may_retry: bool = True) -> None:
+    def _begin_main_round(self, now: Instant) -> None:
+        """Query the nodes that reported their strays, with a new ID and a new replica timeout.
+
+        Under the same ID, a duplicate of a reply without strays would pass for an empty page.
+        """
+        here = self.here
+        pages, self._pages, self._is_reading_strays = self._pages, {}, False
+        self._stray_pages = list(pages.values())
+        self._missed_strays = set(here.ring.map.members) - pages.keys()
+        self.id += NEXT_ROUND
+        latest_ms = now.wall_ms + here.timing.replica_timeout_ms
+        self.began, self.deadline_ms = now, min(self._request.deadline_ms, latest_ms)
+        self._query(here.liveness.filter_reachable(tuple(pages)), now)
+
+    def _check_progress(self, now: Instant, *, may_retry: bool = True) -> None:
         if self._waiting or self.done:
             return
         if self._is_reading_strays:
-            pages, self._pages, self._is_reading_strays = self._pages, {}, False
-            self._stray_pages = list(pages.values())
-            self._missed_strays = set(self.here.ring.map.members) - pages.keys()
-            self._query(self.here.liveness.filter_reachable(tuple(pages)) if may_retry else ())
+            self._begin_main_round(now)
             return
         entries, horizon = self._merged_page(self._horizon())
         short = None if self._request.partial else next(self._ranges_without_quorum(horizon), None)
@@ -175,7 +188,7 @@ class ScanCoordinator(RequestCoordinator):
             return
         if may_retry and 2 * len(entries) < self._limit and (nodes := self._nodes_to_retry()):
             self._replica_limit = min(_LIMIT_GROWTH * self._replica_limit, PAGE_KEYS_MAX)
-            self._query(nodes)
+            self._query(nodes, now)
             return
         self.done = True
         page = (self.origin.request_id, tuple(entries), *(horizon or END_OF_SCAN))

@@ -6,7 +6,7 @@ from kvctl.sim.cluster import SimulatedCluster, expect_reply
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientScan, PutDone, PutKind, ScanDone
-from kvctl_node.protocol.peer_messages import ReplicaScan
+from kvctl_node.protocol.peer_messages import ReplicaScan, ReplicaScanReply
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.responses import failure_kind
 
@@ -85,3 +85,37 @@ def test_sees_a_record_that_its_fallback_hands_off_during_the_page():
     assert cluster.run_until(lambda: not cluster.hosts[fallback].storage.committed_positions())
     cluster.arrive(fallback, held[0])
     assert keys(cluster.await_reply(99)) == [b"k"]
+
+
+def five_nodes_and_a_non_replica():
+    cluster = SimulatedCluster(5)
+    expect_reply(cluster.put("n1", "k", "v"), PutDone)
+    return cluster, min(cluster.hosts.keys() - cluster.primary_records("k").keys())
+
+
+def test_duplicate_of_a_first_round_reply_is_not_an_empty_page():
+    cluster, via = five_nodes_and_a_non_replica()
+    first_replies = {}
+
+    def repeat_first_reply(receiver, frame):
+        if isinstance(frame.messages[0], ReplicaScanReply):
+            first = first_replies.setdefault(frame.sender, frame)
+            if first is not frame:
+                cluster.arrive(receiver, first)
+        return False
+
+    cluster.network.intercept = repeat_first_reply
+    assert keys(cluster.scan(via, complete=True)) == [b"k"]
+
+
+def test_tolerates_one_node_that_times_out_in_the_first_round():
+    cluster, via = five_nodes_and_a_non_replica()
+    silent = min(cluster.primary_records("k"))
+    cluster.tap = lambda _, to, message: not (to == silent and isinstance(message, ReplicaScan))
+    assert keys(cluster.scan(via, complete=True)) == [b"k"]
+
+
+def test_each_round_has_its_own_replica_timeout():
+    cluster, via = five_nodes_and_a_non_replica()
+    cluster.latency_s = (0.6, 0.6)
+    assert keys(cluster.scan(via, complete=True)) == [b"k"]
