@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -34,6 +34,7 @@ from kvctl.cluster.membership.finalize import removable_nodes, resume_change
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.membership.lost_nodes import lost_member_hint
 from kvctl.cluster.membership.progress import newest_response
+from kvctl.cluster.membership.restore_votes import Responses, admission_coordinator, force_admission
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.cluster.monitoring.status import write_rejection_warnings
@@ -410,7 +411,24 @@ def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diag
     if (newest := newest_response(responses)) and not newest.pending:
         for name in newest.lost:
             message = f"{name} is marked as lost, and counts toward no quorum"
-            yield Diagnosis("lost_member", name, message, lost_member_hint(name))
+            fix = _lost_member_fix(state, name, responses)
+            yield Diagnosis("lost_member", name, message, *fix)
+
+
+def _lost_member_fix(
+    state: LockedState, name: str, responses: Responses
+) -> tuple[str, Callable[[], None] | None]:
+    """Return the fix for a lost member. One that runs is waiting for the vote that readmits it."""
+    if name not in responses:
+        return lost_member_hint(name), None
+    if silent := [other for other in state.config.names if other not in responses]:
+        return f"start or resume {', '.join(silent)}, so that the nodes can readmit {name}", None
+    if other_releases(state.processes([name])):
+        return f"run `kvctl restart {name}` to upgrade and rebuild it", None
+    if not admission_coordinator(responses):
+        return f"run `kvctl heal`, so that the nodes can readmit {name}", None
+    fix = f"readmit {name} without a vote, because too few nodes have their original disks"
+    return fix, partial(force_admission, LockedLocalDeployment(state))
 
 
 def _write_diagnoses(state: LockedState) -> Iterator[Diagnosis]:

@@ -18,6 +18,9 @@ from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
 from kvctl_node.topology.cluster_map import can_decide
 
+_PROPOSER_TIMEOUT_S = 3.0
+"""How long one node gets to win the vote before the next one is asked too."""
+
 
 def declare_lost(
     cluster: LockedDeployment, names: Sequence[str], *, by_force: bool = False, timeout_s: float
@@ -28,7 +31,7 @@ def declare_lost(
     """
     cluster.update_nodes(names, given_up=True)
     cluster.stop_nodes(names)
-    rejection = ""
+    rejection, started_s = "", cluster.monotonic()
     with cluster.admin() as nodes:
         staying = [name for name in nodes.names if name not in names]
         for _ in cluster.poll(timeout_s):
@@ -46,7 +49,8 @@ def declare_lost(
                 if must_force:
                     _force(nodes, unmarked, responses, newest)
                 elif intact:
-                    nodes.query({intact[0]: LostRequest(names=unmarked)}, LOST)
+                    proposer = _proposer(nodes, names, intact, cluster.monotonic() - started_s)
+                    nodes.query({proposer: LostRequest(names=unmarked)}, LOST)
                 rejection = ""
             except (InvalidRequestError, UnavailableError) as error:
                 # The node may not have noticed the stop yet, or its topology has just changed.
@@ -82,6 +86,18 @@ def _intact_members(responses: Responses, newest: ChangesAnswer) -> list[str]:
         for name in best_informed(responses)
         if responses[name].uuid == newest.members.get(name) and not responses[name].in_doubt
     ]
+
+
+def _proposer(
+    nodes: AdminClient, lost: Sequence[str], intact: Sequence[str], elapsed_s: float
+) -> str:
+    """Return the node to ask for a vote, starting in the data centers of the lost nodes.
+
+    The nodes take turns, because one that responds to kvctl may be partitioned from the majority.
+    """
+    dcs = {nodes.dcs.get(name) for name in lost}
+    candidates = sorted(intact, key=lambda name: nodes.dcs.get(name) not in dcs)
+    return candidates[int(elapsed_s / _PROPOSER_TIMEOUT_S) % len(candidates)]
 
 
 def _require_responses(

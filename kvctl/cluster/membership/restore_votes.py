@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvctl.cluster.membership.deployment import Deployment
+from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.progress import best_informed
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl_node.errors import UnavailableError
@@ -32,8 +32,8 @@ def admit_new_disks(cluster: Deployment) -> None:
     """
     with cluster.admin() as nodes:
         if not _wait_for_vote(cluster, nodes):
-            with cluster.lock():
-                _force_admission(cluster, nodes)
+            with cluster.lock() as locked:
+                force_admission(locked)
             _wait_for_vote(cluster, nodes)  # until the other nodes have learned of the admission
 
 
@@ -64,9 +64,11 @@ def _wait_for_vote(cluster: Deployment, nodes: AdminClient) -> bool:
     return True
 
 
-def _force_admission(cluster: Deployment, nodes: AdminClient) -> None:
+def force_admission(cluster: LockedDeployment) -> None:
     """Have one node admit the new disks and inform the others, unless that already happened."""
-    if forced := forced_admission_request(nodes):
+    with cluster.admin() as nodes:
+        if not (forced := forced_admission_request(nodes)):
+            return
         name, request = forced
         if nodes.query_one(name, LOST, request).epoch != request.force_from:  # 0.2.0 ignores it
             cluster.notify(

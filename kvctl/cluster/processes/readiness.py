@@ -60,8 +60,8 @@ def wait_until_ready(
                 return snapshots
     raise WaitTimeoutError(
         f"cluster {config.name!r} was not ready within {timeout_s:g} s: {missing}",
-        hint="run `kvctl status` and `kvctl logs` for details, or `kvctl faults` to check for "
-        "injected faults",
+        hint="run `kvctl status`, `kvctl doctor` and `kvctl logs` for details, or `kvctl faults` "
+        "to check for injected faults",
     )
 
 

@@ -4,8 +4,11 @@ from contextlib import ExitStack
 
 import pytest
 
+from kvctl.cluster.membership.lost_nodes import declare_lost
+from kvctl.cluster.membership.restore_votes import force_admission
 from kvctl.engine.change_request import bootstrap_request, decommission_request
 from kvctl.errors import TakenBackError
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.repair_messages import MerkleQuery
@@ -64,6 +67,40 @@ def test_force_removal_frees_a_wiped_node_that_waits_for_the_lost_one(up, nodes,
     assert "n2" not in members.config.names
     assert cluster.read("n1") == b"v"
     assert (topology(cluster).epoch > FORCED_EPOCH_GAP) == (nodes == 3)
+
+
+def test_force_removal_begins_while_the_first_data_center_is_partitioned():
+    cluster = SimulatedCluster(dc="abbbb")
+    with Driver(cluster, 0) as driver:
+        members = SimulatedMembers(SimulatedDeployment(driver))
+        cluster.isolate(["n1"])
+        cluster.kill("n5")
+        cluster.run_for(5)
+        members.begin(decommission_request(members.config, ["n5"], gives_up=True, by_force=True))
+        cluster.heal()
+        members.wait_and_finalize(timeout_s=60)
+    assert "n5" not in members.config.names
+
+
+def test_vote_on_a_lost_node_does_not_depend_on_an_isolated_proposer(up):
+    cluster, members = up(5)
+    cluster.isolate(["n1"])
+    declare_lost(members._cluster, ["n5"], timeout_s=30)
+    assert cluster.node("n2").parts.consensus.topology_log.newest.lost == {"n5"}
+
+
+def test_lost_node_that_no_quorum_can_readmit_rejoins_by_force(up):
+    cluster, members = up(3)
+    declare_lost(members._cluster, ["n3"], timeout_s=30)
+    cluster.hosts["n3"].retired = False
+    cluster.kill("n1")
+    cluster.wipe("n1")
+    cluster.start("n1")
+    cluster.start("n3")
+    assert not cluster.run_until(lambda: cluster.can_reach("n2", "n3"), 10)
+    force_admission(members._cluster)
+    assert cluster.run_until(lambda: cluster.may_vote("n3"))
+    assert cluster.read("n3") == b"v"
 
 
 def test_joining_node_can_be_force_removed(up):
