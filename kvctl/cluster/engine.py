@@ -237,6 +237,13 @@ class BuiltinEngine(Engine):
         with self._lock() as state:
             return restart_nodes(state, nodes, timeout_s=self._ready_timeout_s(wait))
 
+    def describe_nodes_before(self, version: str) -> str:
+        """Return a clause that names the nodes that run an earlier release, or "" if none does."""
+        from kvctl.cluster.processes.version_skew import describe_releases, releases_before
+
+        older = releases_before(version, self._read_state().processes())
+        return describe_releases(older) if older else ""
+
     def _restart_one_by_one(self, nodes: Sequence[str]) -> tuple[str, ...]:
         from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
 

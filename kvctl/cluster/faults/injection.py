@@ -30,7 +30,7 @@ from kvctl.cluster.monitoring.admin_client import (
     Response,
 )
 from kvctl.cluster.monitoring.status import locate_processes
-from kvctl.cluster.processes.version_skew import describe_releases, other_releases
+from kvctl.cluster.processes.version_skew import describe_releases, releases_before
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
 from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault
@@ -194,9 +194,13 @@ class Network:
         numbers = [parse_fault_number(active.id) for active in others]
         number = 1 + max([self._run.faults_made, *numbers])
         fault = new_fault(options, f"f{number}", selector.kind, links, hosts)
-        if hosts or fault.touches(CLIENT):
-            what = f"a {fault.kind} fault" if hosts else "a fault on a client link"
-            self._reject_older_nodes(filter(fault.touches, config.names), what)
+        affected = filter(fault.touches, config.names)
+        if hosts:
+            self._require_release("0.6.0", affected, f"a {fault.kind} fault")
+        elif fault.has_shared_count:
+            self._require_release("0.6.0", affected, "a fault with --first on a client link")
+        elif fault.touches(CLIENT):
+            self._require_release("0.5.0", affected, "a fault on a client link")
         if fault.has_shared_count:
             self._counts.start(fault, others)
         self._registry.update(
@@ -205,9 +209,10 @@ class Network:
         )
         return fault
 
-    def _reject_older_nodes(self, names: Iterable[str], what: str) -> None:
-        """Raise `InvalidRequestError` if a node's release may not support a kind of fault."""
-        if others := other_releases(locate_processes(self._directory, self._run, list(names))):
+    def _require_release(self, version: str, names: Iterable[str], what: str) -> None:
+        """Raise `InvalidRequestError` if a node's release is too old for a kind of fault."""
+        processes = locate_processes(self._directory, self._run, list(names))
+        if others := releases_before(version, processes):
             raise InvalidRequestError(
                 f"cannot inject {what}: {describe_releases(others)}",
                 hint="run `kvctl restart --all` to upgrade the nodes",

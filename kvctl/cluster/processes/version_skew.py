@@ -7,6 +7,7 @@ node could not communicate with the others, so it is not started.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
@@ -50,6 +51,19 @@ def other_releases(processes: Mapping[str, ProcessIdentity]) -> dict[str, Releas
         for name, release in releases.items()
         if release.version != CURRENT_RELEASE.version
     }
+
+
+def releases_before(version: str, processes: Mapping[str, ProcessIdentity]) -> dict[str, Release]:
+    """Return the release of each node that is too old for a feature that `version` introduced."""
+    return {
+        name: release
+        for name, release in other_releases(processes).items()
+        if _version_key(release.version) < _version_key(version)
+    }
+
+
+def _version_key(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)]
 
 
 def _detect_release(pid: int) -> Release:

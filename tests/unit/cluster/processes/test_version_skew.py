@@ -12,6 +12,7 @@ from kvctl.cluster.processes.version_skew import (
     Release,
     describe_releases,
     other_releases,
+    releases_before,
 )
 from kvctl.processes.discovery import ProcessIdentity
 
@@ -39,6 +40,15 @@ def test_version_is_inferred_from_the_command_line(
         process.stdout.readline()
         assert other_releases({"n1": ProcessIdentity(process.pid, 0.0, "")}) == found
         process.communicate(b"\n")
+
+
+def test_feature_needs_only_the_release_that_introduced_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        "kvctl.cluster.processes.version_skew._detect_release",
+        lambda pid: Release(f"0.{pid}.0", "5"),
+    )
+    processes = {f"n{minor}": ProcessIdentity(minor, 0.0, "") for minor in (4, 5, 10)}
+    assert list(releases_before("0.5.0", processes)) == ["n4"]
 
 
 def test_several_nodes_are_named_in_one_sentence() -> None:
