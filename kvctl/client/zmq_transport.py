@@ -19,7 +19,6 @@ from kvctl.client.sockets import NodeSockets
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
-from kvctl_node.runtime.transport.curve_sockets import fast_send_method
 from kvctl_node.runtime.transport.poller import POLL_IN_OUT, SocketPoll
 
 # These are plain integers because comparing with an enum member costs as much as a frame.
@@ -54,7 +53,6 @@ class ZmqChannel:
         self._socket = sockets.open(node)
         self._monitor = sockets.monitor(self._socket, _CLOSED_EVENTS)
         self._socket.connect(endpoint)
-        self._send = fast_send_method(self._socket)
         self._get, self._receive = self._socket.get, self._socket.recv
         self.descriptor = poll.add_socket(self._socket, POLL_IN_OUT)
         self.monitor_descriptor = poll.add_socket(self._monitor)
@@ -67,7 +65,7 @@ class ZmqChannel:
 
     def send(self, frame: bytes) -> bool:
         try:
-            self._send(frame, _NOBLOCK)
+            self._socket.send(frame, _NOBLOCK)
         except zmq.Again:  # The queue is full, or the node is gone (see the monitor).
             self._poll.set_events(self.descriptor, POLL_IN_OUT)
             return False
