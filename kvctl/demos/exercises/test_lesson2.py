@@ -15,6 +15,9 @@ FAILURES = (kvctl.UnavailableError, kvctl.IndeterminateError, kvctl.ClusterUnrea
 @kvctl.simulate(**CLUSTER, faults=["partition"])
 def test_no_customer_sees_a_stale_price(sim):
     def shop(client):
+        # An earlier write with the default quorum can leave the old price on the fallback node.
+        with kvctl.connect() as importer, suppress(*FAILURES):
+            importer.put(KEY, "1", context=initial.context)
         save_price(client, KEY, 2)
         time.sleep(0.1)
         for _ in range(4):
@@ -23,7 +26,7 @@ def test_no_customer_sees_a_stale_price(sim):
                 price = load_price(customer, KEY)
                 assert price == 2, "a read missed an acknowledged write"
 
-    sim.client().put(KEY, "1")
+    initial = sim.client().put(KEY, "1")
     sim.run(shop)
 
 

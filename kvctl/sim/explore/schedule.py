@@ -108,6 +108,8 @@ class RandomSchedule(Schedule):
         kinds = [kind for kind in weights if kind in self._kinds]
         if not kinds or len(self.faults) >= FAULTS_MAX or self._rng.random() >= probability:
             return None
+        if not step:
+            self._rate /= 2  # Further faults tend to end the functions before this one matters.
         if lease_s:
             weights = {**weights, Kind.APP_PAUSE: sum(weights.values())}
         (kind,) = self._rng.choices(kinds, [weights[kind] for kind in kinds])

@@ -18,6 +18,7 @@ from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan
 
 __tracebackhide__ = True
 
+LONG_LIVED_SHARE = 0.75
 LEASE_S_MAX = 300
 """Pauses do not try to outlast a longer TTL, because simulated time costs CPU time."""
 
@@ -78,7 +79,7 @@ class TracedClient(Client):
         super().__init__(run.cluster.config, run.driver.environment(name), **options)
         self._loop.run, self._loop.name = run, name
         run.clients.append(self)
-        if actor.number and actor.rng.random() < 0.5:
+        if actor.number and actor.rng.random() < LONG_LIVED_SHARE:
             # Behave like a long-lived client, which routes by key and rotates among the replicas.
             self.set_next_request_id(actor.rng.randrange(1000))
             self._loop.router.to_connect.update(

@@ -75,7 +75,7 @@ def run_tests(course, *options):
 
 
 def test_every_lesson_fails_on_its_starter(course):
-    assert [all(passed) for passed in run_tests(course).values()] == [False] * 7
+    assert [all(passed) for passed in run_tests(course, "--kvctl-runs=20").values()] == [False] * 7
 
 
 @pytest.mark.parametrize("options", [["--kvctl-runs=5"], pytest.param([], marks=pytest.mark.long)])
