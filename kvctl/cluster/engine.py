@@ -237,12 +237,15 @@ class BuiltinEngine(Engine):
         with self._lock() as state:
             return restart_nodes(state, nodes, timeout_s=self._ready_timeout_s(wait))
 
-    def describe_nodes_before(self, version: str) -> str:
-        """Return a clause that names the nodes that run an earlier release, or "" if none does."""
+    def warn_if_backup_is_unchecked(self) -> None:
+        """Warn the caller if a node's release cannot detect that a backup omits writes."""
         from kvctl.cluster.processes.version_skew import describe_releases, releases_before
 
-        older = releases_before(version, self._read_state().processes())
-        return describe_releases(older) if older else ""
+        if older := releases_before("0.6.0", self._read_state().processes()):
+            self.options.caller.warn(
+                f"{describe_releases(older)}, so the backup may lack writes that were made during "
+                "an outage; run `kvctl restart --all` to upgrade, and back up again"
+            )
 
     def _restart_one_by_one(self, nodes: Sequence[str]) -> tuple[str, ...]:
         from kvctl.cluster.processes.version_skew import reject_incompatible_nodes

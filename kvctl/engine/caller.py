@@ -21,7 +21,7 @@ class Caller(NamedTuple):
     notify: Callable[[str], None] = ignore_message
     """The callback for progress messages, such as what the operation is waiting for."""
     warn: Callable[[str], None] = ignore_message
-    """Called with a warning when an operation upgrades the cluster's data format."""
+    """The callback for warnings, such as that an operation upgraded the data format."""
 
     def lock(self, path: Path) -> AbstractContextManager[None]:
         """Return a context manager that holds the lock at `path`. See `hold_lock`."""

@@ -71,11 +71,8 @@ def backup(
             if SCAN_INCOMPLETE in error.message:
                 error.hint += f", or add `-r {r}` to back up without those writes"
             raise
-    if complete and (older := run.builtin().describe_nodes_before("0.6.0")):
-        run.out.warn(
-            f"{older}, so the backup may lack writes that were made during an outage",
-            "run `kvctl wait converged` before a backup, or `kvctl restart --all` to upgrade",
-        )
+    if complete:
+        run.builtin().warn_if_backup_is_unchecked()
     row = (str(directory), f"{document.keys:,}", f"{document.siblings:,}", f"{document.bytes:,}")
     run.out.action_result(document, Table(("BACKUP", ">KEYS", ">WITH SIBLINGS", ">BYTES"), [row]))
 

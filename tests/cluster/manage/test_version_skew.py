@@ -9,6 +9,7 @@ from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes import spawn, version_skew
 from kvctl.cluster.processes.version_skew import CURRENT_RELEASE, Release
+from kvctl.engine.caller import Caller
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
@@ -30,7 +31,7 @@ def restart_with(
 
 
 def test_nodes_of_another_version_are_reported_until_restarted(
-    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path
 ) -> None:
     restart_with(Release(EARLIER_VERSION, CURRENT_RELEASE.protocol), two_nodes, monkeypatch, "n2")
     assert [node.state for node in two_nodes.status().nodes] == ["up"] * 2
@@ -42,7 +43,13 @@ def test_nodes_of_another_version_are_reported_until_restarted(
     assert warning.startswith(f"n2 still runs kvctl {EARLIER_VERSION}; run `kvctl restart --all")
     findings = {finding.kind: finding.fixable for finding in Home(two_nodes.home).doctor()}
     assert findings["other_version"] is False
+    warnings = []
+    watched = Cluster(name=two_nodes.name, home=two_nodes.home, caller=Caller(warn=warnings.append))
+    watched.backup(tmp_path / "before")
     two_nodes.restart("n2")
+    watched.backup(tmp_path / "after")
+    [warning] = warnings
+    assert warning.startswith(f"n2 still runs kvctl {EARLIER_VERSION}, so the backup may lack")
     assert not any(node.reason for node in two_nodes.status().nodes)
 
 
