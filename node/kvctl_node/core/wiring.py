@@ -119,8 +119,8 @@ class NodeParts:
             has_foreign_data=lambda: handoff.count > 0 or not cleanup.is_clean,
         )
         clock = self.membership.clock
-        self.rebuild = rebuild = BootstrapTracker(ring, quorum, self.authority, outbox)
-        progress = StreamingProgress(replica, rebuild, handoff, cleanup)
+        self.rebuild = BootstrapTracker(ring, quorum, self.authority, outbox, config.timing)
+        progress = StreamingProgress(replica, self.rebuild, handoff, cleanup)
         self.consensus = ConsensusCoordinator(
             identity, chain, storage, outbox, rng, progress, linearizable=bool(config.linearizable)
         )
@@ -136,8 +136,8 @@ class NodeParts:
             liveness,
             outbox,
             rng,
-            bootstrap=rebuild,
-            quarantine=Quarantine(ring, replica, liveness, outbox, rebuild),
+            bootstrap=self.rebuild,
+            quarantine=Quarantine(ring, replica, liveness, outbox, self.rebuild),
         )
         tracer = RequestTracer(identity.name, outbox, clock, one_in=config.tracing.one_in)
         here = CoordinatingNode(config, ring, quorum, liveness, replica, handoff, outbox, tracer)

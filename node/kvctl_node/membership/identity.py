@@ -66,6 +66,7 @@ OWNER = "owner"
 """Metadata key: the owner of the disk, as `<cluster id> <node name>`."""
 PRUNING_SAFE_GENERATION = "pruning_safe_generation"
 """Metadata key: the last generation that was run by a release with `NodeIdentity.retain_actor`."""
+IS_NEW = "its disk is new"
 IS_COPY = "its disk is an old copy"
 LOST_COMMITS = "its machine went down, and its last commits may be missing"
 
@@ -176,7 +177,7 @@ def open_identity(
         if known_generation or disk_doubt:
             reason = "its disk was wiped"
         elif members_changed:
-            reason = "its disk is new"
+            reason = IS_NEW
     elif disk_doubt and not (is_inherited and disk_doubt == IS_COPY):
         reason = disk_doubt
     elif known_generation > identity.generation or known_actor_epoch > identity.actor_epoch:

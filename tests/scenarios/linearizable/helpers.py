@@ -19,7 +19,7 @@ PATIENT = TimingConfig(replica_timeout_ms=30_000)
 class PaxosCluster(SimulatedCluster):
     """A cluster without background repair, in which hints are not delivered."""
 
-    def __init__(self, nodes=3, *, quorum=None, timing=None, repair=None):
+    def __init__(self, nodes=3, *, quorum=None, timing=None, repair=None, linearizable=("k",)):
         n = min(nodes, 3)
         config = ClusterConfig(
             nodes=tuple(NodeSpec(f"n{number + 1}") for number in range(nodes)),
@@ -28,7 +28,7 @@ class PaxosCluster(SimulatedCluster):
             cluster_id="virtual",
             timing=timing or TimingConfig(),
             repair=repair or RepairConfig(compare_interval_ms=0),
-            linearizable=("k",),
+            linearizable=linearizable,
         )
         self.held: list[tuple[str, PeerFrame]] = []
         self.rules = [("", "", HandoffPut)]

@@ -16,7 +16,7 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.register_messages import KeyAccept, KeyAccepted
 from tests.scenarios.linearizable.helpers import PaxosCluster
-from tests.scenarios.repair.helpers import corrupt_keys, repair, replicas_agree, store
+from tests.scenarios.repair.helpers import corrupt_keys, repair, replicas_agree, store, wipe
 from tests.scenarios.responses import failure_kind, values
 
 PLAIN = "plain"
@@ -107,12 +107,16 @@ def test_lost_write_that_cannot_be_stored_again_is_indeterminate():
     assert failure_kind(cluster.await_reply(request.id)) == FailureKind.INDETERMINATE
 
 
-def test_replica_that_lost_an_in_flight_write_recovers_it_from_the_coordinator():
-    cluster = PaxosCluster(quorum=QuorumConfig(3, 1, 3, "strict"))
+@pytest.mark.parametrize("lost", ["record", "disk"])
+def test_replica_that_lost_an_in_flight_write_recovers_it_from_the_coordinator(lost):
+    cluster = PaxosCluster(quorum=QuorumConfig(3, 1, 3, "strict"), linearizable=())
     cluster.put("n3", PLAIN, "old")
     cluster.hold("n3", "n2", ReplicaPut)
     request = cluster.begin("n3", "new", key=PLAIN)
-    replace_on_n1(cluster, PLAIN, cluster.primary_records(PLAIN)["n2"])
+    if lost == "disk":
+        wipe(cluster, "n1")
+    else:
+        replace_on_n1(cluster, PLAIN, cluster.primary_records(PLAIN)["n2"])
     assert cluster.run_until(lambda: cluster.node("n1").parts.authority.all_authoritative)
     cluster.deliver(ReplicaPut)
     assert isinstance(cluster.await_reply(request.id), PutDone)

@@ -166,7 +166,7 @@ class AntiEntropyScheduler:
 
     def on_tick(self, now: Instant) -> None:
         """Continue the tree build, advance running exchanges, and start any that are due."""
-        if self.bootstrap.on_tick():
+        if self.bootstrap.on_tick(now):
             self._next_poll_s = 0.0
         if now.monotonic_s < self.next_s():
             return

@@ -27,6 +27,9 @@ of a blocking read repair, which ensured N - R + 1 copies. Failing that, all rep
 permanently lost together hold everything that can be recovered. A lost replica may still be
 running, so an exchange counts only if both sides had fenced it off before the exchange began.
 
+A write that this node acknowledged just before it lost data may still be on its way to the other
+replicas. Exchanges that begin before such writes expire are enough only if they cover all replicas.
+
 With several data centers, the same must hold within this node's data center, to cover writes that
 needed only a local majority. A node that replaces a specific replica needs to stream only from that
 replica.
@@ -42,11 +45,15 @@ chosen proposal and every promise that counts. A replica set that shrinks always
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Collection
 from typing import Literal
 
+from kvctl_node.config import TimingConfig
 from kvctl_node.config.data_centers import majority
+from kvctl_node.membership.identity import IS_NEW
+from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import MerkleReply
 from kvctl_node.replication.replica.authority import ReplicaAuthority
@@ -60,7 +67,12 @@ class BootstrapTracker:
     """The partitions that this node must bootstrap or rebuild, and its streaming progress."""
 
     def __init__(
-        self, ring: ActiveRing, quorum: QuorumDefaults, authority: ReplicaAuthority, outbox: Outbox
+        self,
+        ring: ActiveRing,
+        quorum: QuorumDefaults,
+        authority: ReplicaAuthority,
+        outbox: Outbox,
+        timing: TimingConfig,
     ) -> None:
         self._ring = ring
         self._quorum = quorum
@@ -70,6 +82,11 @@ class BootstrapTracker:
         """Until a topology is active, the node may own or gain more than its stored one shows."""
         self._obsolete_through_id = 0
         """Exchanges up to this ID no longer count. IDs are assigned in start order."""
+        self._write_lifetime_s = (timing.replica_timeout_ms + 2 * timing.clock_skew_ms) / 1000
+        self._writes_expire_s = math.inf
+        """When the writes that were in flight at the last data loss expire. A tick sets this."""
+        self._early_through_id: float = 0
+        """Exchanges up to this ID began before `_writes_expire_s`."""
         self._sources: dict[str, frozenset[int]] = {}
         """The peers with a completed exchange since the last reset.
 
@@ -86,8 +103,13 @@ class BootstrapTracker:
 
     # ------------------------------------------------------------ triggers
 
-    def on_tick(self) -> bool:
+    def on_tick(self, now: Instant) -> bool:
         """React to newly found corrupt records. Return True if streaming must start now."""
+        if self._early_through_id == math.inf:
+            latest_s = now.monotonic_s + self._write_lifetime_s
+            self._writes_expire_s = min(self._writes_expire_s, latest_s)
+            if now.monotonic_s >= self._writes_expire_s:
+                self._early_through_id = self._outbox.next_id()
         if self._authority.has_too_many_unverified:
             self.rebuild("too many of its records were damaged")
         elif self._authority.has_new_corruption:
@@ -109,6 +131,8 @@ class BootstrapTracker:
         loss = self._authority.data_loss
         assert loss is not None
         self._authority.voting.suspend(loss.partitions)
+        if reason != IS_NEW:
+            self._writes_expire_s = self._early_through_id = math.inf
         self._clear_sources()
         self._update_rebuilding()
         remaining = len(self._authority.rebuilding)
@@ -189,9 +213,19 @@ class BootstrapTracker:
         unverified, corrupt = frozenset(closing.unproven), frozenset(closing.corrupt)
         is_late = self._authority.has_new_corruption  # a corrupt record was found in this turn
         if self.trigger and session > self._obsolete_through_id and not is_late:
+            if session <= self._early_through_id:
+                unverified |= set(filter(self._may_skip_a_replica, self._authority.rebuilding))
             self._sources[peer] = self._sources.get(peer, unverified) & unverified
             self._skipped[peer] = self._skipped.get(peer, corrupt) & corrupt
             self._update_progress()
+
+    def _may_skip_a_replica(self, partition: int) -> bool:
+        """Return whether the partition can catch up from fewer than all of its other replicas."""
+        replicas = len(self._ring.map.owners[partition])
+        return partition in self._ring.pending or self._sources_needed(replicas) < replicas - 1
+
+    def _sources_needed(self, replicas: int) -> int:
+        return max(self._quorum.r, replicas - self._quorum.w + 1)
 
     def _authoritative_sources(self, partition: int) -> set[str]:
         """Return the partition's replicas that completed an exchange while authoritative for it."""
@@ -218,10 +252,10 @@ class BootstrapTracker:
         `sources` holds all the replicas, and `authoritative` those that are not missing data
         themselves.
         """
-        ring, quorum, owners = self._ring, self._quorum, self._ring.map.owners[partition]
+        ring, owners = self._ring, self._ring.map.owners[partition]
         if ({*owners} - ring.lost - {ring.name}).issubset(sources):
             return True
-        if len(authoritative.intersection(owners)) < max(quorum.r, len(owners) - quorum.w + 1):
+        if len(authoritative.intersection(owners)) < self._sources_needed(len(owners)):
             return False
         local = {*ring.in_local_dc(owners)} if ring.dc_by_node else set()
         return local - {ring.name} <= authoritative or len(authoritative & local) >= majority(
