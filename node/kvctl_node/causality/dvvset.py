@@ -465,13 +465,17 @@ def find_superseded_attempts(
 def drop_superseded_attempts(
     stored: StoredObject, requests: Sequence[IdempotencyRecord]
 ) -> StoredObject:
-    """Return `stored` without the siblings whose request was superseded under another dot."""
+    """Return `stored` without the siblings whose request was superseded under another dot.
+
+    `requests` must come from the records that were merged into `stored`. A dot in them that the
+    context lacks has then been pruned, which happens only after it was superseded.
+    """
     if len(stored.siblings) < 2:
         return stored  # A lone sibling is the write that superseded the others.
     live_dots = {(sibling.actor, sibling.counter) for sibling in stored.siblings}
     live_dots.update((sibling.actor, sibling.replaces) for sibling in stored.siblings)
     removed = find_superseded_attempts(
-        stored.siblings, requests, lambda dot: _is_dot_superseded(stored, live_dots, dot)
+        stored.siblings, requests, lambda dot: dot not in live_dots and dot not in stored.overtaken
     )
     kept = tuple(
         [sibling for sibling in stored.siblings if (sibling.actor, sibling.counter) not in removed]

@@ -35,7 +35,7 @@ from typing import Final
 from kvctl_node.causality.backup_restore import restore_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
 from kvctl_node.causality.context_token import decode_token
-from kvctl_node.causality.dvvset import StoredObject, decode_object
+from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.expiry import count_versions
 from kvctl_node.causality.idempotency import fingerprint_log
 from kvctl_node.config import QuorumMode
@@ -76,7 +76,6 @@ from kvctl_node.replication.replica.overwrite_fixups import (
     reissue_version,
     retract_version,
 )
-from kvctl_node.replication.replica.reap_watermark import obsolete_through_ms
 
 
 class PutState(Enum):
@@ -300,19 +299,15 @@ class PutCoordinator(RequestCoordinator):
         except InvalidRequestError as error:
             self.fail_with(error, FailureKind.INVALID)
             return
-        if request.attempt and self._may_be_forgotten(restored):
+        # A first attempt can arrive after its own retry.
+        is_late = now.wall_ms - request.started_ms > 2 * here.timing.replica_timeout_ms
+        if (request.attempt or is_late) and here.replica.may_have_pruned_restore(
+            self._partition, request, {sibling.dot for sibling in restored.siblings}
+        ):
             self.reject(put_responses.idempotency_undecidable(self.origin.request_id))
             return
         minted = here.replica.restore(self._partition, request.key, restored, now.wall_ms)
         self._replicate(_REPLICATING, minted, now)
-
-    def _may_be_forgotten(self, restored: StoredObject) -> bool:
-        """Return whether an earlier attempt of a restore may have been superseded and pruned."""
-        replica = self.here.replica
-        local = replica.read_or_none(self._partition, self._request.key)
-        if local and decode_object(local.content).context.includes(restored.context):
-            return False
-        return self._request.started_ms <= obsolete_through_ms(replica.storage)
 
     # ------------------------------------------------------------ READING
 

@@ -37,6 +37,7 @@ from kvctl_node.causality.dvvset import (
     Sibling,
     StoredObject,
     decode_object,
+    drop_superseded_attempts,
     encode_object,
     make_tail,
     merge_objects,
@@ -322,7 +323,8 @@ class ScanCoordinator(RequestCoordinator):
                 entry for _, recent in records for entry in decode_idempotency_log(recent).applied
             ]
             for other in others:
-                merged = merge_objects(merged, other, requests)
+                merged = merge_objects(merged, other)
+            merged = drop_superseded_attempts(merged, requests)
         merged = without_expired(merged, self.began.wall_ms)
         if merged.deleted:
             return b""

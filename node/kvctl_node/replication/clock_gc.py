@@ -10,7 +10,9 @@ primary that stores a long clock therefore uses the same two queries as `tombsto
 * A primary that has confirmed an entry discards any version that the entry covers. It syncs its
   disk before the second response, so that a power failure cannot undo this.
 * The pause outlasts every message that was sent before the first responses. The second query finds
-  the ones that reached a fallback node.
+  the ones that reached a fallback node. A node that handed off a record during the pause confirms
+  nothing, because a duplicate of its hint may still be in flight.
+* A primary confirms only if its own clock is full, so a shorter clock has never been pruned.
 * Entries are confirmed one actor at a time, so the check also succeeds on a busy key.
 * Nothing is checked while a member is unreachable, holds hints or runs a release before 0.6.0,
   which would reuse its dots once its entry is pruned.
@@ -70,6 +72,8 @@ class ClockGC:
         self._membership = membership
         self._outbox = outbox
         self._runner = TaskRunner(outbox, config.timing.replica_timeout_ms)
+        self._hints_expire_s = 0.0
+        """When the last message with a record that this node has handed off expires."""
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {PruneQuery: self.on_prune_query, PruneReply: self._runner.on_response}
@@ -137,7 +141,7 @@ class ClockGC:
             query = PruneQuery(self._outbox.next_id(), tuple(batch), is_final)
             queries = dict.fromkeys(self._ring.peers(), query)
             responses = yield from self._runner.request(queries, PruneReply)
-            replies = [self._reply_to(query), *responses.values()]
+            replies = [self._reply_to(query, self._runner.now), *responses.values()]
         complete = [reply for reply in replies if len(reply.needed) == len(batch)]
         has_all = self._ring.map.epoch == epoch and len(complete) > len(self._ring.peers())
         confirmed: Batch = []
@@ -167,16 +171,22 @@ class ClockGC:
 
     def on_prune_query(self, sender: str, message: PruneQuery, now: Instant) -> None:
         """Report which of the queried entries this node cannot confirm."""
-        self._outbox.send(sender, self._reply_to(message))
+        self._outbox.send(sender, self._reply_to(message, now))
 
-    def _reply_to(self, query: PruneQuery) -> PruneReply:
+    def _reply_to(self, query: PruneQuery, now: Instant) -> PruneReply:
         storage = self._replica.storage
-        if not storage.accepts_writes():
+        if self._clocks.has_dropped_stray:
+            self._clocks.has_dropped_stray = False
+            self._hints_expire_s = now.monotonic_s + self._pause_s()
+        is_early = query.is_final and now.monotonic_s < self._hints_expire_s
+        if is_early or not storage.accepts_writes():
             return PruneReply(query.id, ())
         clocks = [(key, decode_context(entries)) for key, entries in query.clocks]
         if query.is_final:
             newest_ms = max((newest_stamp_ms(entries) for _, entries in clocks), default=0)
-            advance_obsolete_watermark(storage, newest_ms)
+            # A disk image with a covered version can hold any write from before the first query.
+            queried_ms = now.wall_ms - int(self._pause_s() * 1000) + self._timing.clock_skew_ms
+            advance_obsolete_watermark(storage, max(newest_ms, queried_ms))
             storage.sync()
         needed = [tuple(sorted(self._needed_actors(key, entries))) for key, entries in clocks]
         return PruneReply(query.id, tuple(needed))
@@ -188,5 +198,7 @@ class ClockGC:
         if not self._ring.owns(partition):
             confirmed = entries if record is None else EMPTY_CONTEXT
         else:
-            confirmed = unused_entries(decode_object(record.content) if record else EMPTY_OBJECT)
+            stored = decode_object(record.content) if record else EMPTY_OBJECT
+            is_full = len(stored.context.vector) >= self._limits.clock_entries
+            confirmed = unused_entries(stored) if is_full else EMPTY_CONTEXT
         return {actor for actor, _, _ in confirmed.missing(entries)}

@@ -59,8 +59,8 @@ def lengths(cluster):
     return {len(clock(cluster, node).vector) for node in cluster.primary_records("k")}
 
 
-def token(context):
-    return encode_token(encode_context(context), cluster_id="virtual", key=b"k")
+def token(context, key=b"k"):
+    return encode_token(encode_context(context), cluster_id="virtual", key=key)
 
 
 def put(cluster, via, value, seen=None):

@@ -46,7 +46,7 @@ from kvctl_node.replication.anti_entropy.exchange_plan import (
 )
 from kvctl_node.replication.anti_entropy.key_listing import KEYS_EXAMINED_MAX, list_keys
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel, PairTree
-from kvctl_node.replication.anti_entropy.repair_batch import RepairBatch
+from kvctl_node.replication.anti_entropy.repair_batch import REPAIR_BYTES_MAX, RepairBatch
 from kvctl_node.replication.coroutine_task import A, Awaited, Task, TaskRunner
 from kvctl_node.replication.replica.bulk_insert import merge_records
 from kvctl_node.replication.replica.local_replica import NO_RECORD
@@ -363,13 +363,17 @@ class Exchange:
         """Send rate-limited requests, retrying lost ones, and return the responses in order."""
         peer, rate, runner = self.plan.peer, self._context.rate, self._runner
         responses: dict[int, A] = {}
+        timeout_ms = self._context.config.timing.replica_timeout_ms
+        stale_s = runner.now.monotonic_s + timeout_ms / 1000
         for _ in range(ATTEMPTS_MAX):
             while runner.now.monotonic_s < rate.next_allowed_s:
                 yield rate.next_allowed_s
             if not self._context.liveness.can_reach(peer):
                 raise _EndedEarlyError(f"{peer} is unreachable")
             sent_s = runner.now.monotonic_s
-            deadline_ms = runner.now.wall_ms + self._context.config.timing.replica_timeout_ms
+            if sent_s >= stale_s:
+                requests = [self._with_current_records(message) for message in requests]
+            deadline_ms = runner.now.wall_ms + timeout_ms
             pending: list[Q] = [
                 msgspec.structs.replace(message, deadline_ms=deadline_ms)
                 for message in requests
@@ -397,6 +401,22 @@ class Exchange:
             # the last response arrives.
             responses = {number: _without_records(message) for number, message in responses.items()}
         raise _EndedEarlyError(f"{peer} is not responding")
+
+    def _with_current_records(self, message: Q) -> Q:
+        """Read a request's records again, before a new deadline extends their lifetime.
+
+        Clock GC and tombstone GC assume that no old version arrives after `message_lifetime_s`.
+        """
+        if not isinstance(message, RepairKeys):
+            return message
+        copies, growth_bytes = [], 0
+        for key, content, _ in message.copies:
+            record = (self._read_record(key) if content else None) or NO_RECORD
+            copies.append((key, record.content, record.recent))
+            growth_bytes += len(record.content) - len(content)
+            if growth_bytes > REPAIR_BYTES_MAX:
+                raise _EndedEarlyError("the records outgrew their repair message")
+        return msgspec.structs.replace(message, copies=tuple(copies))
 
 
 def _without_records(response: A) -> A:

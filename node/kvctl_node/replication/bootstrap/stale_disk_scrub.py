@@ -22,9 +22,10 @@ brings back part of the reaped history.
 For a linearizable key, a higher ballot at the witness proves nothing either. Its proposal may never
 be chosen, so the merge cannot be relied on, and the watermark alone decides.
 
-A record is also obsolete if the witness's vector clock for the key is at its size limit, and lacks
-only entries of the record that are old enough to have been pruned. The clock then no longer shows
-which of the record's versions were superseded. The rebuild restores those that are still live.
+A record is also obsolete if the witness's vector clock for the key is at its size limit, differs
+from the record's, and lacks none of the record's writes since the last clock GC. The entries that
+supersede the record's versions may then be pruned before the rebuild merges it, or may be gone
+already. The rebuild restores the versions that are still live.
 
 Every reap involves all primaries, so any of them can be a witness. A node that became a primary
 later, with a new disk or as a replacement, adopted the watermark of the replicas that it streamed
@@ -308,10 +309,10 @@ class StaleDiskScrub:
         if is_proposal(local):
             is_older = context.highest_counter(ACTOR) < local.siblings[0].counter
             return is_older and last_write_ms <= reaped_ms
-        if local.context.includes(context):
-            return False
         if self._replica.may_have_pruned(local.context, context):
             return True
+        if local.context.includes(context):
+            return False
         if any(context.covers(*sibling.dot) for sibling in local.siblings):
             return False
         is_full = len(local.context.vector) >= self._config.limits.clock_entries

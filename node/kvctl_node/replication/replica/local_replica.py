@@ -57,6 +57,7 @@ from kvctl_node.replication.replica.reap_watermark import (
     advance_prune_watermark,
     newest_stamp_ms,
     obsolete_through_ms,
+    oldest_stamp_ms,
 )
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.topology.active_ring import ActiveRing
@@ -445,6 +446,8 @@ class Replica:
         self.conflicts.update(key, EMPTY_OBJECT)
         if key in self.authority.unverified_keys:
             self.authority.clear_unverified([key])
+        if not self._ring.owns(partition):
+            self.long_clocks.has_dropped_stray = True
         self.storage.drop(partition, key)
         self.merkle.on_change(partition, key, record, None)
 
@@ -492,11 +495,25 @@ class Replica:
             self.long_clocks.mark_obsolete(key, encode_context(unused))
 
     def may_have_pruned(self, clock: CausalContext, other: CausalContext) -> bool:
-        """Return whether a local clock lacks entries of `other`, and pruning explains them all."""
-        stamps_ms = [stamp_ms for _, _, stamp_ms in clock.missing(other)]
-        if not stamps_ms or len(clock.vector) < self.limits.clock_entries:
+        """Return whether the record with clock `other` may hold versions with obsolete entries.
+
+        `clock` is the local one. Even if it still has those entries, any write can prune them.
+        """
+        if clock == other or len(clock.vector) < self.limits.clock_entries:
             return False
-        return max(stamps_ms) <= obsolete_through_ms(self.storage)
+        stamps_ms = [stamp_ms for _, _, stamp_ms in clock.missing(other)]
+        return max(stamps_ms, default=oldest_stamp_ms(other)) <= obsolete_through_ms(self.storage)
+
+    def may_have_pruned_restore(self, partition: int, restore: ClientPut, dots: set[Dot]) -> bool:
+        """Return whether another attempt of a restore may have been superseded and pruned."""
+        if restore.started_ms > obsolete_through_ms(self.storage):
+            return False
+        local, is_authoritative = self.read_for_quorum(partition, restore.key)
+        clock = (EMPTY_OBJECT if local is None else decode_object(local.content)).context
+        is_short = len(clock.vector) < self.limits.clock_entries
+        if is_short and is_authoritative and self._ring.owns(partition):
+            return False
+        return not all(clock.covers(*dot) for dot in dots)
 
     def prune(self, partition: int, key: bytes, local: Record) -> Record:
         """Prune the clock of `local`, which the caller has just read, and return the result."""

@@ -21,6 +21,8 @@ class LongClocks:
 
     def __init__(self) -> None:
         self.queued: set[bytes] = set()
+        self.has_dropped_stray = True
+        """Whether a record of another node's key may have been dropped since the last query."""
         self._obsolete: OrderedDict[bytes, bytes] = OrderedDict()
 
     def enqueue(self, key: bytes) -> None:

@@ -42,7 +42,7 @@ def pruned_through_ms(storage: StorageEngine) -> int:
 
 
 def obsolete_through_ms(storage: StorageEngine) -> int:
-    """Return the timestamp of the newest entry that clock GC may have found obsolete, or 0.
+    """Return a time that bounds all writes in the records that clock GC has ruled out, or 0.
 
     A new replica adopts this watermark from its streaming sources.
     """
