@@ -96,7 +96,7 @@ class PutState(Enum):
     DRAINING = auto()
     """Answered, and collecting the remaining acks to find the replicas that need a hint."""
     CONFIRMING = auto()
-    """Draining a single-round overwrite, whose record is marked stable if all primaries ack."""
+    """Draining a single round with reports. Its record is marked stable if all primaries ack."""
 
 
 # Use module constants, because accessing an enum member costs as much as a small function call.
@@ -119,6 +119,7 @@ TRANSITIONS: Final[Mapping[tuple[PutState, PutState], str]] = {
     (_READING, _REPLICATING): "enough replicas responded",
     (_READING, _SUPERSEDING): "the read found an earlier attempt that left older versions",
     (_REPLICATING, _DRAINING): "the client was answered",
+    (_REPLICATING, _CONFIRMING): "the client was answered, and the idempotency log is over its cap",
     (_OVERWRITING, _CONFIRMING): "the client was answered",
     (_OVERWRITING, _REPLACING): "a replica reported an unknown version",
     (_OVERWRITING, _SUPERSEDING): "older versions remain, and there is no replacement dot",
@@ -147,6 +148,8 @@ class PutCoordinator(RequestCoordinator):
     """The locally stored version. Set at the start of each replication round."""
     _older_dots: frozenset[Dot]
     """The older versions that must be superseded before success. Set on entering SUPERSEDING."""
+    _needs_stability = False
+    """Whether the put asked for reports only so that pinned idempotency records can be evicted."""
     _has_report = False
     """Whether any replica reported a different previous record, even after the response."""
 
@@ -377,6 +380,7 @@ class PutCoordinator(RequestCoordinator):
 
     def replicate_stored(self, minted: MintedVersion, now: Instant) -> None:
         """Replicate a version that needs only W acknowledgments."""
+        self._needs_stability = minted.is_over_cap
         self._replicate(_REPLICATING, minted, now)
 
     def _replicate(self, state: PutState, minted: MintedVersion, now: Instant) -> None:
@@ -400,7 +404,7 @@ class PutCoordinator(RequestCoordinator):
             self.deadline_ms,
             minted.base.digest,
             "",
-            state is _OVERWRITING,
+            state is _OVERWRITING or self._needs_stability,
             fingerprint_log(minted.base.recent),
         )
         fan_out(here, plan, message, self._request.attempt)
@@ -519,7 +523,7 @@ class PutCoordinator(RequestCoordinator):
     def respond(self, reply: ClientReply) -> None:
         super().respond(reply)
         state = self._state
-        if state is _OVERWRITING:
+        if state is _OVERWRITING or self._needs_stability:
             self._state = _CONFIRMING
         elif state is not _PREPARING and state is not _READING:  # A rejection stops the machine.
             self._state = _DRAINING

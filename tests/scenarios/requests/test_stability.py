@@ -1,9 +1,14 @@
-"""Tests that an overwrite marks its record as stable only if all primaries held its predecessor."""
+"""Tests that a put marks its record as stable only if all primaries held its predecessor."""
 
 import pytest
+from msgspec.structs import replace
 
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.network import LinkQuality
-from kvctl_node.causality.idempotency import PER_CLIENT, decode_idempotency_log
+from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, PER_CLIENT, decode_idempotency_log
+from kvctl_node.config import LimitsConfig
+from kvctl_node.protocol.client_messages import PutDone, PutKind
+from tests.scenarios.frames import send_batch
 from tests.scenarios.repair.helpers import position_of, store, version
 
 
@@ -23,3 +28,12 @@ def test_a_report_that_arrives_after_the_response_prevents_stability(cluster, di
     recent = cluster.hosts["n1"].storage.get(*position_of(cluster, "k")).recent
     log, stability = decode_idempotency_log(recent), cluster.node("n1").parts.replica.stability
     assert (stability.stable_requests(b"k", recent, log) == log.applied) is not differs
+
+
+def test_retries_do_not_fill_the_log_of_a_key_that_is_never_overwritten():
+    cluster = SimulatedCluster(3, partitions=8, limits=LimitsConfig(recent_requests_max=4))
+    cluster.run_for(3)
+    for _ in range(4 * HARD_CAP_FACTOR + 1):
+        cluster.put("n1", "k", "first attempt", kind=PutKind.BLIND, w=3)
+        retry = replace(cluster.put_request("k", "retry", kind=PutKind.BLIND, w=3), attempt=1)
+        assert isinstance(send_batch(cluster, retry)[0], PutDone)

@@ -4,6 +4,7 @@ An idempotency record (`causality.idempotency`) can be evicted only if no older 
 remains anywhere. An overwrite reveals whether all primaries held the same record, because a replica
 with a different record reports it in its acknowledgment. The coordinator caches that fact in
 memory. If the cache entry is lost, the idempotency records merely stay until the next overwrite.
+Other puts ask for these reports only when the log exceeds its cap.
 
 An older copy can also survive in a hint, so no record is stable while any member holds a hint or is
 unreachable. Members gossip whether they hold hints (`kvctl_node.membership`).

@@ -79,6 +79,8 @@ class MintedVersion(msgspec.Struct, frozen=True, gc=False):
     """The record that the version was built on. A replica with the same record needs no merge."""
     may_shrink: bool = False
     """Whether the record has idempotency records to evict once all primaries hold it."""
+    is_over_cap: bool = False
+    """Whether pinned idempotency records have taken the log over its cap."""
 
 
 class Replica:
@@ -345,8 +347,11 @@ class Replica:
         record = Record(content, compute_digest(content), recent, write.actor, base.hints)
         self.store(partition, key, local, record, minted)
         may_shrink = len(requests.applied) >= PER_CLIENT
+        is_over_cap = len(requests.applied) > HARD_CAP_FACTOR * self.limits.recent_requests_max
         versions = 1 if len(minted.siblings) == 1 else count_versions(minted, stamp_ms)
-        return MintedVersion(record, write.dot, versions, client_context, base, may_shrink)
+        return MintedVersion(
+            record, write.dot, versions, client_context, base, may_shrink, is_over_cap
+        )
 
     def _add_idempotency_record(
         self, key: bytes, recent: bytes, write: Sibling, stamp_ms: int
