@@ -15,7 +15,10 @@ from typing import NamedTuple
 
 from kvctl_node.errors import InvalidRequestError
 
-FAULTS_MAX = 6
+INTENSITIES = ((1, 1), (1.5, 1), (1.5, 2), (3, 6))
+"""Choices for a run's target and maximum number of faults. Many runs have only one, because a
+second fault can hide the first, for example by crashing a function that would wait forever.
+"""
 INITIAL_FAULT_PROBABILITY = 0.3
 """How often `sim.run` starts on a cluster that has already detected a fault."""
 _FAULT = re.compile(r"(\d{1,9})\.(\d{1,9}):([a-z-]+)(?::(\d{1,4}(?:\.\d+)?)s)?(?::([n\d,]+))?")
@@ -92,7 +95,8 @@ class RandomSchedule(Schedule):
         self._rng = random.Random(f"faults {seed}")
         self._kinds = [kind for kind in kinds if kind is not Kind.PARTITION or len(nodes) > 1]
         self._nodes = nodes
-        self._rate = min(0.5, self._rng.choice((0.7, 1.5, 3)) / max(expected_length, 1))
+        target, self._faults_max = self._rng.choice(INTENSITIES)
+        self._rate = min(0.5, target / max(expected_length, 1))
         self._visits: Counter[Hashable] = Counter()
 
     def fault_at(
@@ -106,7 +110,7 @@ class RandomSchedule(Schedule):
             self.length += share
             probability = self._rate * share
         kinds = [kind for kind in weights if kind in self._kinds]
-        if not kinds or len(self.faults) >= FAULTS_MAX or self._rng.random() >= probability:
+        if not kinds or len(self.faults) >= self._faults_max or self._rng.random() >= probability:
             return None
         if not step:
             self._rate /= 2  # Further faults tend to end the functions before this one matters.
