@@ -28,6 +28,7 @@ from kvctl_node.config import (
     QuorumConfig,
     RepairConfig,
     TimingConfig,
+    TracingConfig,
 )
 from kvctl_node.config.data_centers import majority
 from tests.simulation.tiny_limits import SETTINGS, draw_constants, draw_some
@@ -64,6 +65,7 @@ class Fault(Enum):
     BAD_LINK = "a link drops, duplicates and delays messages"
     CLIENT_LINK = "the clients' links to a node drop, delay or reset requests or responses"
     CLIENT_INTERRUPT = "a user abandons the requests in flight"
+    REPAIR = "a manual repair starts, which does not wait to recheck differences"
     DISK_FULL = "a disk is temporarily full"
     MASS_RESTART = "all processes crash simultaneously"
     REBOOT = "a host reboots and gets a new boot ID"
@@ -168,6 +170,7 @@ class Options:
     reconnect_share: float = 0.0
     """The fraction of actions after which a user replaces its client."""
     client_skew_ms: int = 0
+    traces_one_in: int = 0
     starts_partitioned: bool = False
     """Whether the clients start in a long network partition that the nodes have noticed."""
     centers: str = ""
@@ -202,6 +205,7 @@ class Options:
             ),
             timing=self.timing,
             repair=self.repair,
+            tracing=TracingConfig(self.traces_one_in),
             linearizable=(LINEARIZABLE_PREFIX,) if self.linearizable else (),
         )
         config.validate()
@@ -284,6 +288,7 @@ def _draw_base(seed: int, rng: random.Random) -> Options:
         reconnect_share=rng.choice([0.0, 0.3, 1.0]),
         client_skew_ms=timing.clock_skew_ms // 2 if skewed else 0,
         requests_kept=rng.choice([2, 32, 32]),
+        traces_one_in=2 if rng.random() < 0.03 else 0,
     )
 
 

@@ -55,7 +55,6 @@ class Epilogue:
         check_records_shrink(world, user, keys, rng)
         if rng.random() < 0.5:
             check_lasting_fault(world, user, keys, rng)
-            user.reconnect()
             for key in keys:
                 user.put(key)
         deleted = self._delete_some(keys)
@@ -65,7 +64,7 @@ class Epilogue:
         world.converge()
         if Fault.LEAVE in self._options.faults and rng.random() < 0.6:
             check_recovery(world, rng)
-        user.reconnect()
+            user.reconnect()  # The client caches N for a few seconds.
         for key in keys:
             values = user.get(key).values
             if key in deleted and values:

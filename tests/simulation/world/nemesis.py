@@ -15,6 +15,8 @@ from kvctl.sim.client_links import StreamFault
 from kvctl.sim.hosts import CrashMoment
 from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import Link, LinkQuality
+from kvctl_node.protocol.admin_messages import REPAIR
+from kvctl_node.protocol.client_messages import ClientAdmin
 from tests.simulation.operator.commands import Operator
 from tests.simulation.options import CLOCK_FAULTS, MEMBERSHIP_FAULTS, Fault, Options
 
@@ -36,6 +38,7 @@ EFFECTS = {
     Fault.BAD_LINK: "# bad link",
     Fault.CLIENT_LINK: "# client link",
     Fault.CLIENT_INTERRUPT: "# interrupt",
+    Fault.REPAIR: "# repair",
     Fault.DISK_FULL: "disk",
     Fault.BIT_FLIP: "damage",
     Fault.WIPE: "wipe",
@@ -81,6 +84,7 @@ class Nemesis:
             Fault.BAD_LINK: self._degrade_link,
             Fault.CLIENT_LINK: self._degrade_client_link,
             Fault.CLIENT_INTERRUPT: lambda: cluster.interrupt_user(rng),
+            Fault.REPAIR: self._repair,
             Fault.DISK_FULL: self._fill_disk,
             Fault.MASS_RESTART: self._restart_all,
             Fault.REBOOT: self._reboot,
@@ -332,6 +336,11 @@ class Nemesis:
         self._cluster.kill(name)
 
     # ------------------------------------------------------------ Disk faults
+
+    def _repair(self) -> None:
+        name = self._rng.choice(list(self._cluster.hosts))
+        self._cluster.record_step(f"# repair {name}")
+        self._cluster.send(name, ClientAdmin(0, REPAIR.name))
 
     def _fill_disk(self) -> None:
         name = self._rng.choice(list(self._cluster.hosts))

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 REQUESTS_UNDER_FAULT = 5
 SHRINK_ROUNDS_MAX = 6
+TOO_MANY_IDS = "the record has too many request IDs"
 CLIENT_FAULTS = (StreamFault(drop=True), StreamFault(reset=True))
 
 
@@ -102,29 +103,35 @@ def check_records_shrink(
     world: Simulation, user: SoleUser, keys: list[bytes], rng: random.Random
 ) -> None:
     """Check that repeating one kind of write brings each oversized record within its limits."""
-    oversized = [key for key in keys if _excess(world, key)]
     write = rng.choice(["overwrite", "context", "delete", "load", "load"])
-    remaining = oversized
+    oversized = remaining = [key for key in keys if _excess(world, key, write)]
     for _ in range(SHRINK_ROUNDS_MAX):
         if not remaining:
             break
         world.run_for(1.5 * world.config.timing.message_lifetime_s)
         for key in remaining:
-            if write == "delete":
-                user.delete(key)
-            elif write == "load":
-                load(user.client, [draw_record(key, rng, user.values)])
-            else:
-                user.put(key, context=user.get(key).context if write == "context" else None)
-        world.converge()
-        remaining = [key for key in remaining if _excess(world, key)]
+            _write(world, user, key, write, rng)
+            if _excess(world, key, write) == TOO_MANY_IDS:
+                _write(world, user, key, write, rng)  # The first write proves that they are stable.
+        remaining = [key for key in remaining if _excess(world, key, write)]
     for key in remaining:
-        raise Violation(37, key, f"{_excess(world, key)} after each {write}")
+        raise Violation(37, key, f"{_excess(world, key, write)} after each {write}")
     for key in oversized:
         user.put(key)
 
 
-def _excess(world: Simulation, key: bytes) -> str:
+def _write(world: Simulation, user: SoleUser, key: bytes, write: str, rng: random.Random) -> None:
+    """Write through the node that the client chooses, and wait until the replicas agree."""
+    if write == "delete":
+        user.delete(key, via=None)
+    elif write == "load":
+        load(user.client, [draw_record(key, rng, user.values)])
+    else:
+        user.put(key, via=None, context=user.get(key).context if write == "context" else None)
+    world.converge()
+
+
+def _excess(world: Simulation, key: bytes, write: str) -> str:
     """Describe what exceeds a limit in the key's record, or return "" if nothing does."""
     limits, storage = world.config.limits, world.hosts[world.replicas_of(key)[0]].storage
     if (record := storage.committed(world.partition_of(key), key)) is None:
@@ -134,7 +141,7 @@ def _excess(world: Simulation, key: bytes) -> str:
     in_use = {dot[0] for dot in (*stored.overtaken, *(item.dot for item in stored.siblings))}
     if len(stored.context.vector) > max(limits.clock_entries, len(in_use) + 2):
         return f"the clock is {stored.context}"
+    if write == "load" and kind_of(key) is Kind.MIXED:
+        return ""  # Counters and sets neither add request IDs nor use them.
     requests = len(decode_idempotency_log(record.recent).applied)
-    if requests > HARD_CAP_FACTOR * limits.recent_requests_max:
-        return f"the record has {requests} request IDs"
-    return ""
+    return TOO_MANY_IDS if requests > HARD_CAP_FACTOR * limits.recent_requests_max else ""

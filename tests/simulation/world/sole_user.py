@@ -20,7 +20,7 @@ READ_ATTEMPTS = 5
 
 
 class SoleUser(Session):
-    """A session that sends each request through a random member."""
+    """A session that sends each request through a random member, unless `via` is given."""
 
     def __init__(self, world: Simulation, rng: random.Random) -> None:
         super().__init__(world, "user", timeout_s=TIMEOUT_S)
@@ -35,15 +35,16 @@ class SoleUser(Session):
         """Write a new value."""
         return self._succeed(self.client.put, key, next(self.values), w="all", **options)
 
-    def delete(self, key: bytes) -> PutResult:
-        return self._succeed(self.client.delete, key, w="all")
+    def delete(self, key: bytes, **options: Any) -> PutResult:
+        return self._succeed(self.client.delete, key, w="all", **options)
 
     def _succeed(
         self, send: Callable[..., Any], key: bytes, *value: bytes, attempts: int = 1, **options: Any
     ) -> Any:
         for _ in range(attempts):
+            via = self._rng.choice(self._world.members())
             try:
-                return send(key, *value, via=self._rng.choice(self._world.members()), **options)
+                return send(key, *value, **{"via": via, **options})
             except StoreError as error:
                 failure = error
             finally:
