@@ -32,10 +32,15 @@ TIMEOUT_S = 20.0
 WARM_UP_S = 12.0
 """Long enough to fill the heartbeat plots."""
 LAB_STEPS = (
-    "put cart apples --via n1",
+    "put cart apples --via n1 --as ann",
     "deliver n1>n2 put cart",
-    "put cart bread --blind --via n3",
-    "get cart --via n2",
+    "drop n1>n3 put cart",
+    "deliver n2>n1 stored cart",
+    "crash n1",
+    "put cart bread --blind --via n3 --as ben",
+    "deliver n3>n2 put cart",
+    "restart n1",
+    "get cart --via n2 --as ann",
 )
 
 
