@@ -79,7 +79,8 @@ def diagram_header(nodes: Sequence[str], column_width: int) -> str:
     """Return the row of node names, separated by a space if the columns are wide enough."""
     name_width = max(1, column_width - 1)
     return "".join(
-        fit_to_width(stabilize_width(name), name_width).ljust(column_width) for name in nodes
+        fit_to_width(stabilize_width(name), name_width) + " " * (column_width - name_width)
+        for name in nodes
     )
 
 

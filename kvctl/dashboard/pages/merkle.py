@@ -19,7 +19,6 @@ from kvctl.dashboard.model.explanations import Explanation, explain_comparison
 from kvctl.dashboard.model.outages import is_down
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.screens import WIDE_WIDTH
 from kvctl.dashboard.widgets import merkle_tree
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
@@ -99,7 +98,8 @@ class MerklePage(Page):
     )
     SCOPED_CSS = False
     DEFAULT_CSS = """
-    MerklePage #pairs { height: auto; }
+    MerklePage #pairs { height: auto; max-height: 42%; }
+    .-narrow MerklePage #pairs { max-height: 30%; }
     MerklePage #comparison { height: 1fr; }
     MerklePage #comparison:focus-within { border-title-color: $text; }
     MerklePage #tree { height: auto; }
@@ -114,11 +114,6 @@ class MerklePage(Page):
         """The time of the view for which `_comparison` was requested."""
         self._requested: tuple[ClusterView, TreePosition] | None = None
         self._last_context: RenderContext | None = None
-
-    def on_resize(self) -> None:
-        """Limit the list to whole lines. With a percentage, its last row can be cut off."""
-        percent = 42 if self.app.size.width >= WIDE_WIDTH else 30
-        self.table.styles.max_height = max(3, self.size.height * percent // 100)
 
     def compose(self) -> ComposeResult:
         yield panel("anti-entropy by node pair", SortedTable(id="pairs"))

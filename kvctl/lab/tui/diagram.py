@@ -39,6 +39,8 @@ LABEL_WIDTH = 38
 """The width that labels get before the lanes grow beyond `LANE_WIDTH`."""
 LANE_WIDTH, LANE_WIDTH_MAX = 4, 10
 LABEL_LINES_MAX = 3
+CLIENT_LANES_MAX = 4
+"""If a run has more clients, only those in the visible rows get a lane."""
 _RULE = "═"
 _HEALTHY = Outages()
 
@@ -157,6 +159,10 @@ class Lanes:
         return {Lane(name): side for name, side in name_sides(groups).items()}
 
 
+def _clients(rows: Iterable[DiagramRow]) -> list[str]:
+    return [*dict.fromkeys(lane.name for row in rows for lane in row.ends if lane.is_client)]
+
+
 def _condition(node: str, outages: Outages) -> Condition:
     if node in outages.down:
         return Condition.DOWN
@@ -217,9 +223,11 @@ class SequenceDiagram(TextPane):
         rows, height = self._rows, self.size.height - 1
         if height < 1:
             return
-        clients = (row.entry.other for row in rows if row.entry.kind is EntryKind.ASKED)
-        lanes = Lanes(dict.fromkeys(clients), list(self._run.cluster.hosts), self.size.width)
         end = min(max(end, 0), len(rows))
+        clients = _clients(rows)
+        if len(clients) > CLIENT_LANES_MAX:
+            clients = _clients(rows[max(0, end - height) : max(end, height)])
+        lanes = Lanes(clients, list(self._run.cluster.hosts), self.size.width)
         before = rows[max(0, end - height) : end]
         lines = [(row, line) for row in before for line in self._lines(lanes, row)][-height:]
         while end < len(rows) and len(lines) < height:

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from kvctl.dashboard.actions.action import Action, Task
 from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.model.outages import recovery_hint
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.logs import LogsPage
 from kvctl.dashboard.widgets.glyphs import DIM, PLAIN
@@ -118,6 +119,10 @@ class StepRunner:
                 self.try_take(f"remove {name}")
             case ("repair", name):
                 self._app.open_command_prompt(f"repair {name} ")
+            case ("heal",):
+                hint = recovery_hint(self._app.view, self._app.page.selected_node)
+                if self.try_take("heal") and hint and self._app.page.NAME != LabPage.NAME:
+                    self._app.status.show("healed all links", PLAIN, hint)
             case ("handoff", *_):
                 self._app.status.show(
                     "the lab delivers hints only as time advances",

@@ -172,3 +172,17 @@ def test_disk_fault_of_a_dead_node_is_shown_until_it_is_healed() -> None:
 
     run_dashboard(scenario, *all_up(), injected)
     assert not view_after(*all_up(), injected, healed).faults
+
+
+def test_each_side_of_a_partition_has_its_own_color(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("NO_COLOR", raising=False)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.settle()
+        first, second = (
+            {dashboard.style_of(text).color for text in texts}
+            for texts in (("side A", "n5 A", "A: n3"), ("side B", "n2 B", "B: n1"))
+        )
+        assert len(first) == len(second) == 1 and first != second
+
+    run_dashboard(scenario, *all_up(), *PARTITION)

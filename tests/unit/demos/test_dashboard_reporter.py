@@ -132,3 +132,16 @@ def test_a_command_in_a_subprocess_records_its_result() -> None:
         result = run_in_subprocess("demo", lambda: False, ["demo"], b"")
     assert result.stdout.startswith(b"NAME")
     assert "quorums" in [demo["name"] for demo in recorded_document(recorded, ["demo"])["demos"]]
+
+
+def test_consecutive_passed_checks_share_a_line_but_never_hide_a_failure() -> None:
+    narration = Narration()
+    reporter = DashboardReporter(narration, SCENARIO)
+    for verdict in (Verdict.HOLDS, Verdict.HOLDS, Verdict.NO, Verdict.HOLDS):
+        reporter.on_result(CheckResult(1, "it is there", verdict, problem="missing"))
+    assert narration_lines(narration) == [
+        "# 2 checks passed",
+        "# check failed: it is there",
+        "#   missing",
+        "# check passed: it is there",
+    ]
