@@ -80,10 +80,26 @@ class TestResetsTheData:
 def test_the_settings_end_with_the_fixture(kvctl_proc):
     assert kvctl_proc.config.repair.keys_per_s not in (123, 456)
 """
-REPORTS_THE_TIMEOUT = """
-def test_timeout(kvctl_proc, kvctl_cluster_factory):
+REJECTS_A_TRANSACTION = """
+import pytest, redis
+
+def test_pipeline(kvctl_env):
+    with pytest.raises(redis.ResponseError):
+        redis.from_url(kvctl_env["REDIS_URL"]).pipeline().incr("n").execute()
+"""
+CHECKS_THE_SETTINGS = """
+def test_settings(kvctl_proc, kvctl_cluster_factory):
     assert kvctl_proc.timeout_s == {seconds}
-    assert kvctl_cluster_factory(nodes=1, timeout_s=45).timeout_s == 45
+    assert kvctl_proc.config.linearizable == {prefixes}
+    own = kvctl_cluster_factory(nodes=1, timeout_s=45)
+    assert (own.timeout_s, own.config.linearizable) == (45, {prefixes})
+"""
+INI_FILE = """
+[pytest]
+kvctl_nodes = 1
+kvctl_start_timeout = 90
+kvctl_transactions = batch
+kvctl_linearizable = other:
 """
 
 
@@ -99,11 +115,22 @@ def test_a_test_does_not_affect_the_next(project, tests):
     assert code == 0, output
 
 
-@pytest.mark.parametrize(("arguments", "seconds"), [("", 90), ("--kvctl-start-timeout 2m", 120)])
-def test_the_start_timeout_is_configurable(project, arguments, seconds):
-    project.write("pytest.ini", "[pytest]\nkvctl_nodes = 1\nkvctl_start_timeout = 90\n")
-    project.write("tests/test_timeout.py", REPORTS_THE_TIMEOUT.format(seconds=seconds))
-    code, output = project.pytest(*arguments.split())
+def test_the_ini_file_configures_the_clusters(project):
+    project.write("pytest.ini", INI_FILE)
+    checks = CHECKS_THE_SETTINGS.format(seconds=90, prefixes=("other:",))
+    project.write("tests/test_settings.py", USES_A_TRANSACTION + checks)
+    code, output = project.pytest()
+    assert code == 0, output
+
+
+def test_the_command_line_overrides_the_ini_file(project):
+    project.write("pytest.ini", INI_FILE)
+    checks = CHECKS_THE_SETTINGS.format(seconds=120, prefixes=("job:", "lock:"))
+    project.write("tests/test_settings.py", REJECTS_A_TRANSACTION + checks)
+    code, output = project.pytest(
+        *("--kvctl-start-timeout", "2m", "--kvctl-transactions", "reject"),
+        *("--kvctl-linearizable", "lock:", "--kvctl-linearizable", "job:"),
+    )
     assert code == 0, output
 
 
@@ -113,16 +140,7 @@ def test_an_invalid_start_timeout_is_a_usage_error(project):
     assert "kvctl_start_timeout must be a duration, not 'soon'" in output
 
 
-@pytest.mark.parametrize(
-    ("arguments", "expected"),
-    [
-        ("", pytest.ExitCode.OK),
-        ("--kvctl-transactions reject", pytest.ExitCode.TESTS_FAILED),
-        ("--kvctl-transactions atomic", pytest.ExitCode.USAGE_ERROR),
-    ],
-)
-def test_the_transaction_mode_is_configurable(project, arguments, expected):
-    project.write("pytest.ini", "[pytest]\nkvctl_nodes = 1\nkvctl_transactions = batch\n")
-    project.write("tests/test_pipeline.py", USES_A_TRANSACTION)
-    code, output = project.pytest(*arguments.split())
-    assert code == expected, output
+def test_an_invalid_transaction_mode_is_a_usage_error(project):
+    code, output = project.pytest("--kvctl-transactions", "atomic")
+    assert code == pytest.ExitCode.USAGE_ERROR
+    assert "kvctl_transactions must be reject or batch" in output

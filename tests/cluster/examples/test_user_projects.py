@@ -267,14 +267,10 @@ def test_fails(kvctl_cluster_factory):
 """
 
 
-@pytest.mark.parametrize(
-    ("ini", "arguments"),
-    [("lock: job:", ""), ("other:", "--kvctl-linearizable lock: --kvctl-linearizable job:")],
-)
-def test_reset_clears_every_kind_of_key(project: Project, ini: str, arguments: str) -> None:
-    project.write("pytest.ini", f"[pytest]\nkvctl_linearizable = {ini}\n")
+def test_reset_clears_every_kind_of_key(project: Project) -> None:
+    project.write("pytest.ini", "[pytest]\nkvctl_linearizable = lock: job:\n")
     project.write("tests/test_kinds.py", USES_EVERY_KIND_OF_KEY)
-    _, output = project.pytest(*arguments.split())
+    _, output = project.pytest()
     assert "1 failed, 2 passed" in output, output
     assert "set add s {'a'}: acknowledged" in output and "get s: {'a'}" in output
     assert "del lock:a if value 'me': ConditionFailedError" in output
