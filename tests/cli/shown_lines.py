@@ -64,7 +64,8 @@ def shown_commands(*packages: str) -> Iterator[ShownCommand]:
             example = line.strip().partition("   ")[0]  # without its comment
             yield from (ShownCommand(source, line, words) for words in command_words(example))
     for source, text in _string_literals(packages):
-        yield from commands_in_text(source, text)
+        if "kvctl" in text:
+            yield from commands_in_text(source, text)
 
 
 def commands_in_text(source: str, text: str) -> Iterator[ShownCommand]:
@@ -86,8 +87,9 @@ def _string_literals(packages: Iterable[str]) -> Iterator[tuple[str, str]]:
         source = path.read_text()
         nodes = list(ast.walk(ast.parse(source))) if "kvctl " in source else []
         skipped = {id(statement.value) for statement in nodes if isinstance(statement, ast.Expr)}
+        file = path.relative_to(ROOT)
         for node in nodes:
-            location = f"{path.relative_to(ROOT)}:{getattr(node, 'lineno', 0)}"
+            location = f"{file}:{getattr(node, 'lineno', 0)}"
             if isinstance(node, ast.JoinedStr):
                 skipped.update(map(id, node.values))
                 yield location, "".join(map(_fstring_part, node.values))

@@ -58,12 +58,14 @@ LAYER_TABLES = ("kvctl_node", "kvctl")
 """The packages whose layers CONTRIBUTING.md tabulates, in the order of its tables."""
 
 
+@cache
 def sources(package: str) -> list[Path]:
     paths = sorted(path for root in SOURCE_ROOTS for path in (root / package).rglob("*.py"))
     assert paths, f"no sources of {package}"
     return paths
 
 
+@cache
 def module_parts(path: Path) -> tuple[str, ...]:
     """Return the parts of a file's module name, such as `("kvctl_node", "ring", "claim")`."""
     [root] = [root for root in reversed(SOURCE_ROOTS) if path.is_relative_to(root)][:1]
@@ -150,6 +152,8 @@ def is_used_for_types_only(path: Path, module: str) -> bool:
     mentions = {
         id(node) for node in ast.walk(tree) if isinstance(node, ast.Name) and node.id == module
     }
+    if not mentions:
+        return True
     for node in ast.walk(tree):
         annotations: list[ast.expr | None] = []
         if isinstance(node, ast.FunctionDef):
