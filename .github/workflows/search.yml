@@ -44,7 +44,7 @@ jobs:
       - run: pip install -c requirements.lock -e '.[dev,web]'
       - name: Try new Hypothesis examples
         run: >-
-          python -m pytest -n auto --dist loadfile -m hypothesis --hypothesis-profile search
+          python -m pytest -n auto --dist loadfile -m hypothesis --long --hypothesis-profile search
           --hypothesis-seed "$GITHUB_RUN_ID" | tee search.log
       - name: Show how to replay the failures
         if: failure()
@@ -54,7 +54,7 @@ jobs:
             echo '```'
             echo "git checkout $GITHUB_SHA"
             sed -n 's/^FAILED //p' search.log | while read -r line; do
-              printf 'python -m pytest --hypothesis-profile search --hypothesis-seed %s %q\n' \
+              printf 'python -m pytest --long --hypothesis-profile search --hypothesis-seed %s %q\n' \
                 "$GITHUB_RUN_ID" "${line%% - *}"
             done
             echo '```'

@@ -10,6 +10,11 @@ import pytest
 _OUTPUT_KEY = "left_out"
 
 
+def sizes(default: int, *, long: int) -> list[object]:
+    """Return the parameters of a search that runs at full size only with `--long`."""
+    return [default, pytest.param(long, marks=pytest.mark.long)]
+
+
 class LeaveOutLongTests:
     """A plugin that deselects long tests and reports them, with or without xdist."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import unicodedata
 
 import pytest
 from hypothesis import given
@@ -19,6 +20,7 @@ from kvctl.text.width import (
     truncate,
     truncate_middle,
 )
+from tests.support.long_tests import sizes
 
 FAMILY = "\U0001f468\u200d\U0001f469\u200d\U0001f467"
 FLAG = "\U0001f1e9\U0001f1ea"
@@ -53,15 +55,20 @@ def test_characters_of_ambiguous_width_are_escaped(text: str, shown: str) -> Non
 
 
 @pytest.mark.slow
-def test_width_of_every_unescaped_character_is_consistent() -> None:
-    """Compare kvctl, Rich (which lays out the screen) and wcwidth (which terminals follow)."""
+@pytest.mark.parametrize("stride", sizes(64, long=1))
+def test_width_of_every_unescaped_character_is_consistent(stride: int) -> None:
+    """Compare kvctl, Rich (which lays out the screen) and wcwidth (which terminals follow).
+
+    `stride` samples the CJK ideographs and Hangul syllables, which all have the same width.
+    """
     differing = []
-    for code in range(sys.maxunicode + 1):
-        text = "a" + chr(code)
-        if (
-            text.isprintable()
-            and stabilize_width(text) == text
-            and not cell_width(text) == cell_len(text) == wcswidth(text)
+    for character in filter(str.isprintable, map(chr, range(sys.maxunicode + 1))):
+        code, text = ord(character), "a" + character
+        name = unicodedata.name(character, "")
+        if code % stride and name.startswith(("CJK UNIFIED", "HANGUL SYLLABLE")):
+            continue
+        if stabilize_width(text) == text and not cell_width(text) == cell_len(text) == wcswidth(
+            text
         ):
             differing.append(hex(code))
     assert differing == []

@@ -33,6 +33,7 @@ from kvctl_node.protocol.codec import (
 )
 from kvctl_node.protocol.peer_frames import decode_peer_frame, decode_requests
 from kvctl_node.protocol.peer_messages import PeerFrame, Ping, ReplicaPutAck
+from tests.support.long_tests import sizes
 
 Decode = Callable[[bytes], object]
 Kind = type[msgspec.Struct]
@@ -216,28 +217,31 @@ def test_declared_length_does_not_drive_allocation(header: bytes, place: bytes) 
 
 
 @pytest.mark.slow
-@settings(max_examples=400)
-@given(
-    st.one_of(
-        st.binary(max_size=200).map(lambda data: VERSION + data),
-        message_lists(PEER_MESSAGES).map(encode_as_peer),
-        message_lists(REQUESTS).map(encode_frame),
-        message_lists(REPLIES).map(encode_frame),
-    ),
-    st.lists(st.tuples(st.integers(0, 10_000), st.integers(0, 255)), max_size=6),
-    st.binary(max_size=8),
-    st.integers(0, 10_000),
-)
-def test_fuzzed_frames_raise_only_malformed_frame_error(
-    frame: bytes, changes: list[tuple[int, int]], inserted: bytes, place: int
-) -> None:
-    data = bytearray(frame)
-    for position, value in changes:
-        data[position % len(data)] = value
-    cut = place % len(data)
-    for mutated in (data, data[:cut], data[:cut] + inserted + data[cut:]):
-        for decode in DECODERS:
-            try:
-                decode(bytes(mutated))
-            except MalformedFrameError as error:
-                assert error.reason in REASONS
+@pytest.mark.hypothesis
+@pytest.mark.parametrize("examples", sizes(100, long=400))
+def test_fuzzed_frames_raise_only_malformed_frame_error(examples: int) -> None:
+    @settings(max_examples=examples)
+    @given(
+        st.one_of(
+            st.binary(max_size=200).map(lambda data: VERSION + data),
+            message_lists(PEER_MESSAGES).map(encode_as_peer),
+            message_lists(REQUESTS).map(encode_frame),
+            message_lists(REPLIES).map(encode_frame),
+        ),
+        st.lists(st.tuples(st.integers(0, 10_000), st.integers(0, 255)), max_size=6),
+        st.binary(max_size=8),
+        st.integers(0, 10_000),
+    )
+    def check(frame: bytes, changes: list[tuple[int, int]], inserted: bytes, place: int) -> None:
+        data = bytearray(frame)
+        for position, value in changes:
+            data[position % len(data)] = value
+        cut = place % len(data)
+        for mutated in (data, data[:cut], data[:cut] + inserted + data[cut:]):
+            for decode in DECODERS:
+                try:
+                    decode(bytes(mutated))
+                except MalformedFrameError as error:
+                    assert error.reason in REASONS
+
+    check()

@@ -18,6 +18,7 @@ from kvctl_node.errors import CorruptRecordError, DataDirectoryError, DataFormat
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.sqlite_database import PAGE_BYTES
+from tests.support.long_tests import sizes
 from tests.unit.node.storage.stores import (
     CONFIG,
     fill,
@@ -149,11 +150,13 @@ def test_invalid_database_file_is_rejected(store: Path, harm: Callable[[bytes], 
 
 
 @pytest.mark.slow
-def test_flipped_bit_is_harmless_or_detected(store: Path) -> None:
+@pytest.mark.parametrize("samples", sizes(60, long=300))
+def test_flipped_bit_is_harmless_or_detected(store: Path, samples: int) -> None:
+    """Flip a bit in every byte of the SQLite header, and in a sample of the other bytes."""
     database = store / "data.sqlite"
     intact = database.read_bytes()
     rng = random.Random(5)
-    offsets = [*range(100), *rng.sample(range(100, len(intact)), 300)]
+    offsets = [*range(100), *rng.sample(range(100, len(intact)), samples)]
     rejected = 0
     for offset in offsets:
         corrupted = bytearray(intact)
