@@ -101,6 +101,8 @@ class MerkleReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=86
     """The members that the replier has fenced off as lost, or None if it does not report them."""
     obsolete_through_ms: int = 0
     """For a closing query, the replier's watermark of obsolete clock entries, to be adopted."""
+    pruned_length: int = 0
+    """The fewest entries to which a clock may have been pruned, or 0 if none has been."""
 
 
 class MerkleKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=87):
@@ -238,6 +240,8 @@ class PruneQuery(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=97)
     """Each key, with an encoded context that holds the entries."""
     is_final: bool
     """Whether this is the second query, after which the entries may be pruned."""
+    entries_max: int = 0
+    """The length to which the sender prunes clocks."""
 
 
 class PruneReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=98):

@@ -138,7 +138,9 @@ class ClockGC:
         """Return the entries that every member confirms, and queue the keys that have others."""
         replies: list[PruneReply] = []
         if batch and self._can_query():
-            query = PruneQuery(self._outbox.next_id(), tuple(batch), is_final)
+            query = PruneQuery(
+                self._outbox.next_id(), tuple(batch), is_final, self._limits.clock_entries
+            )
             queries = dict.fromkeys(self._ring.peers(), query)
             responses = yield from self._runner.request(queries, PruneReply)
             replies = [self._reply_to(query, self._runner.now), *responses.values()]
@@ -186,7 +188,7 @@ class ClockGC:
             newest_ms = max((newest_stamp_ms(entries) for _, entries in clocks), default=0)
             # A disk image with a covered version can hold any write from before the first query.
             queried_ms = now.wall_ms - int(self._pause_s() * 1000) + self._timing.clock_skew_ms
-            advance_obsolete_watermark(storage, max(newest_ms, queried_ms))
+            advance_obsolete_watermark(storage, max(newest_ms, queried_ms), query.entries_max)
             storage.sync()
         needed = [tuple(sorted(self._needed_actors(key, entries))) for key, entries in clocks]
         return PruneReply(query.id, tuple(needed))

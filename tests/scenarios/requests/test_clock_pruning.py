@@ -247,7 +247,10 @@ def test_retry_of_a_pruned_restore_is_not_applied_again(cluster):
 
 
 @pytest.mark.parametrize("has_new_witnesses", [False, True])
-def test_restored_disk_does_not_bring_back_a_pruned_version(cluster, has_new_witnesses):
+@pytest.mark.parametrize("later_limit", [LIMIT, 2 * LIMIT])
+def test_restored_disk_does_not_bring_back_a_pruned_version(
+    cluster, has_new_witnesses, later_limit
+):
     put(cluster, "n1", "old")
     load(cluster, LIMIT - 2, sparing="n1#1")
     image = cluster.hosts["n3"].storage.image()
@@ -255,6 +258,12 @@ def test_restored_disk_does_not_bring_back_a_pruned_version(cluster, has_new_wit
     cluster.run_for(CHECK_S)
     overwrite_repeatedly(cluster)
     assert not clock(cluster).covers("n1#1", 1)
+    if later_limit != LIMIT:
+        cluster.config = replace(cluster.config, limits=LimitsConfig(clock_entries=later_limit))
+        for name in cluster.hosts:
+            restart(cluster, name)
+            cluster.run_for(1)
+        assert cluster.node("n1").parts.replica.limits.clock_entries == later_limit
     for name in ("n1", "n2") * has_new_witnesses:
         wipe(cluster, name)
         cluster.run_for(5)

@@ -335,7 +335,7 @@ class Exchange:
         """
         self.closing = reply = yield from self._query(MerkleLevel.ROOT, (), closing=True)
         advance_reap_watermark(self._storage, reply.reaped_through_ms)
-        advance_obsolete_watermark(self._storage, reply.obsolete_through_ms)
+        advance_obsolete_watermark(self._storage, reply.obsolete_through_ms, reply.pruned_length)
 
     def _query(
         self, level: MerkleLevel, parents: Sequence[int], *, closing: bool = False

@@ -30,7 +30,11 @@ from kvctl_node.replication.anti_entropy.repair_batch import RepairBatch
 from kvctl_node.replication.replica.bulk_insert import merge_records
 from kvctl_node.replication.replica.local_replica import NO_RECORD, Replica
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES
-from kvctl_node.replication.replica.reap_watermark import obsolete_through_ms, reaped_through_ms
+from kvctl_node.replication.replica.reap_watermark import (
+    obsolete_through_ms,
+    pruned_length,
+    reaped_through_ms,
+)
 from kvctl_node.topology.active_ring import ActiveRing
 
 INLINE_RECORD_BYTES_MAX = 2048
@@ -76,6 +80,7 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
                 ceiling,
                 corrupt,
                 obsolete_through_ms=obsolete_through_ms(self.replica.storage),
+                pruned_length=pruned_length(self.replica.storage),
             )
             self.outbox.send(sender, reply)
             return

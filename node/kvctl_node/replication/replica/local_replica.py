@@ -58,6 +58,7 @@ from kvctl_node.replication.replica.reap_watermark import (
     newest_stamp_ms,
     obsolete_through_ms,
     oldest_stamp_ms,
+    pruned_length,
 )
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.topology.active_ring import ActiveRing
@@ -499,12 +500,15 @@ class Replica:
             advance_obsolete_watermark(self.storage, newest_stamp_ms(unused))
             self.long_clocks.mark_obsolete(key, encode_context(unused))
 
+    def _is_too_short_to_be_pruned(self, clock: CausalContext) -> bool:
+        return len(clock.vector) < (pruned_length(self.storage) or self.limits.clock_entries)
+
     def may_have_pruned(self, clock: CausalContext, other: CausalContext) -> bool:
         """Return whether the record with clock `other` may hold versions with obsolete entries.
 
         `clock` is the local one. Even if it still has those entries, any write can prune them.
         """
-        if clock == other or len(clock.vector) < self.limits.clock_entries:
+        if clock == other or self._is_too_short_to_be_pruned(clock):
             return False
         stamps_ms = [stamp_ms for _, _, stamp_ms in clock.missing(other)]
         return max(stamps_ms, default=oldest_stamp_ms(other)) <= obsolete_through_ms(self.storage)
@@ -515,7 +519,7 @@ class Replica:
             return False
         local, is_authoritative = self.read_for_quorum(partition, restore.key)
         clock = (EMPTY_OBJECT if local is None else decode_object(local.content)).context
-        is_short = len(clock.vector) < self.limits.clock_entries
+        is_short = self._is_too_short_to_be_pruned(clock)
         if is_short and is_authoritative and self._ring.owns(partition):
             return False
         return not all(clock.covers(*dot) for dot in dots)

@@ -16,6 +16,7 @@ from kvctl_node.ports import StorageEngine
 _REAPED_THROUGH = "reaped_through"
 _PRUNED_THROUGH = "shortened_through"
 _OBSOLETE_THROUGH = "obsolete_through"
+_PRUNED_LENGTH = "pruned_length"
 
 
 def reaped_through_ms(storage: StorageEngine) -> int:
@@ -49,8 +50,21 @@ def obsolete_through_ms(storage: StorageEngine) -> int:
     return int(storage.metadata(_OBSOLETE_THROUGH) or b"0")
 
 
-def advance_obsolete_watermark(storage: StorageEngine, through_ms: int) -> None:
-    """Record that clock entries up to `through_ms` may be pruned, durably with this turn."""
+def pruned_length(storage: StorageEngine) -> int:
+    """Return the fewest entries to which clock GC may have pruned a clock, or 0 if it never ran.
+
+    Unlike `limits.clock_entries`, this still identifies such clocks after the limit is raised.
+    """
+    return int(storage.metadata(_PRUNED_LENGTH) or b"0")
+
+
+def advance_obsolete_watermark(storage: StorageEngine, through_ms: int, length: int) -> None:
+    """Record that clocks may be pruned to `length`, by dropping entries up to `through_ms`.
+
+    The update is durable with this turn.
+    """
+    if length and not 0 < pruned_length(storage) <= length:
+        storage.set_metadata(_PRUNED_LENGTH, str(length).encode())
     if through_ms > obsolete_through_ms(storage):
         storage.set_metadata(_OBSOLETE_THROUGH, str(through_ms).encode())
 
