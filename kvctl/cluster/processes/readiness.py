@@ -60,8 +60,24 @@ def wait_until_ready(
                 return snapshots
     raise WaitTimeoutError(
         f"cluster {config.name!r} was not ready within {timeout_s:g} s: {missing}",
-        hint="run `kvctl status`, `kvctl doctor` and `kvctl logs` for details, or `kvctl faults` "
-        "to check for injected faults",
+        hint=_timeout_hint(config, processes, snapshots),
+    )
+
+
+def _timeout_hint(
+    config: ClusterConfig, processes: Mapping[str, ProcessIdentity], snapshots: Snapshots
+) -> str:
+    """Name the stopped nodes if a wiped node may need them to learn the current topology."""
+    stopped = " ".join(node.name for node in config.nodes if node.name not in processes)
+    rebuilding = any(snapshot.rebuilding for snapshot in snapshots.values())
+    if stopped and rebuilding and config.members_changed:
+        return (
+            f"a rebuilding node may be waiting for a stopped one; run `kvctl start {stopped}`, or "
+            f"`kvctl node rm {stopped} --lost --force` if the failure is permanent"
+        )
+    return (
+        "run `kvctl status`, `kvctl doctor` and `kvctl logs` for details, or `kvctl faults` "
+        "to check for injected faults"
     )
 
 

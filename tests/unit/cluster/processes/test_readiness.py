@@ -160,3 +160,20 @@ def test_slow_node_is_not_reported_as_unresponsive_on_timeout(
         readiness.wait_until_ready(
             cluster_directory("shop"), config, PROCESSES, NAMES, timeout_s=1.0
         )
+
+
+def test_timeout_names_the_stopped_node_that_a_wiped_node_needs(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    nodes = BusyNodes()
+    snapshots = {name: snapshot(name) for name in ("n1", "n3")}
+    snapshots["n1"].rebuilding = "its disk was wiped"
+    running = {name: PROCESSES[name] for name in snapshots}
+    monkeypatch.setattr(nodes, "query_status", lambda *_, **__: snapshots)
+    monkeypatch.setattr(polling, "time", nodes)
+    monkeypatch.setattr(readiness, "AdminConnections", lambda *_: nullcontext(nodes))
+    monkeypatch.setattr(readiness, "_running", lambda *_: list(running))
+    config = ClusterConfig(tuple(map(NodeSpec, NAMES)), members_changed=True)
+    with pytest.raises(WaitTimeoutError) as raised:
+        readiness.wait_until_ready(cluster_directory("shop"), config, running, ["n1"], timeout_s=1)
+    assert "`kvctl start n2`" in raised.value.hint
