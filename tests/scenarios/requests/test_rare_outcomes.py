@@ -1,0 +1,120 @@
+"""Requests that the random simulation does not generate, or whose timing it rarely produces."""
+
+import pytest
+from msgspec.structs import asdict, replace
+
+from kvctl.client import GetResult
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.causality.backup_restore import BackupObject, encode_backup_object
+from kvctl_node.causality.context_token import token_from_text
+from kvctl_node.causality.dvvset import ValueType, decode_object
+from kvctl_node.config import LimitsConfig
+from kvctl_node.errors import FailureKind
+from kvctl_node.protocol.client_messages import ClientUpdate, PutDone, PutKind
+from kvctl_node.protocol.peer_messages import ReplicaGet
+from kvctl_node.protocol.repair_messages import ReapAnswer, ReapQuestion
+from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
+from tests.scenarios.repair.helpers import (
+    corrupt_keys,
+    inject,
+    non_replica_for,
+    records_on_all_nodes,
+    watch,
+)
+from tests.scenarios.responses import failure_kind, values
+
+VALUE_AND_TOMBSTONE = BackupObject({"n1": 2}, (("n1", 1, b"5"), ("n1", 2, None)))
+TWO_VALUES = BackupObject({"n1": 2}, (("n1", 1, b"5"), ("n1", 2, b"7")))
+
+
+def restore(cluster, key, saved):
+    read = GetResult(key.encode(), cluster.get("n1", key).content, cluster_id="virtual")
+    context = token_from_text(read.context)
+    request = cluster.put_request(key, "", kind=PutKind.RESTORE, context=context)
+    cluster.send("n1", replace(request, value=encode_backup_object(saved)))
+    return cluster.await_reply(request.id)
+
+
+@pytest.mark.parametrize(
+    ("fields", "problem"),
+    [
+        ({"expires_ms": (1,)}, "1 expiry times for 2 versions"),
+        ({"expires_ms": (None, 1)}, "a tombstone has an expiry"),
+        ({"types": (ValueType.SET,)}, "1 types for 2 versions"),
+        ({"types": (ValueType.SET, ValueType.SET)}, "a tombstone has a data type"),
+    ],
+)
+def test_inconsistent_restore_stores_nothing(fields, problem):
+    cluster = PaxosCluster()
+    reply = restore(cluster, "plain", replace(VALUE_AND_TOMBSTONE, **fields))
+    assert failure_kind(reply) == FailureKind.INVALID
+    assert problem in reply.message
+    assert not any(cluster.primary_records("plain").values())
+
+
+def test_linearizable_key_restores_a_counter_as_its_total_and_rejects_a_set():
+    cluster = PaxosCluster()
+    restore(cluster, "k", replace(TWO_VALUES, types=(ValueType.COUNTER,) * 2))
+    reply = restore(cluster, "k", replace(TWO_VALUES, types=(ValueType.SET,) * 2))
+    assert "cannot hold a set" in reply.message
+    assert cluster.read("n2") == b"12"
+
+
+@pytest.mark.parametrize(
+    "options", [{"if_revision": -1}, {"if_revision": 0, "kind": PutKind.BLIND}]
+)
+def test_malformed_conditional_write_stores_nothing(options):
+    cluster = PaxosCluster()
+    assert failure_kind(cluster.write("n1", "v", **options)) == FailureKind.INVALID
+    assert cluster.read("n1") is None
+
+
+def test_update_with_a_value_stores_nothing():
+    cluster = PaxosCluster()
+    request = cluster.put_request("plain", "v", kind=PutKind.UPDATE)
+    cluster.send("n1", ClientUpdate(**asdict(request), by=1))
+    assert failure_kind(cluster.await_reply(request.id)) == FailureKind.INVALID
+    assert not any(cluster.primary_records("plain").values())
+
+
+def test_sibling_that_would_exceed_the_record_size_is_rejected():
+    size = 100_000
+    cluster = SimulatedCluster(limits=LimitsConfig(value_bytes_max=size, frame_bytes_max=3 * size))
+    assert isinstance(cluster.put("n1", "k", "a" * size), PutDone)
+    reply = cluster.put("n1", "k", "b" * size, kind=PutKind.BLIND)
+    assert failure_kind(reply) == FailureKind.OVERLOADED
+    assert values(cluster.get("n2", "k")) == ["a" * size]
+
+
+def test_single_node_prunes_without_peers_to_ask():
+    cluster = SimulatedCluster(1, r=1, w=1, limits=LimitsConfig(clock_entries=6))
+    for _ in range(12):
+        assert isinstance(restore(cluster, "k", TWO_VALUES), PutDone)
+        cluster.run_for(6)
+    reply = cluster.get("n1", "k")
+    assert values(reply) == ["5", "7"]
+    assert len(decode_object(reply.content).context.vector) == 6
+
+
+def test_forwarded_read_fails_if_its_coordinator_stops_being_a_replica():
+    cluster = PaxosCluster(4, timing=PATIENT)
+    via = non_replica_for(cluster, "plain")
+    cluster.hold(kind=ReplicaGet)
+    request = replace(cluster.get_request("plain"), deadline_ms=cluster.wall_ms + 30_000)
+    cluster.send(via, request)
+    assert cluster.run_until(lambda: cluster.held)
+    cluster.change_members(via, remove=[cluster.held[0][1].sender])
+    reply = cluster.await_reply(request.id, 30)
+    assert failure_kind(reply) == FailureKind.UNAVAILABLE
+    assert "replicas changed" in reply.message
+
+
+def test_replica_with_a_corrupt_record_does_not_agree_to_reap_it():
+    cluster = PaxosCluster()
+    cluster.put("n1", "plain", None, w=3)
+    tombstone = b"plain", records_on_all_nodes(cluster, "plain")[0].digest
+    corrupt_keys(cluster, "n3", "plain")
+    answers = watch(cluster, ReapAnswer)
+    for name in ("n3", "n2"):
+        inject(cluster, "n1", name, ReapQuestion(1, (tombstone,), cluster.wall_ms + 1000))
+    assert {name: answer.clear for name, _, answer in answers} == {"n2": (True,), "n3": (False,)}
