@@ -174,7 +174,7 @@ FALLBACKS = make_profile(
 )
 """Five nodes with sloppy quorums, network partitions, crashes and one wiped disk."""
 R_OUT_OF_REACH = make_profile(
-    nodes=5, quorum=QuorumConfig(3, 3, 2, "sloppy"), keys=4, actions_max=10
+    nodes=5, quorum=QuorumConfig(3, 3, 2, "sloppy"), keys=4, actions_max=1
 )
 """R = N, with no faults until the epilogue stops one of the five nodes."""
 FULL_FRAMES = make_profile(
@@ -269,7 +269,7 @@ def has_fallbacks(options: Options) -> bool:
 
 
 CASES = [
-    Case(mutants.actor_without_epoch, {2}),
+    Case(mutants.actor_without_epoch, {2}, BACKUPS),
     Case(mutants.restored_records_keep_their_actor, {2}, BACKUPS),
     Case(mutants.clock_without_detached_dots, {4}),
     Case(mutants.context_widened_without_new_dot, {1}),

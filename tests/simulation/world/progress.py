@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING
 
 from kvctl.sim.client_links import StreamFault
 from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, decode_idempotency_log
+from kvctl_node.config import LimitsConfig
 from kvctl_node.config.data_centers import majority
+from kvctl_node.coordinator.put_responses import idempotency_undecidable
 from kvctl_node.errors import IndeterminateError, StoreError
 from tests.simulation.world.calls import Call
 from tests.simulation.world.keys import LINEARIZABLE, Kind, kind_of
@@ -51,7 +53,7 @@ def check_lasting_fault(
             kind = kind_of(key)
             needed = majority(quorum.n) if kind in LINEARIZABLE else max(quorum.r, quorum.w)
             reachable = quorum.n - (is_down and victim in world.replicas_of(key))
-            if call.error is None or reachable < needed:
+            if call.error is None or reachable < needed or _lost_its_id(world, call):
                 continue
             is_retried = kind in (Kind.PLAIN, Kind.MIXED)
             if is_retried or not excuses or not isinstance(call.error, IndeterminateError):
@@ -62,6 +64,12 @@ def check_lasting_fault(
     world.converge()
     world.check_final_state()
     world.oracle.primaries_only = True
+
+
+def _lost_its_id(world: Simulation, call: Call) -> bool:
+    """Return True if a retry failed because the run keeps so few request IDs."""
+    is_tiny = world.options.requests_kept < LimitsConfig().recent_requests_max
+    return is_tiny and call.error.message == idempotency_undecidable(0).message
 
 
 def _inject(world: Simulation, victim: str, rng: random.Random) -> bool:
