@@ -22,6 +22,7 @@ In `world/`, `clients.py` and `transfers.py` use the real client, and `nemesis.p
 
 The checkers allow for the documented exceptions, so any failing seed is a bug.
 
+`operator/` runs the code behind `kvctl node`, and checks that its recovery commands work.
 `lab_export/` converts a failure to a lab script, and `consensus/` simulates topology consensus on
 its own.
 """

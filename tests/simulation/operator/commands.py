@@ -131,12 +131,12 @@ class Operator:
             )
 
     def cancel(self) -> None:
-        """Roll back the change in progress, or one that is proposed soon."""
-        driver, delay_s = self._world.driver, self._rng.expovariate(1 / 0.1)
+        """Roll back the change in progress, now or a few epochs later."""
+        world = self._world
+        epoch = world.topology_epoch + self._rng.choice([0, 1, 2, 3, 4])
 
         def run() -> None:
-            driver.wait_until(lambda: self._deployment.run.change is not None, 1.0)
-            driver.sleep(delay_s)
+            world.driver.wait_until(lambda: world.topology_epoch >= epoch, 2.0)
             self._members.cancel()
 
         if all(task.name != "cancel" for task in self._running()):
@@ -213,6 +213,8 @@ class Operator:
 
         if sum(task.name != "cancel" for task in self._running()) < COMMANDS_MAX:
             self._spawn(line, run)
+            if self._rng.random() < 0.3 and not world.oracle.is_calm:
+                self.cancel()
 
     def _set_quorum(self, changes: dict[str, object]) -> None:
         with self._deployment.lock() as cluster, cluster.admin() as nodes:

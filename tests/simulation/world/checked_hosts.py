@@ -79,6 +79,11 @@ class CheckedHosts(SimulatedHosts):
         newest = self._newest_topology()
         return [name for name in self.hosts if name in newest.by_name]
 
+    @property
+    def topology_epoch(self) -> int:
+        """The epoch of the newest topology."""
+        return self._newest_topology().epoch
+
     def _newest_topology(self) -> ClusterMap:
         return max(
             (self._topology_at(name) for name in self.hosts), key=lambda topology: topology.epoch

@@ -52,6 +52,12 @@ class ScanOracle:
     def _agreed_content(self, key: bytes) -> bytes:
         """Return the content that all replicas hold, or b"" if any node holds anything else."""
         replicas = {name for row in self._world.replica_sets_of(key) for name in row}
+        # A force-removed node that is cut off still serves reads that need no current replica.
+        world, partition = self._world, self._world.partition_of(key)
+        unaware = {name for name in world.running() if world.ring_at(name).owns(partition)}
+        unaware &= self._oracle.destroyed - replicas
+        if len(unaware) >= self._r:
+            replicas |= unaware
         contents = {
             content
             for name in self._oracle.disks
