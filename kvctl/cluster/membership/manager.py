@@ -61,7 +61,7 @@ A partitioned data center learns of the change when it reconnects.
 
 _PARTWAY_HINT = "run `kvctl node cancel` to finish the rollback"
 
-EMPTY_PLAN = PlanAnswer(version="", epoch=0, moves=0, keys=0, bytes=0, shares={})
+EMPTY_PLAN = PlanAnswer(version="", epoch=0, moves=0, keys=0, bytes=0, shares={}, alters=False)
 """The plan to return if an earlier change has already removed all the requested nodes."""
 
 

@@ -108,7 +108,7 @@ def test_joining_node_can_be_force_removed(up):
     cluster.hold(kind=MerkleQuery)
     members.begin(bootstrap_request(members.config))
     cluster.kill("n4")
-    force_remove(members, "n4", by_force=False)
+    assert not members.begin(decommission_request(members.config, ["n4"], gives_up=True)).alters
     assert members.config.names == ("n1", "n2", "n3")
 
 
