@@ -300,6 +300,13 @@ def test_any_write_prunes_the_clock_on_every_replica(cluster, kind, write):
     assert lengths(cluster) == {LIMIT}
 
 
+def test_a_single_node_prunes_without_waiting():
+    cluster = SimulatedCluster(1, n=1, r=1, w=1, limits=LimitsConfig(clock_entries=LIMIT))
+    load(cluster, LIMIT + 5, via="n1")
+    overwrite_repeatedly(cluster, "n1")
+    assert lengths(cluster) == {LIMIT}
+
+
 def test_reply_to_a_put_with_a_context_omits_the_pruned_entries(cluster):
     load(cluster, LIMIT + 5)
     cluster.run_for(CHECK_S)

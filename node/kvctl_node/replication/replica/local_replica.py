@@ -497,7 +497,9 @@ class Replica:
             self.long_clocks.enqueue(key)
         else:  # No other copy of the key exists.
             unused = unused_entries(stored)
-            advance_obsolete_watermark(self.storage, newest_stamp_ms(unused))
+            advance_obsolete_watermark(
+                self.storage, newest_stamp_ms(unused), self.limits.clock_entries
+            )
             self.long_clocks.mark_obsolete(key, encode_context(unused))
 
     def _is_too_short_to_be_pruned(self, clock: CausalContext) -> bool:
