@@ -140,7 +140,7 @@ def test_port_in_use_is_reported_and_the_gateway_keeps_its_old_port(
     assert redis.Redis(port=port, password=PASSWORD).ping()
 
 
-@pytest.mark.parametrize("invalid", [{"transactions": "Batch"}, {"port": 0}, {"port": "6379"}])
+@pytest.mark.parametrize("invalid", [{"transactions": "Batch"}, {"port": -1}, {"port": "6379"}])
 def test_invalid_settings_leave_the_gateway_running(two_nodes: Cluster, port: int, invalid) -> None:
     with pytest.raises(ConfigError, match=next(iter(invalid))):
         two_nodes.set_gateway(GatewaySettings(**{"port": port} | invalid))
