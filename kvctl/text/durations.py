@@ -38,7 +38,12 @@ def parse_milliseconds(text: str, *, option: str) -> int:
 
 def parse_offset(text: str, *, option: str) -> int:
     """Like `parse_milliseconds`, but accept a sign, as in `-5m` or `+1h`."""
-    magnitude = parse_milliseconds(re.sub(r"^\s*[+-](?=\d)", "", text), option=option)
+    seconds = _to_seconds(re.sub(r"^\s*[+-](?=\d)", "", text), option, bare=False)
+    if not 0 < seconds <= DURATION_MAX_S:
+        raise InvalidRequestError(
+            f"{option} must be nonzero and at most one year in either direction, not {text!r}"
+        )
+    magnitude = max(1, round(seconds * 1000))
     return -magnitude if text.lstrip().startswith("-") else magnitude
 
 

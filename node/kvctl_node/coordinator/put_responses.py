@@ -145,7 +145,7 @@ def storage_backpressure(request_id: int, node: str) -> Failed:
         request_id,
         FailureKind.OVERLOADED,
         f"{node} is not accepting writes: its disk is full or its memtables are at their limit",
-        "free some disk space, or retry shortly",
+        "free some disk space, or retry shortly; if the fault was injected, run `kvctl heal`",
     )
 
 
