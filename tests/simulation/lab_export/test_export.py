@@ -26,7 +26,7 @@ from tests.simulation.world.violation import Violation
 
 pytestmark = pytest.mark.slow
 
-STEPS_MAX = 15
+STEPS_MAX = 25
 EXPORTED_MUTANTS = (
     mutants.write_quorum_counts_a_node_twice,
     mutants.blocking_read_repairs_only_r_replicas,
