@@ -193,6 +193,8 @@ class DiskOracle:
                     position.key,
                     f"{self._name} dropped a record held only by {holders} of {row}",
                 )
+        elif self._is_redundant_stale_copy(history, dots):
+            return
         elif stored.deleted:
             self._reaped.append((history, dots))
         elif not is_reaped:
@@ -204,6 +206,15 @@ class DiskOracle:
             if not all(write.has_expired(raw_ms) for write in values):
                 raise Violation(27, position.key, f"{self._name} reaped a value before its expiry")
             self._reaped.append((history, dots))
+
+    def _is_redundant_stale_copy(self, history: KeyHistory, dots: set[Dot]) -> bool:
+        """Return True if the stale-disk scrub is running, and other members account for `dots`."""
+        world = self._world
+        if not world.node(self._name).parts.authority.needs_scrub:
+            return False
+        others = [name for name in world.members() if name != self._name]
+        held = [sibling_dots_of(world.content_at(name, history.key)) for name in others]
+        return dots <= history.accounted_for(set().union(*held))
 
     def _under_replicated_sets(
         self, position: Position, stored: StoredObject
