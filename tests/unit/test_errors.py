@@ -44,6 +44,7 @@ ConflictError           conflict        6
 UndecidedError          undecided       7
 RefutedError            refuted         1
 MissedChangesError      missed_changes  1
+SimulationError         simulation      74
 HomeError               home            5
 OutputError             output          74
 NewerFormatError        newer_format    5
