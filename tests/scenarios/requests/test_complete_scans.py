@@ -1,5 +1,6 @@
 """Tests that the scan behind a backup sees every acknowledged write, or fails."""
 
+import pytest
 from msgspec.structs import replace
 
 from kvctl.sim.cluster import SimulatedCluster, expect_reply
@@ -119,3 +120,14 @@ def test_each_round_has_its_own_replica_timeout():
     cluster, via = five_nodes_and_a_non_replica()
     cluster.latency_s = (0.6, 0.6)
     assert keys(cluster.scan(via, complete=True)) == [b"k"]
+
+
+@pytest.mark.slow
+def test_level_each_fails_only_while_a_whole_write_quorum_is_unreachable():
+    cluster = SimulatedCluster(config=replace(SimulatedCluster(dc="aaabbb").config, level="each"))
+    write_in_partition(cluster, "n2", "n3", "n5", "n6")
+    assert_only_a_complete_scan_fails(cluster, r=2)
+    cluster.heal()
+    cluster.isolate(["n4", "n5", "n6"])
+    cluster.run_for(6)
+    assert keys(cluster.scan("n1", r=2, complete=True)) == [b"k"]

@@ -5,10 +5,15 @@ from msgspec.structs import asdict, replace
 
 from kvctl.client import GetResult
 from kvctl.sim.cluster import SimulatedCluster
-from kvctl_node.causality.backup_restore import BackupObject, encode_backup_object
-from kvctl_node.causality.context_token import token_from_text
+from kvctl_node.causality.backup_restore import (
+    TYPED_SIBLINGS_MAX,
+    BackupObject,
+    encode_backup_object,
+)
+from kvctl_node.causality.context_token import encode_token, token_from_text
 from kvctl_node.causality.dvvset import ValueType, decode_object
 from kvctl_node.config import LimitsConfig
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientUpdate, PutDone, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaGet
@@ -118,3 +123,31 @@ def test_replica_with_a_corrupt_record_does_not_agree_to_reap_it():
     for name in ("n3", "n2"):
         inject(cluster, "n1", name, ReapQuestion(1, (tombstone,), cluster.wall_ms + 1000))
     assert {name: answer.clear for name, _, answer in answers} == {"n2": (True,), "n3": (False,)}
+
+
+def test_restore_of_too_many_elements_stores_nothing():
+    cluster, count = PaxosCluster(), TYPED_SIBLINGS_MAX + 1
+    elements = tuple(("n1", number + 1, b"%d" % number) for number in range(count))
+    saved = BackupObject({"n1": count}, elements, types=(ValueType.SET,) * count)
+    reply = restore(cluster, "plain", saved)
+    assert failure_kind(reply) == FailureKind.INVALID
+    assert f"{count} elements" in reply.message
+    assert not any(cluster.primary_records("plain").values())
+
+
+@pytest.mark.parametrize("level", [ConsistencyLevel.LOCAL, ConsistencyLevel.EACH])
+def test_linearizable_key_rejects_data_center_levels(level):
+    config = replace(SimulatedCluster(dc="aab").config, linearizable=("k",))
+    cluster = SimulatedCluster(config=config)
+    for reply in (cluster.put("n1", "k", "v", w=level), cluster.get("n1", "k", r=level)):
+        assert failure_kind(reply) == FailureKind.INVALID
+        assert f"{level.name.lower()} on a linearizable key" in reply.message
+    assert not any(cluster.primary_records("k").values())
+
+
+def test_token_with_an_undecodable_context_stores_nothing():
+    cluster = PaxosCluster()
+    token = encode_token(b"\xc1", cluster_id="virtual", key=b"plain")
+    reply = cluster.put("n1", "plain", "v", kind=PutKind.CONTEXT, context=token)
+    assert failure_kind(reply) == FailureKind.WRONG_CONTEXT
+    assert not any(cluster.primary_records("plain").values())

@@ -17,9 +17,22 @@ from hypothesis import strategies as st
 from kvctl.client import request_loop, routing
 from kvctl.client.operations import PUT
 from kvctl.client.request import ATTEMPT_MIN_S, plan_attempt
+from kvctl.client.scans import ScanGaps
 from kvctl.errors import ClusterUnreachableError, exit_code_of
-from kvctl_node.errors import FailureKind, IndeterminateError, StoreError, UnavailableError
-from kvctl_node.protocol.client_messages import ClientPut, ClientReply, ClientRequest, Failed
+from kvctl_node.errors import (
+    FailureKind,
+    IndeterminateError,
+    ProtocolError,
+    StoreError,
+    UnavailableError,
+)
+from kvctl_node.protocol.client_messages import (
+    ClientPut,
+    ClientReply,
+    ClientRequest,
+    Failed,
+    ScanDone,
+)
 from tests.unit.client.scripted_node import (
     DEADLINE_S,
     NAMES,
@@ -369,3 +382,44 @@ def test_rejection_from_the_local_data_center_is_the_one_reported(cluster: Scrip
     with pytest.raises(UnavailableError, match="not n2, n3"):
         cluster.client(dc="abb").put("k", b"v")
     assert len(cluster.received(ClientPut)) == 3
+
+
+def test_stale_not_owner_reply_does_not_resend_a_forwarded_put(cluster: ScriptedCluster) -> None:
+    node = cluster.nodes["n1"]
+
+    def respond(request: ClientRequest) -> ClientReply:
+        rejection = Failed(request.id, FailureKind.NOT_OWNER, "not a replica")
+        if not request.may_forward:
+            return rejection
+        node.pack = lambda replies: [rejection, *replies]
+        return node.respond(request)
+
+    node.script(respond)
+    client = cluster.client()
+    client.put("k", b"v", via="n1")
+    node.on_request, node.pack = node.respond, list
+    assert client.get("k", via="n1").value == b"v"
+    assert [put.may_forward for put in cluster.received(ClientPut)] == [False, True]
+
+
+def test_conflict_that_cannot_be_reread_is_listed_with_a_gap(cluster: ScriptedCluster) -> None:
+    client, gaps = cluster.client(), ScanGaps()
+    for value in (b"a", b"b"):
+        client.put("k", value, blind=True)
+    for node in cluster.nodes.values():
+        node.reject(FailureKind.UNAVAILABLE)
+    [conflict] = client.scan(conflicts_only=True, gaps=gaps)
+    assert sorted(sibling.value for sibling in conflict.siblings) == [b"a", b"b"]
+    assert gaps.ranges == {cluster.store.ring.partition_of(b"k")}
+    with pytest.raises(UnavailableError):
+        list(
+            client.scan(
+                conflicts_only=True,
+            )
+        )
+
+
+def test_scan_fails_if_a_page_does_not_advance(cluster: ScriptedCluster) -> None:
+    cluster.store.page = lambda request: ScanDone(request.id, (), request.partition, request.key)
+    with pytest.raises(ProtocolError, match="did not advance"):
+        list(cluster.client().scan())

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from kvctl.client.request import Page, ScanCursor
 from kvctl.client.scans import PageReader, Scan, ScanGaps
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig, NodeSpec
-from kvctl_node.errors import UnavailableError
+from kvctl_node.errors import OverloadedError, UnavailableError
 
 CONFIG = ClusterConfig(tuple(NodeSpec(f"n{number}") for number in range(1, 6)))
 MINORITY = Page([(b"minority", b"")], None, (1, 2, 3), ("n1", "n2"), ("n3", "n4", "n5"))
@@ -52,3 +54,13 @@ def test_nodes_without_partial_scans_are_read_with_r_1() -> None:
     assert (
         str(gaps) == f"no read quorum for up to {CONFIG.partitions} of {CONFIG.partitions} ranges"
     )
+
+
+def test_an_overloaded_node_fails_a_partial_scan_instead_of_lowering_its_quorum() -> None:
+    def read_page(cursor: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
+        if r == 1:
+            return MINORITY
+        raise OverloadedError("busy") if partial else UnavailableError("no quorum")
+
+    with pytest.raises(OverloadedError):
+        scan(read_page)

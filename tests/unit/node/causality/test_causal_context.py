@@ -67,3 +67,8 @@ def test_representation_is_independent_of_insertion_order(members):
 def test_highest_counter_includes_detached_dots(members, actor):
     expected = max((counter for name, counter in members if name == actor), default=0)
     assert make_context(members).highest_counter(actor) == expected
+
+
+def test_union_keeps_the_newer_timestamp_of_a_detached_dot() -> None:
+    older, newer = (CausalContext((), (("a", 3, stamp_ms),)) for stamp_ms in (1, 2))
+    assert older.union(newer) == newer.union(older) == newer

@@ -129,3 +129,30 @@ def test_set_that_merged_past_the_limit_can_only_shrink(monkeypatch):
         with pytest.raises(TooLargeError):
             add(stored, element)
     assert update(add(merged, b"a")).remove([b"c"]).result == 1
+
+
+def test_counter_is_split_by_the_expiry_of_its_subtotals():
+    parts = [
+        update(EMPTY_OBJECT, actor, expires_ms=expires_ms).increment(by).stored
+        for actor, expires_ms, by in [
+            ("a#1", None, 1),
+            ("b#1", 20, -2),
+            ("c#1", 10, 4),
+            ("d#1", 10, 4),
+        ]
+    ]
+    groups = crdt.split_by_expiry(reduce(merge_objects, parts).siblings)
+    assert groups == [(10, 8, set()), (20, -2, set()), (None, 1, set())]
+
+
+def test_element_expires_with_its_longest_lived_addition():
+    parts = [
+        update(EMPTY_OBJECT, actor, expires_ms=expires_ms).add(elements, bytes_max=10).stored
+        for actor, expires_ms, elements in [
+            ("a#1", 10, [b"x"]),
+            ("b#1", 20, [b"x", b"y"]),
+            ("c#1", None, [b"y"]),
+        ]
+    ]
+    groups = crdt.split_by_expiry(reduce(merge_objects, parts).siblings)
+    assert groups == [(20, 0, {b"x"}), (None, 0, {b"y"})]
