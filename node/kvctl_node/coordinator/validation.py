@@ -51,7 +51,7 @@ class RequestValidator:
         """Return the failure with which to reject `request`, or None to admit it. HOT PATH."""
         here, limits = self._here, self._here.limits
         if self._in_flight.unanswered >= self._in_flight.backpressure_limit:
-            return _backpressure_rejection(request, here.name, self._in_flight.unanswered)
+            return self._overloaded(request)
         # `isinstance` is several times slower on a struct.
         if type(request) is not ClientGet and type(request) is not ClientScan:
             letter, requested = "W", request.w
@@ -85,6 +85,22 @@ class RequestValidator:
         if self._linearizable and type(request) is not ClientScan:
             return self._check_linearizable(request, letter, requested)
         return None
+
+    def _overloaded(self, request: AnyRequest) -> Failed:
+        """Return the failure for a request that exceeds the in-flight limit.
+
+        A request for a linearizable key must not fail over, because a second proposer would
+        interrupt the writes that this node has admitted.
+        """
+        busy = not isinstance(request, ClientScan) and request.key.startswith(self._linearizable)
+        name, in_flight = self._here.name, self._in_flight.unanswered
+        return Failed(
+            request.id,
+            FailureKind.OVERLOADED,
+            f"{name} is overloaded: {in_flight} requests are already in flight",
+            "reduce the request rate" if busy else "reduce the request rate, or try another node",
+            busy=busy,
+        )
 
     def _check_linearizable(
         self, request: ClientPut | ClientGet, letter: str, requested: int
@@ -152,15 +168,6 @@ def _not_enabled(request: ClientPut, subject: str, gate: FeatureGate) -> Failed:
         f"{subject} not enabled yet: no report of support from {', '.join(gate.waiting_for)}; "
         "nothing was stored",
         "run `kvctl status` to find the nodes that are down or run an earlier release",
-    )
-
-
-def _backpressure_rejection(request: AnyRequest, name: str, in_flight: int) -> Failed:
-    return Failed(
-        request.id,
-        FailureKind.OVERLOADED,
-        f"{name} is overloaded: {in_flight} requests are already in flight",
-        "reduce the request rate, or try another node",
     )
 
 

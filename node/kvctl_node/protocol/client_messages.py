@@ -359,8 +359,9 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     current: bytes = b""
     """After a failed condition, the key's encoded object, or empty if the key does not exist."""
     busy: bool = False
-    """True if the request ran out of time in a linearizable key's queue, and was not executed. To
-    keep waiting, resend it to the same node with a later deadline and the same `attempt`."""
+    """True if a request for a linearizable key was not executed, because it ran out of time in the
+    key's queue or exceeded the node's in-flight limit. Resend it only to the same node, with a
+    later deadline and the same `attempt`."""
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

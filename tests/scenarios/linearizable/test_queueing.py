@@ -62,6 +62,22 @@ def test_a_request_without_enough_time_is_rejected_before_its_deadline(forwarded
     assert 0 < len(set(key.proposals)) == len(key.puts) - len(failures)
 
 
+@pytest.mark.parametrize("forwarded", [False, True])
+def test_an_overloaded_primary_remains_the_only_proposer(forwarded):
+    key = BusyKey(30, forwarded=forwarded)
+    cluster = key.cluster
+    key.run_for(0.1)
+    cluster.node(key.first).parts.requests.in_flight.backpressure_limit = 10
+    excess = key.put(30)
+    cluster.send(key.via, ClientGet(998, b"k", excess.deadline_ms))
+    cluster.send(key.first, ClientGet(999, b"plain", excess.deadline_ms))
+    key.run_for(4.5)
+    assert all(isinstance(reply, PutDone) for reply in key.replies())
+    for request_id, busy in {excess.id: True, 998: True, 999: False}.items():
+        reply = cluster.replies[request_id]
+        assert (reply.kind, reply.busy) == (FailureKind.OVERLOADED, busy)
+
+
 def test_a_resent_request_regains_its_place():
     key = BusyKey(30)
     early = key.put(1)
