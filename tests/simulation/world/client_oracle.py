@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.causality.crdt import elements_of, total_of
 from kvctl_node.causality.dvvset import EMPTY_OBJECT
+from kvctl_node.coordinator.put_responses import not_replaced
 from kvctl_node.errors import (
     ConditionFailedError,
     IndeterminateError,
@@ -15,7 +16,7 @@ from kvctl_node.errors import (
     UnavailableError,
     WrongTypeError,
 )
-from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate
+from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate, PutKind
 from tests.simulation.world.calls import Call
 from tests.simulation.world.keys import LINEARIZABLE, Kind, kind_of
 from tests.simulation.world.oracle import decode_cached
@@ -45,6 +46,9 @@ class ClientOracle:
         self.calls: dict[bytes, list[Call]] = defaultdict(list)
         self.is_fault_free = world.options.is_fault_free
         """Whether nothing has happened yet that excuses an unknown outcome."""
+        self._not_replaced: list[Call] = []
+        """The overwrites that left an older value without a fault. The guarantees allow this only
+        if another write superseded them in flight, and that write may finish later."""
         self._quorums_overlap = True
         """Whether every update so far has read a quorum that overlaps every write quorum."""
 
@@ -58,7 +62,9 @@ class ClientOracle:
             raise Violation(0, key, f"a valid request was rejected: {call}")
         proposers_compete = kind in LINEARIZABLE and self._world.options.via_share
         if self.is_fault_free and isinstance(error, IndeterminateError) and not proposers_compete:
-            raise Violation(36, key, str(call))
+            if error.message != not_replaced(0).message:
+                raise Violation(36, key, str(call))
+            self._not_replaced.append(call)
         if kind is Kind.REGISTER:
             check_unexpired(call, self._oracle.times)
         elif kind is Kind.PLAIN and isinstance(call.request, ClientPut):
@@ -66,6 +72,9 @@ class ClientOracle:
 
     def check_final_state(self) -> None:
         """Check each key's calls against the value on which its replicas have converged."""
+        for call in self._not_replaced:
+            if not self._has_concurrent_successor(call):
+                raise Violation(36, call.request.key, str(call))
         for key, calls in self.calls.items():
             kind = kind_of(key)
             writes = [call for call in calls if isinstance(call.request, ClientPut)]
@@ -75,6 +84,17 @@ class ClientOracle:
                 isinstance(call.request, ClientUpdate) for call in writes
             ):  # The result of a restore that is concurrent with updates is not defined.
                 self._check_updates(key, kind, writes)
+
+    def _has_concurrent_successor(self, call: Call) -> bool:
+        """Return whether another write can have superseded `call` while it was in flight."""
+        return any(
+            other is not call
+            and isinstance(other.request, ClientPut)
+            and other.request.kind != PutKind.BLIND
+            and other.started_s < call.ended_s
+            and call.started_s < other.ended_s
+            for other in self.calls[call.request.key]
+        )
 
     def _check_updates(self, key: bytes, kind: Kind, updates: list[Call]) -> None:
         content = self._world.content_at(self._world.replicas_of(key)[0], key)
