@@ -376,8 +376,14 @@ class RequestLoop:
     def _on_key_busy(self, pending: Pending, failed: Failed, now: float) -> None:
         """Spend the rest of the timeout in the same node's queue for a linearizable key.
 
-        Another node would compete with that one, and make the outcome of writes unknown.
+        Another node would compete with that one, and make the outcome of writes unknown. If the
+        node is too overloaded to queue the request, retry it at each sweep for half of the timeout,
+        which leaves the other half to execute it.
         """
+        halfway = (pending.started_at + pending.deadline) / 2
+        if failed.kind == FailureKind.OVERLOADED and now < halfway:
+            pending.node, pending.retry_at, pending.refusal = None, now, failed
+            return
         connection = self.router.current_connection(pending)
         if connection is not None and pending.has_time_for_retry and now < pending.deadline:
             pending.begin_last_attempt(now, self.clock)

@@ -168,3 +168,18 @@ def test_a_busy_key_gets_the_rest_of_the_timeout_on_one_node(cluster, connect, a
     else:
         assert last.attempt == 0
         assert last.deadline_ms - first.started_ms == pytest.approx(DEADLINE_S * 1000, abs=500)
+
+
+def test_an_overloaded_first_primary_is_retried_until_it_has_room(cluster, connect) -> None:
+    first = cluster.replicas_for(KEYS[0])[0]
+
+    def respond(_, request):
+        if len(first.requests) <= 3:
+            return Failed(request.id, FailureKind.OVERLOADED, "", busy=True)
+        return Failed(request.id, FailureKind.CONDITION_FAILED, "")
+
+    cluster.script(respond)
+    with pytest.raises(kvctl.ConditionFailedError):
+        connect().put(KEYS[0], "v", if_absent=True)
+    assert not misrouted(cluster)
+    assert [request.attempt for request in first.requests] == [0] * 4
