@@ -64,21 +64,21 @@ def _step_toward(
     rows = []
     for before, target in zip(old.rows, goal.rows, strict=True):
         incoming_max = max(max_incoming_replicas(n, w), len(lost.intersection(before)))
-        rows.append(_step_replica_set(before, target, n=n, incoming_max=incoming_max))
+        rows.append(_step_replica_set(before, target, lost, n=n, incoming_max=incoming_max))
     return ReplicaPlacement(r, w, tuple(rows))
 
 
 def _step_replica_set(
-    old: ReplicaSet, goal: ReplicaSet, *, n: int, incoming_max: int
+    old: ReplicaSet, goal: ReplicaSet, lost: frozenset[str], *, n: int, incoming_max: int
 ) -> ReplicaSet:
     """Return the `n` replicas of the next intermediate replica set.
 
     The replicas that stay are chosen first, then up to `incoming_max` incoming replicas. Outgoing
-    replicas fill any remaining places.
+    replicas fill any remaining places, with `lost` ones last.
     """
     incoming = [name for name in goal if name not in old]
     if len(goal) == n and len(incoming) <= incoming_max:
         return goal
     staying = [name for name in goal if name in old]
-    outgoing = [name for name in old if name not in goal]
+    outgoing = sorted((name for name in old if name not in goal), key=lambda name: name in lost)
     return tuple([*staying, *incoming[:incoming_max], *outgoing][:n])
