@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.causality.crdt import elements_of, total_of
 from kvctl_node.causality.dvvset import EMPTY_OBJECT
-from kvctl_node.coordinator.put_responses import not_replaced
+from kvctl_node.coordinator.put_responses import idempotency_undecidable, not_replaced
 from kvctl_node.errors import (
     ConditionFailedError,
     IndeterminateError,
@@ -62,9 +62,10 @@ class ClientOracle:
             raise Violation(0, key, f"a valid request was rejected: {call}")
         proposers_compete = kind in LINEARIZABLE and self._world.options.via_share
         if self.is_fault_free and isinstance(error, IndeterminateError) and not proposers_compete:
-            if error.message != not_replaced(0).message:
+            if error.message == not_replaced(0).message:
+                self._not_replaced.append(call)
+            elif not self._may_follow_dropped_forward(error):
                 raise Violation(36, key, str(call))
-            self._not_replaced.append(call)
         if kind is Kind.REGISTER:
             check_unexpired(call, self._oracle.times)
         elif kind is Kind.PLAIN and isinstance(call.request, ClientPut):
@@ -84,6 +85,14 @@ class ClientOracle:
                 isinstance(call.request, ClientUpdate) for call in writes
             ):  # The result of a restore that is concurrent with updates is not defined.
                 self._check_updates(key, kind, writes)
+
+    def _may_follow_dropped_forward(self, error: IndeterminateError) -> bool:
+        """Return whether this is an undecidable retry in a run with a tiny forward table.
+
+        Such a table drops a reordered forward as if the network had lost it (see `forward_filter`).
+        """
+        is_tiny = "SEEN_FORWARDS_MAX" in self._world.options.constants
+        return is_tiny and error.message == idempotency_undecidable(0).message
 
     def _has_concurrent_successor(self, call: Call) -> bool:
         """Return whether another write can have superseded `call` while it was in flight."""
