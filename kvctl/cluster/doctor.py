@@ -65,8 +65,10 @@ from kvctl.paths.lock import LockHolder, hold_lock, is_held, read_holder
 from kvctl.processes.discovery import (
     NodeProcess,
     ProcessIdentity,
+    ProcessState,
     find_background_processes,
     find_nodes,
+    process_state,
     running_nodes,
     terminate_processes,
 )
@@ -134,7 +136,8 @@ def _orphan_diagnoses(home: Path, found: list[NodeProcess]) -> Iterator[Diagnosi
     for inventory in all_inventories():
         yield from inventory.diagnose_orphans(home)
     for node in found:
-        if not is_orphan(node):
+        # Another command may have stopped the node and deleted its cluster since it was listed.
+        if not is_orphan(node) or process_state(node.identity) is ProcessState.GONE:
             continue
         pid = node.identity.pid
         is_in_home = node.directory.parent.parent.resolve() == home.resolve()

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from kvctl.api import Cluster
+from kvctl.cluster import doctor
 
 DEADLINE_S = 60.0
 STACK_FRAMES = 20
@@ -20,6 +21,18 @@ def two_nodes() -> Iterator[Cluster]:
     """Like `three_nodes`, for tests that need only one peer. Every request needs both nodes."""
     with Cluster(nodes=2) as cluster:
         yield cluster
+
+
+@pytest.fixture(autouse=True)
+def hide_orphans_of_other_homes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep `doctor` from reporting the nodes that tests in other workers orphan on purpose."""
+    diagnose = doctor._orphan_diagnoses
+
+    def diagnose_own(home, found):
+        own = [node for node in found if node.directory.resolve().is_relative_to(home.resolve())]
+        return diagnose(home, own)
+
+    monkeypatch.setattr(doctor, "_orphan_diagnoses", diagnose_own)
 
 
 @pytest.fixture

@@ -15,6 +15,7 @@ import msgspec
 import pytest
 
 from kvctl.api import Cluster
+from kvctl.cluster import doctor
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes import orphans
 from kvctl.cluster.processes.orphans import stop_orphans
@@ -92,6 +93,18 @@ def test_orphan_process_is_stopped(
     assert Cluster(name="shop", home=home).running_pids() == {}
     assert_fixable(home, "orphan_process")
     assert process.wait(60) == -signal.SIGTERM
+
+
+def test_node_that_exits_during_the_diagnosis_is_not_an_orphan(
+    home: Path, spawn: Spawn, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    process = spawn(cluster_directory("gone", home))
+    listed = doctor.find_nodes()
+    assert process.pid in [node.identity.pid for node in listed]
+    process.kill()
+    process.wait()
+    monkeypatch.setattr(doctor, "find_nodes", lambda: listed)
+    assert examine(home) == []
 
 
 def test_orphan_is_stopped_even_if_the_home_was_deleted(home: Path, spawn: Spawn) -> None:
