@@ -29,6 +29,7 @@ from kvctl.client.clock import ClientClock
 from kvctl.client.results import GetResult, IncrementResult, PutResult, SetResult
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.command_hints import kvctl_command
+from kvctl_node.config.data_centers import Quorum, quorum_size
 from kvctl_node.errors import (
     ERROR_BY_FAILURE,
     ConditionFailedError,
@@ -175,6 +176,8 @@ class Pending(msgspec.Struct, eq=False):
     """Whether this write is waiting for a fence on its key (see `write_fences`)."""
     is_linearizable: bool = False
     """Whether the key is linearizable."""
+    quorum_name: Quorum | None = None
+    """The name from which R or W was computed, such as "all"."""
 
     @property
     def overwrites(self) -> bool:
@@ -199,6 +202,15 @@ class Pending(msgspec.Struct, eq=False):
     def allow_forwarding(self) -> None:
         """Allow this put to be forwarded, after a node has reported that it is not a replica."""
         self.request = msgspec.structs.replace(self.request, may_forward=True)
+
+    def lower_quorum(self, n: int) -> bool:
+        """Recompute a named quorum for replication factor `n`. Return False if it already fits."""
+        field = "w" if self.writes else "r"
+        if self.quorum_name is None or getattr(self.request, field) <= n:
+            return False
+        size = quorum_size(self.quorum_name, n)
+        self.request = msgspec.structs.replace(self.request, **{field: size})
+        return True
 
     def wait(self) -> None:
         """Block until the request is done. A failure is stored in `error` instead of raised.

@@ -117,6 +117,7 @@ class EncodedWrite(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     kind: int = _OVERWRITE
     w: int | None = None
     """The wire value of W, or None for the default, which depends on the key."""
+    quorum_name: Quorum | None = None
     mode: int = 0
     context: str | None = None
     via: str | None = None
@@ -130,6 +131,7 @@ class EncodedGet(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     timeouts: _Timeouts
     r: int | None = None
     """The wire value of R, or None for the default, which depends on the key."""
+    quorum_name: Quorum | None = None
     mode: int = 0
     repair: int = _REPAIR_MODES["async"]
     explain: bool = False
@@ -211,6 +213,7 @@ class RequestBuilder:
             if options.get("blind")
             else _OVERWRITE,
             w=None if w is None and level is None else self.encode_quorum("w", w, level),
+            quorum_name=_name_of(w),
             mode=0 if mode is None else _parse_enum(QuorumMode, mode),
             context=context,
             via=options.get("via"),
@@ -219,7 +222,7 @@ class RequestBuilder:
             condition=self._condition(options) if has_condition(options) else None,
         )
         # Expiries, conditions and named quorums depend on more than the options, so recheck them.
-        if encoded.expiry is None and encoded.condition is None and not isinstance(w, str):
+        if encoded.expiry is None and encoded.condition is None and encoded.quorum_name is None:
             self._last_write = operation, options, encoded
         return encoded
 
@@ -316,6 +319,8 @@ class RequestBuilder:
         pending = pending_class(
             self._loop, request, key, started_at, deadline, attempt_ends, options.via, size
         )
+        if options.quorum_name is not None:
+            pending.quorum_name = options.quorum_name
         if is_linearizable:
             pending.is_linearizable = True
         if options.expiry is not None:
@@ -396,6 +401,7 @@ class RequestBuilder:
         r, level, mode = options.get("r"), options.get("level"), options.get("mode")
         encoded = EncodedGet(
             r=None if r is None and level is None else self.encode_quorum("r", r, level),
+            quorum_name=_name_of(r),
             mode=0 if mode is None else _parse_enum(QuorumMode, mode),
             repair=_REPAIR_MODES[options.get("repair", "async")],
             explain=bool(options.get("explain")),
@@ -403,7 +409,7 @@ class RequestBuilder:
             via=options.get("via"),
             timeouts=self._timeouts(options.get("timeout_s"), writes=False),
         )
-        if not isinstance(r, str):  # A named quorum depends on the current replication factor.
+        if encoded.quorum_name is None:  # A named quorum depends on the current replication factor.
             self._last_get = lists, options, encoded
         return encoded
 
@@ -430,6 +436,8 @@ class RequestBuilder:
         pending = PendingGet(
             self._loop, request, key, started_at, deadline, attempt_ends, options.via, len(key)
         )
+        if options.quorum_name is not None:
+            pending.quorum_name = options.quorum_name
         if is_linearizable:
             pending.is_linearizable = True
             pending.begin_attempt(started_at, self._clock, skew_s=self._skew_s)
@@ -464,7 +472,9 @@ class RequestBuilder:
             with_expiry=True,
             complete=bool(complete),
         )
-        return self.generic_request(PendingPage, request, via)
+        pending = self.generic_request(PendingPage, request, via)
+        pending.quorum_name = _name_of(r)
+        return pending
 
     def generic_request(
         self,
@@ -576,6 +586,10 @@ class RequestBuilder:
         token = token_from_text(context)
         decode_token(token, cluster_id=self._cluster_id, key=key)
         return token
+
+
+def _name_of(quorum: Quorum | None) -> Quorum | None:
+    return quorum if isinstance(quorum, str) else None
 
 
 def _extend(pending: PendingPut, message_class: type[ClientPut], **fields: Any) -> None:

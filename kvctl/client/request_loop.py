@@ -351,6 +351,11 @@ class RequestLoop:
     def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
         if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:
             return  # This responds to an earlier attempt.
+        if failed.n and pending.quorum_name is not None:  # N has shrunk since the last refresh.
+            if pending.lower_quorum(failed.n):
+                self._dequeue(pending)
+                self._assign(pending, now)
+            return
         self._dequeue(pending)  # The rejection of an earlier attempt may have requeued it.
         if failed.kind == FailureKind.NOT_OWNER:
             pending.allow_forwarding()

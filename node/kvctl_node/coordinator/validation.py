@@ -81,7 +81,8 @@ class RequestValidator:
                 return _invalid(request, f"unknown quorum mode {request.mode}")
         n = here.quorum.n
         if not self._min_quorum <= requested <= n:
-            return _invalid(request, f"{letter} must be between 1 and N={n}, not {requested}")
+            message = f"{letter} must be between 1 and N={n}, not {requested}"
+            return Failed(request.id, FailureKind.INVALID, message, n=n)
         if self._linearizable and type(request) is not ClientScan:
             return self._check_linearizable(request, letter, requested)
         return None

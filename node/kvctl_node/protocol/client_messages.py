@@ -362,6 +362,8 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     """True if a request for a linearizable key was not executed, because it ran out of time in the
     key's queue or exceeded the node's in-flight limit. Resend it only to the same node, with a
     later deadline and the same `attempt`."""
+    n: int = 0
+    """The replication factor if the request was rejected because of its R or W, otherwise 0."""
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

@@ -64,7 +64,6 @@ class Epilogue:
         world.converge()
         if Fault.LEAVE in self._options.faults and rng.random() < 0.6:
             check_recovery(world, rng)
-            user.reconnect()  # The client caches N for a few seconds.
         for key in keys:
             values = user.get(key).values
             if key in deleted and values:

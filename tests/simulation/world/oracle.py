@@ -209,7 +209,8 @@ class Oracle:
         if kind_of(request.key) is not Kind.PLAIN:
             return
         if isinstance(request, ClientGet):
-            self._gets.setdefault((link, request.id), (request, self.world.time.time_s))
+            _, arrived_s = self._gets.get((link, request.id), (None, self.world.time.time_s))
+            self._gets[link, request.id] = request, arrived_s
             return
         self._puts[link, request.id] = writes = self._writes_of(request)
         for write in writes:
@@ -217,6 +218,7 @@ class Oracle:
                 write.outcome = PutState.UNKNOWN
                 if not write.restored_with:
                     write.expires_ms = request.expires_ms  # A TTL restarts after a rejection.
+            write.w = min(write.w, request.w or write.w)  # A named quorum shrinks with N.
             write.retried |= request.attempt > 0
             if link is None:
                 write.last_id, write.completed_s = request.id, inf

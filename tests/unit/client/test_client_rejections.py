@@ -19,7 +19,14 @@ from kvctl_node.errors import (
     UnavailableError,
     WrongContextError,
 )
-from kvctl_node.protocol.client_messages import ClientPut, ClientReply, ClientRequest, PutDone
+from kvctl_node.protocol.client_messages import (
+    ClientDescribe,
+    ClientPut,
+    ClientReply,
+    ClientRequest,
+    Failed,
+    PutDone,
+)
 from kvctl_node.protocol.codec import encode_frame
 from tests.unit.client.scripted_node import (
     DEADLINE_S,
@@ -44,6 +51,31 @@ def test_retryable_rejection_fails_over_without_counting_as_an_attempt(
         assert client.put("k", b"v").coordinator == "n3"
         assert client.get("k").coordinator == "n3"
     assert {put.attempt for put in cluster.received(ClientPut)} == {0}
+
+
+@pytest.mark.parametrize(("quorum", "sent"), [("all", [3, 1]), ("quorum", [2, 1]), (3, [3])])
+def test_only_a_named_quorum_is_lowered_after_the_replication_factor_shrinks(
+    cluster: ScriptedCluster, quorum: str | int, sent: list[int]
+) -> None:
+    seen = []
+
+    def reject(request: ClientRequest) -> Failed:
+        if isinstance(request, ClientDescribe):
+            return Failed(request.id, FailureKind.INVALID, "")
+        seen.append(request.w if isinstance(request, ClientPut) else request.r)
+        return Failed(request.id, FailureKind.INVALID, "", n=1 if seen[-1] > 1 else 0)
+
+    for node in cluster.nodes.values():
+        node.on_request = reject
+    client = cluster.client()
+    for send in (
+        lambda: client.put("k", "v", w=quorum),
+        lambda: client.get("k", r=quorum),
+        lambda: list(client.scan(r=quorum)),
+    ):
+        with pytest.raises(InvalidRequestError):
+            send()
+    assert seen == 3 * sent
 
 
 def test_request_fails_after_every_node_rejects_it_once(
