@@ -249,6 +249,8 @@ def draw_options(seed: int, required: Collection[str] = ()) -> Options:
     )
     for step in steps:
         options = step(options, modes, random.Random(f"{seed} {step.__name__}"))
+    if options.is_fault_free:  # A tiny table drops reordered forwards, which is message loss.
+        options.constants.pop("SEEN_FORWARDS_MAX", None)
     return options
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.causality.crdt import elements_of, total_of
 from kvctl_node.causality.dvvset import EMPTY_OBJECT
-from kvctl_node.coordinator.put_responses import idempotency_undecidable, not_replaced
+from kvctl_node.coordinator.put_responses import not_replaced
 from kvctl_node.errors import (
     ConditionFailedError,
     IndeterminateError,
@@ -62,10 +62,9 @@ class ClientOracle:
             raise Violation(0, key, f"a valid request was rejected: {call}")
         proposers_compete = kind in LINEARIZABLE and self._world.options.via_share
         if self.is_fault_free and isinstance(error, IndeterminateError) and not proposers_compete:
-            if error.message == not_replaced(0).message:
-                self._not_replaced.append(call)
-            elif not self._may_follow_dropped_forward(error):
+            if error.message != not_replaced(0).message:
                 raise Violation(36, key, str(call))
+            self._not_replaced.append(call)
         if kind is Kind.REGISTER:
             check_unexpired(call, self._oracle.times)
         elif kind is Kind.PLAIN and isinstance(call.request, ClientPut):
@@ -86,24 +85,23 @@ class ClientOracle:
             ):  # The result of a restore that is concurrent with updates is not defined.
                 self._check_updates(key, kind, writes)
 
-    def _may_follow_dropped_forward(self, error: IndeterminateError) -> bool:
-        """Return whether this is an undecidable retry in a run with a tiny forward table.
-
-        Such a table drops a reordered forward as if the network had lost it (see `forward_filter`).
-        """
-        is_tiny = "SEEN_FORWARDS_MAX" in self._world.options.constants
-        return is_tiny and error.message == idempotency_undecidable(0).message
-
     def _has_concurrent_successor(self, call: Call) -> bool:
-        """Return whether another write can have superseded `call` while it was in flight."""
-        return any(
-            other is not call
+        """Return whether another write superseded `call` while it was in flight."""
+        key = call.request.key
+        concurrent = [
+            (other.request.client, other.request.sequence)
+            for other in self.calls[key]
+            if other is not call
             and isinstance(other.request, ClientPut)
             and other.request.kind != PutKind.BLIND
             and other.started_s < call.ended_s
             and call.started_s < other.ended_s
-            for other in self.calls[call.request.key]
-        )
+        ]
+        if kind_of(key) is not Kind.PLAIN:  # Only plain keys have a history of their versions.
+            return bool(concurrent)
+        dots_of = self._oracle.dots_of
+        superseded = self._oracle.history(key).superseded_closure(dots_of(concurrent))
+        return bool(superseded & dots_of([(call.request.client, call.request.sequence)]))
 
     def _check_updates(self, key: bytes, kind: Kind, updates: list[Call]) -> None:
         content = self._world.content_at(self._world.replicas_of(key)[0], key)

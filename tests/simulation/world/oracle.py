@@ -245,6 +245,10 @@ class Oracle:
                 )
                 raise Violation(22, history.key, message)
 
+    def dots_of(self, requests: Iterable[Request]) -> set[Dot]:
+        """Return the dots that these requests have created."""
+        return {dot for name in requests for write in self._writes[name] for dot in write.dots}
+
     def _writes_of(self, request: ClientPut) -> list[Write]:
         """Return the writes of a request, adding them to the history if they are new."""
         name = request.client, request.sequence

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
+from kvctl.sim.network import PERFECT
 from tests.simulation.world.history import KeyHistory, PutState, Write
 from tests.simulation.world.oracle import decode_cached, sibling_dots_of
 from tests.simulation.world.quorums import QuorumRequirement
@@ -28,6 +29,7 @@ class ScanOracle:
         self._r, self._is_backup = r, is_backup
         self._started_s = world.time.time_s
         self._quorum = world.config.quorum
+        self._started_healthy = self._is_every_node_reachable()
         self._before = {
             key: self._agreed_content(key) for key in world.all_keys() if key.startswith(prefix)
         }
@@ -95,4 +97,24 @@ class ScanOracle:
             needed = quorums.for_write(write.w, write.coordinator)
             return quorums.must_overlap(needed, QuorumRequirement(self._r))
         is_default = not self._oracle.has_mixed_quorums and quorum.mode == "sloppy"
-        return self._is_backup and is_default and write.w >= quorum.w and not history.has_data_loss
+        if not self._is_backup:
+            return False
+        was_disturbed = any(at_s >= self._started_s for at_s, _ in self._world.nemesis.attempts)
+        if self._started_healthy and not was_disturbed and self._is_every_node_reachable():
+            return write.w >= quorum.w
+        holders = {name for dot in write.dots for name in history.versions[dot].holders}
+        lost_a_copy = history.has_data_loss and holders & self._oracle.destroyed
+        return is_default and write.w >= quorum.w and not lost_a_copy
+
+    def _is_every_node_reachable(self) -> bool:
+        """Return whether all nodes respond promptly, and none of them suspects a member."""
+        network, members = self._world.network, tuple(self._world.members())
+        if network.cut or network.quality or network.default_quality != PERFECT:
+            return False
+        return all(
+            host.node is not None
+            and not (host.paused or host.turn_s)
+            and len(host.node._liveness.filter_reachable(members)) == len(members)
+            for host in self._world.hosts.values()
+            if not host.retired
+        )
