@@ -128,6 +128,13 @@ def _next_step_when_pending(
     blockers = tuple(dict.fromkeys(_switch_blockers(current, reports, linearizable)))
     if not blockers:
         return NextStep(switch_reads(current))
+    blockers += tuple(
+        f"{name} is not responding, and its data must be streamed before it leaves"
+        for name, member in current.by_name.items()
+        if member.role == MemberRole.LEAVING
+        and not member.lost
+        and reports[name].silent_s >= STRAGGLER_TIMEOUT_S
+    )
     cancel_reason = _cancel_reason(current, reports)
     return NextStep(cancel_change(current) if cancel_reason else None, blockers, cancel_reason)
 

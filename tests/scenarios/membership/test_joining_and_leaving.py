@@ -9,7 +9,9 @@ from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, ChangesAnswer
 from kvctl_node.protocol.client_messages import ClientSetQuorum, Failed, PutDone
 from kvctl_node.protocol.peer_messages import PeerMessage, PingAck
+from kvctl_node.protocol.repair_messages import MerkleQuery
 from kvctl_node.topology.cluster_map import Phase
+from tests.scenarios.frames import write_to_one_replica
 from tests.scenarios.membership.test_rebalance import is_stable, newest_topology
 from tests.scenarios.repair.helpers import restart, wipe
 from tests.scenarios.responses import failure_kind, values
@@ -43,6 +45,38 @@ def test_force_removed_node_is_rejected_when_it_returns() -> None:
         records = cluster.node(name).parts.membership.gossip.members.values()
         assert uuid not in [record.storage_uuid for record in records]
     assert values(cluster.get("n1", "k", r=3)) == ["v"]
+
+
+@pytest.mark.parametrize("nodes", [2, 3, 4])
+def test_decommission_keeps_the_writes_that_only_the_leaving_node_has(nodes: int) -> None:
+    """Writes with W=1 whose hints have expired are in that state until the next repair."""
+    cluster = SimulatedCluster(nodes, r=1 if nodes == 2 else 2, partitions=16, timing=TIMING)
+    leaving, ring = f"n{nodes}", cluster.ring
+    candidates = (f"k{number}" for number in range(20))
+    keys = [key for key in candidates if leaving in ring.owners[ring.partition_of(key.encode())]]
+    cluster.tap = lambda sender, receiver, message: (
+        not (leaving in (sender, receiver) and isinstance(message, MerkleQuery))
+    )
+    cluster.run_for(1)
+    for key in keys:
+        write_to_one_replica(cluster, leaving, key, b"v")
+    cluster.change_members("n1", remove=(leaving,))
+    cluster.run_until(lambda: progress(cluster, leaving).may_stop, 10)
+    cluster.tap = None
+    assert cluster.run_until(lambda: progress(cluster, leaving).may_stop, 60)
+    cluster.kill(leaving)
+    assert [values(cluster.get("n1", key, r=nodes - 1)) for key in keys] == [["v"]] * len(keys)
+
+
+def test_decommission_waits_for_a_failed_leaving_node_until_it_is_declared_lost() -> None:
+    cluster = SimulatedCluster(4, partitions=16, timing=TIMING)
+    plan = cluster.change_members("n1", remove=("n4",))
+    cluster.kill("n4")
+    assert cluster.run_until(lambda: "n4" in " ".join(progress(cluster, "n1").waits), 20)
+    assert newest_topology(cluster, "n1").phase == Phase.PENDING
+    cluster.command("n1", LOST, names=("n4",))
+    assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch), 60)
+    assert "n4" not in progress(cluster, "n1").members
 
 
 def test_quorums_follow_cluster_growing_to_three_and_shrinking() -> None:

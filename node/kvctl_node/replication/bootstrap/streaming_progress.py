@@ -30,6 +30,6 @@ class StreamingProgress(msgspec.Struct, frozen=True):
         """Whether all hints and stray records have been handed off.
 
         The node's own former ranges need no check: reads switch only after the new replicas have
-        that data.
+        streamed them from this node.
         """
         return self.handoff.count == 0 and self.strays.is_clean

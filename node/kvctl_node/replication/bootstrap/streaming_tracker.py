@@ -37,6 +37,10 @@ replica.
 Replicas that stay must also catch up in some changes, such as when a replica set shrinks
 (`topology.placement.needs_full_catch_up`). They remain authoritative throughout.
 
+**A replica that is being decommissioned is always a source.** It may have the only copy of a write
+that used a smaller W. Other outgoing replicas hand off such records after the change, but this one
+is gone by then.
+
 **Linearizable keys** need more, regardless of R and W. After a data loss, the node votes again only
 once it has streamed from all other replicas (`replica.voting_rights`). In a membership change, it
 needs the replica that it replaces, or else a majority of the old replica set, which knows every
@@ -276,7 +280,9 @@ class BootstrapTracker:
             done = {
                 partition
                 for partition in self.streaming
-                if self._is_bootstrapped(partition) and self._may_take_over_votes(partition)
+                if self._is_bootstrapped(partition)
+                and self._has_streamed_leaving_replicas(partition)
+                and self._may_take_over_votes(partition)
             }
             self.streaming -= done
             self._authority.finish_bootstrap(done)
@@ -329,6 +335,12 @@ class BootstrapTracker:
         return self.has_enough_sources(
             partition, authoritative=authoritative, sources=self._sources
         )
+
+    def _has_streamed_leaving_replicas(self, partition: int) -> bool:
+        """Return whether this node has the data of each replica that is being decommissioned."""
+        ring = self._ring
+        leaving = ring.transitional.intersection(ring.map.owners[partition]) - ring.lost
+        return leaving <= self._sources.keys()
 
     def _may_take_over_votes(self, partition: int) -> bool:
         """Return whether this node knows enough to vote without the old replica set."""
