@@ -108,20 +108,21 @@ class CassandraMembers:
         """Return what a change would move. The sizes cover only the `kvctl` keyspace."""
         cluster = LocalCluster(self._directory, self._caller)
         keyspaces = user_keyspaces(cluster)
-        own = next((one.replication for one in keyspaces if one.name == KEYSPACE), {})
-        before, after = cluster.config, _config_after(cluster.config, wanted, own)
+        replications = {keyspace.name: keyspace.replication for keyspace in keyspaces}
+        replication = replications.get(KEYSPACE, {})
+        before, after = cluster.config, _config_after(cluster.config, wanted, replication)
         if not wanted.gives_up:
             check_decommission(keyspaces, [*map(before.node, wanted.leaving)], after.nodes)
         tokens = _tokens_with(cluster, wanted)
-        ends = [token for own in tokens.values() for token in own]
+        ends = [token for node_tokens in tokens.values() for token in node_tokens]
         pairs = zip(
-            replica_sets(before, tokens, ends, own),
-            replica_sets(after, tokens, ends, own),
+            replica_sets(before, tokens, ends, replication),
+            replica_sets(after, tokens, ends, replication),
             strict=True,
         )
         gains = [(size, len(new - old)) for (size, old), (_, new) in pairs]
         moved = sum(size * count for size, count in gains)
-        keys, size = estimate_size(cluster, own)
+        keys, size = estimate_size(cluster, replication)
         old_shares, new_shares = shares(before, tokens), shares(after, tokens)
         return PlanAnswer(
             version=wanted.plan_version(str(cluster.state.epoch)),

@@ -209,7 +209,9 @@ def _placement(cluster: LocalCluster, keyspaces: Sequence[Keyspace]) -> Placemen
     Raises `ClusterUnreachableError` if no node accepts clients.
     """
     serving_nodes(cluster)
-    placement = {one.name: range_replicas(cluster, one.replication) for one in keyspaces}
+    placement = {
+        keyspace.name: range_replicas(cluster, keyspace.replication) for keyspace in keyspaces
+    }
     return {name: ranges for name, ranges in placement.items() if len(ranges[0]) > 1}
 
 

@@ -46,7 +46,9 @@ def user_keyspaces(cluster: LocalCluster) -> list[Keyspace]:
 def known_keyspaces(cluster: LocalCluster, schema: Schema | None = None) -> list[Keyspace]:
     """Return the keyspaces in the nodes' logs and in `schema`, without contacting a node."""
     logs = {name: logged_keyspaces(cluster, name) for name in cluster.config.names}
-    entries = sorted((entry for log in logs.values() for entry in log), key=lambda one: one.at_ms)
+    entries = sorted(
+        (entry for log in logs.values() for entry in log), key=lambda entry: entry.at_ms
+    )
     current = {entry.name: _parse(entry.options) for entry in entries if entry.is_on_disk}
     created_ms: Mapping[str, int] = {}
     if schema is None:

@@ -94,7 +94,9 @@ def restore_schema(cluster: LocalCluster, statements: Sequence[Statement]) -> No
         ):
             apply_schema(session, [f"DROP {name}" for name in added])
             truncate_tables(session)
-            writes = [one for one in statements if one.keyword in (*_WRITES, "USE")]
+            writes = [
+                statement for statement in statements if statement.keyword in (*_WRITES, "USE")
+            ]
             _run(session, writes, [])
             return
         roots = [name for name in objects if name.startswith(_ROOTS)]
@@ -130,7 +132,9 @@ def _apply(
         _run(session, [*uses, *statements[done:]], completed)
     finally:
         ran = [*statements[:done], *completed[len(uses) :]]
-        applied = cluster.state.schema = AppliedSchema([_digest(one.text) for one in ran])
+        applied = cluster.state.schema = AppliedSchema(
+            [_digest(statement.text) for statement in ran]
+        )
         cluster.save()
         applied.objects, applied.is_exact = _describe(session), is_exact
         cluster.save()
