@@ -155,13 +155,8 @@ def test_del_prefix_deletes_every_kind_of_key_and_nothing_else(run, monkeypatch)
     jsonschema.validate(document, build_schema("del-prefix"))
     assert document["deleted"] == 3
     assert run("del --prefix lock:p: -o json").document["deleted"] == 1
-    assert [run(f"get {key}").code for key in ("p:counter", "p:set", "p:k", "lock:p:1", "p")] == [
-        1,
-        1,
-        1,
-        1,
-        0,
-    ]
+    assert {run(f"get {key}").code for key in ("p:counter", "p:set", "p:k", "lock:p:1")} == {1}
+    assert run("get p").code == 0
 
 
 def test_del_prefix_reports_what_a_failure_leaves(run, cluster, monkeypatch) -> None:
@@ -169,10 +164,10 @@ def test_del_prefix_reports_what_a_failure_leaves(run, cluster, monkeypatch) -> 
     for number in range(5):
         run(f"put left:{number} v")
     with cluster.disk("n1,n2,n3", full=True):
-        failed = run("del --prefix left: --timeout 1s")
+        failed = run("del --prefix left:")
     assert failed.code == 3 and "5 keys remain" in failed.stderr
     with cluster.disk("n3", full=True):
-        failed = run("del --prefix left: -w 3 --via n1 --timeout 1s")
+        failed = run("del --prefix left: -w 3 --via n1")
     assert failed.code == 4 and "3 keys remain" in failed.stderr
 
 

@@ -12,6 +12,7 @@ from kvctl import Cluster
 from kvctl.cluster.home import Home
 from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
+from kvctl.processes.polling import poll
 
 redis = pytest.importorskip("redis")
 pytest.importorskip("aiohttp")
@@ -30,7 +31,12 @@ class RedisApplication:
         self._client = redis.Redis(
             "127.0.0.1", cluster.gateway().port, socket_timeout=timeout_s, retry=no_retries
         )
-        self._client.ping()
+        for _ in poll(LONG_S, every_s=0):
+            with suppress(redis.TimeoutError):  # On a busy machine, the handshake exceeds SHORT_S.
+                self._client.ping()
+                break
+        else:
+            pytest.fail("the Redis gateway did not respond")
         self.put, self.get, self.close = self._client.set, self._client.get, self._client.close
 
 
@@ -178,18 +184,18 @@ def test_a_half_closed_http_connection_gets_its_delayed_response(cluster):
 
 
 @pytest.mark.parametrize("held_by", ["a delay", "paused nodes"])
-def test_an_unfinished_write_does_not_outlive_a_cluster_reset(cluster, held_by):
+def test_an_unfinished_write_does_not_outlive_a_cluster_reset(cluster, held_by, eventually):
     with ExitStack() as stack:
         idle = [kind(cluster, LONG_S) for kind in (RedisApplication, HttpApplication)]
         for app in idle:
             stack.callback(app.close)
-        if held_by == "a delay":
-            cluster.link("client>*", delay="12s")
-        else:
+        cluster.link("client>*", delay="12s" if held_by == "a delay" else "1ms")
+        if held_by == "paused nodes":
             cluster.pause(*cluster.nodes)
         sockets = [stack.enter_context(send_write(cluster, gateway)) for gateway in WRITES]
         if held_by == "paused nodes":
             cluster.kill(*cluster.nodes)  # The gateways now retry until the nodes are back.
+        eventually(lambda: cluster.faults()[0].hits == len(WRITES))  # Both writes have arrived.
         cluster.reset()
         for sock in sockets:
             with suppress(ConnectionResetError):

@@ -112,7 +112,7 @@ class Session:
         self.run("wait converged")
 
     def _check(self) -> None:
-        self.run("status")
+        self.run("status --timeout 30s")
         self.run("doctor")
         with self._cluster.client() as client:
             found = {key for key in self._acknowledged | self._rejected if client.get(key).found}

@@ -138,7 +138,7 @@ def test_a_student_solves_a_teachers_puzzle_and_the_download_passes_grading(
         await browser.call("Page.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
         await browser.open(f"{url}/manual/lab.html")
         await tab.shows("Open the lab in your browser")
-        await browser.evaluate("document.querySelector('p > a.btn').click()")
+        await browser.open(await browser.evaluate("document.querySelector('p > a.btn').href"))
         await tab.shows("no messages in flight")
         await tab.choose_file("puzzle", tmp_path / "hw1.lab")
         await tab.shows(f"[2J {MARKUP}")
