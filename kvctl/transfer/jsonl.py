@@ -128,6 +128,8 @@ def parse_record(line: bytes, ignored: set[str] | None = None) -> LoadedRecord:
             if _type_of(typed := decode_json(line, _typed_decoder)):
                 return _parse_versions(key, [typed])
             hint = "" if "value" in parse_fields(line) else _NO_VALUE_HINT
+            if hint and (typed.total, typed.elements) != (_NULL, _NULL):
+                hint = f'set `type` to "counter" or "set", {hint}'
             raise RefusedRecordError(key, "the record has no value", hint)
         expiry = () if record.expires_ms is None else _expiry_times(key, [record])
         return LoadedRecord(key, (_value_bytes(key, record),), expiry)

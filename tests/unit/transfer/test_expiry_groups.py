@@ -58,3 +58,10 @@ def test_record_that_contradicts_its_groups_is_rejected(edit):
     document = record_document(result_of(create_concurrently(1, 2, 3))) | edit
     with pytest.raises(InvalidRequestError, match="does not match"):
         parse_record(msgspec.json.encode(document))
+
+
+@pytest.mark.parametrize("fields", [{"type": "COUNTER", "total": 1}, {"elements": ["a"]}])
+def test_hint_for_a_missing_or_misspelled_type_names_the_field(fields):
+    with pytest.raises(InvalidRequestError) as caught:
+        parse_record(msgspec.json.encode({"key": "k", **fields}))
+    assert "`type`" in caught.value.hint
