@@ -288,6 +288,8 @@ class KvctlApp(App[None]):
 
     def on_resize(self) -> None:
         """Repaint with the columns and key hints that fit the new size."""
+        # A terminal that shrinks and grows back loses text, but Textual may see no change in size.
+        self.refresh()
         self.call_after_refresh(self.paint)
 
     def on_replay_bar_jumped(self) -> None:

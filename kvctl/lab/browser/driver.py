@@ -15,6 +15,8 @@ from textual.geometry import Size
 _MODES = "\x1b[?1049;1000;1003;1006;2004"
 """The alternate screen, mouse buttons and motion, SGR mouse reports, and bracketed paste."""
 _HIDE_CURSOR = "\x1b[?25l"
+_DISABLE_LINE_WRAP = "\x1b[?7l"
+"""A frame that was drawn before the terminal shrank must be clipped instead of wrapped."""
 _ESCAPE = "\x1b"
 
 
@@ -40,7 +42,7 @@ class PageDriver(Driver):
 
     def start_application_mode(self) -> None:
         self._accepts_input = True
-        self.write(f"{_MODES}h{_HIDE_CURSOR}")
+        self.write(f"{_MODES}h{_HIDE_CURSOR}{_DISABLE_LINE_WRAP}")
         self.resize(self._app.size)
 
     def disable_input(self) -> None:

@@ -226,3 +226,29 @@ def test_every_built_in_script_has_the_same_events_as_natively(browse: Browse, u
             assert json.loads(result) == json.loads(native["play"](text)), name
 
     browse(scenario)
+
+
+def test_the_screen_is_redrawn_if_the_window_shrinks_and_grows_back(
+    browse: Browse, url: str
+) -> None:
+    async def scenario(browser: Browser) -> None:
+        tab = LabTab(browser)
+        await tab.resize(1280, 720)
+        await browser.open(f"{url}/lab/")
+        await tab.shows("no messages in flight")
+        await tab.press(*"pcart apples", "Enter")
+        await tab.shows("> put cart apples")
+        # Deliver both sizes at once, as happens while the worker is busy with a long step.
+        await browser.evaluate(
+            """var held = [], post = Worker.prototype.postMessage;
+            Worker.prototype.postMessage = function (text) { held.push(post.bind(this, text)) }"""
+        )
+        for count, height in enumerate((150, 720), 1):
+            await tab.resize(1280, height)
+            await browser.until_true(f"held.length >= {count}")
+        await browser.evaluate("held.forEach(send => send())")
+        for text in ("LIVE", "> put cart apples", "9 lab"):
+            await tab.shows(text)
+        await browser.call("Emulation.clearDeviceMetricsOverride")
+
+    browse(scenario)
