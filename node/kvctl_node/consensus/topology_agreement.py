@@ -183,7 +183,7 @@ class ConsensusCoordinator:
         if self.requested is not None and transition_error(
             self.topology_log.newest, self.requested
         ):
-            self.requested = None  # another topology was decided first
+            self.requested = None  # an invalid transition must never be decided
         elif self.requested is not None:
             self._propose(self.requested, now)
         elif is_driver:

@@ -133,8 +133,6 @@ class RequestCoordinator(ABC):
 
     size = 1
     """The number of client requests that this coordinator represents."""
-    is_forwarded = False
-    """Whether another node coordinates the request, in which case a ring change does not end it."""
 
     def __init__(
         self, here: CoordinatingNode, origin: Origin, deadline_ms: int, now: Instant
@@ -178,8 +176,8 @@ class RequestCoordinator(ABC):
         """Respond with what is known so far, then either finish or set a later deadline."""
 
     @abstractmethod
-    def unfinished_requests(self) -> list[UnfinishedRequest]:
-        """Return the requests to restart after a ring change."""
+    def unfinished_requests(self) -> list[UnfinishedRequest] | None:
+        """Return the requests to restart after a ring change, or None to stay in flight."""
 
     def subject(self) -> RequestSubject | None:
         """Return the request's operation, key and replica plan, or None if it has no such plan."""

@@ -15,13 +15,7 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from kvctl_node.coordinator.base import (
-    CoordinatingNode,
-    Origin,
-    Reply,
-    RequestCoordinator,
-    UnfinishedRequest,
-)
+from kvctl_node.coordinator.base import CoordinatingNode, Origin, Reply, RequestCoordinator
 from kvctl_node.coordinator.errors import UNREACHABLE_HINT
 from kvctl_node.coordinator.linearizable.key_queues import lifetime_ms
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
@@ -39,7 +33,6 @@ _NOT_APPLIED: Final = (FailureKind.UNAVAILABLE, FailureKind.OVERLOADED)
 class ForwardedRequest(RequestCoordinator):
     """A request that has been forwarded and awaits the remote coordinator's response."""
 
-    is_forwarded = True
     is_operation = False
 
     def __init__(
@@ -133,5 +126,5 @@ class ForwardedRequest(RequestCoordinator):
             message = f"the read was forwarded to {self._target}, which did not respond"
             self.fail(FailureKind.UNAVAILABLE, message)
 
-    def unfinished_requests(self) -> list[UnfinishedRequest]:
-        return []
+    def unfinished_requests(self) -> None:
+        """Stay in flight, because the target restarts the request after a ring change."""

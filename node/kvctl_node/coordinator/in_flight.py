@@ -122,10 +122,13 @@ class RequestsInFlight:
                 self.step(request, now, request.on_deadline)
         forwarded = {}
         for request in self.coordinated.values():
-            if request.is_forwarded:
+            if request.answered:
+                continue
+            to_restart = request.unfinished_requests()
+            if to_restart is None:
                 forwarded[request.id] = request
-            elif not request.answered:
-                unfinished += request.unfinished_requests()
+            else:
+                unfinished += to_restart
                 request.done = True  # Stop its former batch from relaying replies to it.
         self.coordinated, self.unanswered = forwarded, len(forwarded)
         return unfinished

@@ -124,13 +124,10 @@ class Exchange:
 
     def on_tick(self, now: Instant) -> None:
         """Send the next request, or retry the last one, if it is due."""
-        if not self.finished:
-            self._runner.on_tick(now)
+        self._runner.on_tick(now)
 
     def on_reply(self, message: Any, now: Instant) -> None:
         """Handle a reply from the peer. Raise `ProtocolError` if it contains a malformed record."""
-        if self.finished:
-            return
         try:
             self._runner.on_response(self.plan.peer, message, now)
         except ProtocolError as error:
@@ -398,8 +395,12 @@ class Exchange:
             if len(responses) == len(requests):
                 return [responses[message.id] for message in requests]
             # Discard the received records, because their keys could be deleted and reaped before
-            # the last response arrives.
-            responses = {number: _without_records(message) for number, message in responses.items()}
+            # the last response arrives. Only key listings are requested several at a time.
+            responses = {
+                number: msgspec.structs.replace(message, copies=())
+                for number, message in responses.items()
+                if isinstance(message, MerkleKeysReply)
+            }
         raise _EndedEarlyError(f"{peer} is not responding")
 
     def _with_current_records(self, message: Q) -> Q:
@@ -417,12 +418,6 @@ class Exchange:
             if growth_bytes > REPAIR_BYTES_MAX:
                 raise _EndedEarlyError("the records outgrew their repair message")
         return msgspec.structs.replace(message, copies=tuple(copies))
-
-
-def _without_records(response: A) -> A:
-    if isinstance(response, MerkleKeysReply):
-        return msgspec.structs.replace(response, copies=())
-    return response
 
 
 def _chunks(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
