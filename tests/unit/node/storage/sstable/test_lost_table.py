@@ -238,7 +238,7 @@ def test_discard_does_not_apply_to_table_corrupted_later(tmp_path: Path) -> None
     lost.unlink()
     engine = open_engine(tmp_path)
     assert engine.wait_until_idle(30)
-    oldest.write_bytes(oldest.read_bytes().replace(b"old", b"odd", 1))
+    oldest.write_bytes(oldest.read_bytes().replace(b"old", b"odd"))
     assert not discard_corrupt(engine, {1})
     assert engine.stats().corrupt_sstables == (oldest.name, lost.name)
     assert discard_corrupt(engine, {1})
