@@ -81,3 +81,17 @@ def test_put_stops_waiting_for_a_reachable_replica_that_is_declared_lost():
     assert put.id not in cluster.replies
     cluster.command("n1", LOST, names=["n3"])
     assert failure_kind(cluster.await_reply(put.id, 1)) == FailureKind.INDETERMINATE
+
+
+def test_parked_put_is_rejected_at_its_deadline_and_never_applied():
+    cluster = PaxosCluster(1)
+    cluster.hold("n2", kind=(PingAck, MerkleQuery))
+    plan = cluster.change_members("n1", add=[cluster.add_host("n2")])
+    assert cluster.run_until(lambda: cluster.node("n1").parts.ring.moving)
+    put = cluster.put_request("plain", "v", timeout_s=0.2)
+    cluster.send("n1", put)
+    assert put.id not in cluster.replies
+    assert failure_kind(cluster.await_reply(put.id, 0.3)) == FailureKind.UNAVAILABLE
+    cluster.stop_holding()
+    assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch))
+    assert not any(cluster.primary_records("plain").values())

@@ -164,3 +164,13 @@ def test_response_from_a_removed_disk_does_not_make_a_member_reachable():
     assert not cluster.can_reach("n1", "n2")
     cluster.network.intercept = None
     assert cluster.run_until(lambda: cluster.can_reach("n1", "n2"), 3)
+
+
+def test_invalid_transition_is_never_proposed_and_blocks_no_later_change():
+    cluster = PaxosCluster(4)
+    declare_lost(cluster, "n4")
+    before = newest_topology(cluster, "n1")
+    cluster.command("n1", LOST, names=["n4"], new_disks={"n3": "only valid when forced"})
+    cluster.run_for(1)
+    assert newest_topology(cluster, "n1") == before
+    complete_change(cluster, remove=["n4"])

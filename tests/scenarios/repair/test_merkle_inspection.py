@@ -6,7 +6,16 @@ from kvctl.analysis.merkle_diff import TreeLevel, TreePosition, compare_children
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import MERKLE_HASHES, MERKLE_KEYS
-from tests.scenarios.repair.helpers import MANUAL_REPAIR_ONLY, admin, send_admin, store, version
+from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION, leaf_of
+from tests.scenarios.repair.helpers import (
+    MANUAL_REPAIR_ONLY,
+    admin,
+    corrupt_keys,
+    position_of,
+    send_admin,
+    store,
+    version,
+)
 from tests.scenarios.responses import failure_kind
 
 PAIR = ("n1", "n2")
@@ -77,3 +86,21 @@ def test_invalid_query_is_rejected_with_message(cluster, command, arguments):
 def test_unshared_parents_have_no_children(cluster):
     found = admin(cluster, "n1", "merkle_hashes", peer="n2", level=3, parents=[1 << 30])
     assert found == {"ready": True, "children": [], "hashes": ""}
+
+
+def test_inspecting_a_corrupt_range_fails_instead_of_omitting_keys(cluster):
+    cluster.put("n1", "k", "v", w=3)
+    leaf = position_of(cluster, "k")[0] * LEAVES_PER_PARTITION + leaf_of(b"k")
+    corrupt_keys(cluster, "n1", "k")
+    assert (
+        "cannot read range"
+        in send_admin(cluster, "n1", "merkle_keys", peer="n2", leaf=leaf).message
+    )
+    cluster.node("n1").parts.replica.merkle.invalidate(position_of(cluster, "k")[0])
+    assert not admin(cluster, "n1", "merkle_hashes", peer="n2", level=0, parents=[])["ready"]
+
+
+def test_comparing_a_range_that_the_nodes_do_not_share_starts_no_exchange(cluster):
+    reply = send_admin(cluster, "n1", "merkle", peer="n2", partition=cluster.config.partitions)
+    assert "not both replicas" in reply.message
+    assert not admin(cluster, "n1", "repair_status")["pairs"]

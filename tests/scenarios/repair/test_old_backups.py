@@ -20,6 +20,7 @@ from tests.scenarios.repair.helpers import (
     restart,
     restore_earlier_generation,
     store,
+    watch,
     wipe,
 )
 from tests.scenarios.repair.test_tombstone_gc import GRACE_S, make_gc_cluster
@@ -330,5 +331,20 @@ def test_stale_disks_of_all_founders_do_not_form_separate_cluster(founders: int)
     assert isinstance(cluster.get("n1", "k"), Failed)
     cluster.heal()
     assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch), 60)
+    await_healthy(cluster)
+    assert values(cluster.get("n1", "k")) == ["new"]
+
+
+def test_scrub_keeps_a_record_that_is_overwritten_while_its_witness_responds():
+    cluster = make_gc_cluster(2)
+    cluster.put("n1", "k", "old")
+    old = decode_object(cluster.primary_records("k")["n2"])
+    images = backup_disks(cluster, "n2")
+    delete_and_reap(cluster, "k")
+    answers = watch(cluster, ScreenAnswer)
+    restore_disks(cluster, images)
+    assert cluster.run_until(lambda: any(answer.forgotten == (True,) for *_, answer in answers))
+    new, _ = put_version(old, b"new", actor="n9#1", seen=old.context, stamp_ms=cluster.wall_ms)
+    store(cluster, "n2", "k", encode_object(new))
     await_healthy(cluster)
     assert values(cluster.get("n1", "k")) == ["new"]

@@ -136,3 +136,15 @@ def test_node_without_other_replicas_discards_nothing():
     assert node_events(cluster, "n2", "quarantine_kept")
     assert isinstance(cluster.get("n1", own_keys[0]), Failed), "unreadable is not absent"
     assert values(cluster.get("n1", own_keys[3])) == ["v"]
+
+
+def test_table_is_kept_until_its_corrupt_ranges_are_known(cluster, monkeypatch):
+    [key] = write_keys(cluster, 1)
+    with monkeypatch.context() as patch:
+        patch.setattr(cluster.hosts["n2"].storage, "corrupt_partitions", lambda: None)
+        corrupt_keys(cluster, "n2", key)
+        cluster.run_for(2)
+        assert node_events(cluster, "n2", "table_quarantined")
+        assert not node_events(cluster, "n2", "table_given_up")
+    assert cluster.run_until(lambda: is_healed(cluster, "n2"))
+    assert values(cluster.get("n2", key, r=3)) == ["v"]

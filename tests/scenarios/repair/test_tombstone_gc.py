@@ -227,3 +227,14 @@ def test_reap_order_drops_only_old_unchanged_tombstones():
     responses = watch(cluster, ReapDone)
     inject(cluster, "n1", "n2", order)
     assert [response.dropped for _, _, response in responses] == [(True, False, False, False)]
+
+
+def test_order_does_not_reap_a_clock_without_versions():
+    cluster = make_gc_cluster(2)
+    store(cluster, "n2", "k", encode_object(replace(decode_object(version(b"v")), siblings=())))
+    cluster.run_for(GRACE_S)
+    keys = ((b"k", digest_at(cluster, "n2", "k")),)
+    replies = watch(cluster, ReapDone)
+    inject(cluster, "n1", "n2", ReapOrder(1, keys, cluster.wall_ms + 1000))
+    assert replies == [("n2", "n1", ReapDone(1, (False,)))]
+    assert cluster.primary_records("k")["n2"] is not None

@@ -8,8 +8,8 @@ import pytest
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
-from kvctl_node.protocol.peer_messages import PingAck
-from tests.scenarios.repair.helpers import events, restart
+from kvctl_node.protocol.peer_messages import Forward, PingAck, ReplicaRefused
+from tests.scenarios.repair.helpers import events, inject, restart, watch
 from tests.scenarios.responses import failure_kind, values
 
 DAY_MS = 24 * 60 * 60 * 1000
@@ -214,3 +214,18 @@ def test_one_wrong_clock_does_not_stop_a_minority_that_starts_alone():
     cluster.run_for(6)
     disputed = [cluster.node(name).snapshot(cluster.now).clock_disputed for name in NODES]
     assert disputed == [True, False, False]
+
+
+def test_node_with_a_disputed_clock_rejects_a_forwarded_put(cluster):
+    for name in NODES:
+        cluster.kill(name)
+    step_clock(cluster, "n1", DAY_MS)
+    cluster.start("n1")
+    cluster.start("n2")
+    cluster.run_for(3)
+    rejections = watch(cluster, ReplicaRefused)
+    put = cluster.put_request("k", "v", kind=PutKind.BLIND, w=1)
+    inject(cluster, "n1", "n2", Forward(1, put, cluster.node("n2").identity.generation))
+    [(_, _, rejection)] = rejections
+    assert rejection.kind == FailureKind.UNAVAILABLE and "clock" in rejection.reason
+    assert not any(cluster.primary_records("k").values())

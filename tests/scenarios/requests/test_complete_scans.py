@@ -131,3 +131,11 @@ def test_level_each_fails_only_while_a_whole_write_quorum_is_unreachable():
     cluster.isolate(["n4", "n5", "n6"])
     cluster.run_for(6)
     assert keys(cluster.scan("n1", r=2, complete=True)) == [b"k"]
+
+
+def test_level_local_tolerates_one_unreachable_node_in_each_data_center():
+    cluster = SimulatedCluster(config=replace(SimulatedCluster(dc="aaabbb").config, level="local"))
+    expect_reply(cluster.put("n6", "k", "v"), PutDone)
+    cluster.kill("n3")
+    cluster.kill("n6")
+    assert keys(cluster.scan("n1", r=4, complete=True)) == [b"k"]

@@ -216,3 +216,12 @@ def test_overwrite_error_names_missing_read_quorum():
     reply = cluster.put("n1", "k", "new")
     assert failure_kind(reply) == FailureKind.INDETERMINATE
     assert "2 of R=3 required replicas reported their versions" in reply.message
+
+
+def test_superseded_overwrite_with_w_1_is_indeterminate_if_no_replica_responds_again():
+    cluster, overwrite = overwrite_between_rounds(w=1)
+    cluster.tap = lambda _, __, message: not isinstance(message, ReplicaPut)
+    cluster.send("n3", cluster.put_request("k", "successor", client=2))
+    reply = cluster.await_reply(overwrite.id)
+    assert failure_kind(reply) == FailureKind.INDETERMINATE
+    assert "could not be replaced" in reply.message

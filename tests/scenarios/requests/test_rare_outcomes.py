@@ -151,3 +151,9 @@ def test_token_with_an_undecodable_context_stores_nothing():
     reply = cluster.put("n1", "plain", "v", kind=PutKind.CONTEXT, context=token)
     assert failure_kind(reply) == FailureKind.WRONG_CONTEXT
     assert not any(cluster.primary_records("plain").values())
+
+
+def test_invalid_default_quorum_is_rejected_and_the_old_one_stays(cluster):
+    cluster.set_quorum(1, 4, "sloppy")
+    assert {failure_kind(reply) for reply in cluster.replies.values()} == {FailureKind.INVALID}
+    assert cluster.describe("n1").quorum == cluster.config.quorum

@@ -195,3 +195,12 @@ def test_counter_expires_as_a_whole_and_starts_again(cluster):
     assert update(cluster, "n2", by=2).result == b"7"
     cluster.run_for(1)
     assert update(cluster, "n3", by=1).result == b"1"
+
+
+def test_update_is_rejected_if_the_disk_fills_up_during_its_read(cluster):
+    request = cluster.put_request("k", "", kind=PutKind.UPDATE)
+    cluster.send("n1", ClientUpdate(**asdict(request), by=5))
+    cluster.hosts["n1"].storage.full = True
+    assert failure_kind(cluster.await_reply(request.id)) == FailureKind.OVERLOADED
+    cluster.hosts["n1"].storage.full = False
+    assert update(cluster, "n1", by=1).result == b"1"

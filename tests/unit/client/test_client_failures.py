@@ -13,6 +13,7 @@ import pytest
 import zmq
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from kvctl.client import request_loop, routing
 from kvctl.client.operations import PUT
@@ -30,6 +31,7 @@ from kvctl_node.protocol.client_messages import (
     ClientPut,
     ClientReply,
     ClientRequest,
+    Description,
     Failed,
     ScanDone,
 )
@@ -423,3 +425,36 @@ def test_scan_fails_if_a_page_does_not_advance(cluster: ScriptedCluster) -> None
     cluster.store.page = lambda request: ScanDone(request.id, (), request.partition, request.key)
     with pytest.raises(ProtocolError, match="did not advance"):
         list(cluster.client().scan())
+
+
+def test_node_that_describes_an_undecodable_ring_still_serves_requests(cluster) -> None:
+    def garble(replies):
+        return [replace(r, ring=b"\xc1") if isinstance(r, Description) else r for r in replies]
+
+    for node in cluster.nodes.values():
+        node.pack = garble
+    with cluster.client().batch() as batch:
+        batch.put("k", "v")
+    assert b"k" in cluster.store.objects
+
+
+def test_frame_with_several_responses_of_the_wrong_type_fails_over(cluster) -> None:
+    first = cluster.replicas_for(b"k")[0]
+    client = cluster.client()
+    client.describe(via=first.name)
+    first.script(lambda request: ScanDone(request.id, (), -1, b""))
+    first.pack = lambda replies: replies * 2
+    with client.batch() as batch:
+        put = batch.put("k", "v")
+    assert len(first.requests) == 1
+    assert put.result().coordinator != first.name
+
+
+def test_client_follows_a_node_to_the_endpoint_in_the_topology(cluster) -> None:
+    client, moved = cluster.client(), cluster.nodes["n3"]
+    moved.stop()
+    moved.port = 0
+    moved.start()
+    with client.batch() as batch:
+        put = batch.put("k", "v", via="n3")
+    assert put.result().coordinator == "n3"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvctl.client.request import Page, ScanCursor
-from kvctl.client.scans import PageReader, Scan, ScanGaps
+from kvctl.client.scans import OTHER_COORDINATORS_MAX, PageReader, Scan, ScanGaps
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import OverloadedError, UnavailableError
@@ -64,3 +64,18 @@ def test_an_overloaded_node_fails_a_partial_scan_instead_of_lowering_its_quorum(
 
     with pytest.raises(OverloadedError):
         scan(read_page)
+
+
+def test_a_partial_scan_tries_only_a_few_of_many_unreachable_coordinators() -> None:
+    down, tried = tuple(f"n{number}" for number in range(2, 12)), []
+
+    def read_page(cursor: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
+        if via is not None:
+            tried.append(via)
+        if via is not None or not partial:
+            raise UnavailableError("no quorum")
+        return Page([(b"key", b"")], None, (1,), ("n1",), down)
+
+    keys, gaps = scan(read_page)
+    assert (keys, len(tried)) == ([b"key"], OTHER_COORDINATORS_MAX)
+    assert str(gaps).endswith(f"(n1 cannot reach {', '.join(down)})")
