@@ -7,7 +7,13 @@ from kvctl_node.causality.backup_restore import BackupObject, encode_backup_obje
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import GossipDigest, ReplicaPut
-from kvctl_node.protocol.repair_messages import HandoffPut, MerkleQuery, RepairKeys
+from kvctl_node.protocol.repair_messages import (
+    HandoffPut,
+    MerkleKeysReply,
+    MerkleQuery,
+    RepairKeys,
+    RepairKeysReply,
+)
 from tests.scenarios.frames import send_batch, write_to_one_replica
 from tests.scenarios.repair.helpers import (
     admin,
@@ -81,6 +87,28 @@ def test_repair_does_not_resend_a_version_that_was_pruned_in_the_meantime():
     assert cluster.now.wall_ms < sent[-1].deadline_ms
     cluster.tap = lambda *_: True
     inject(cluster, "n1", "n3", sent[-1])
+    assert current_values(cluster) == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [(MerkleKeysReply, b"old"), (RepairKeysReply, b"old" * 1000)],
+    ids=["listing", "repair"],
+)
+def test_repair_ignores_a_late_reply_whose_version_was_pruned_in_the_meantime(kind, value):
+    cluster = make_cluster()
+    write_to_one_replica(cluster, "n1", "k", value)
+    replies = []
+    cluster.tap = lambda _, __, message: not isinstance(message, kind) or replies.append(message)
+    admin(cluster, "n3", "repair", peers=["n1"])
+    assert cluster.run_until(lambda: replies)
+    assert replies[0].copies
+    load(cluster, LIMIT + 2, via="n1")
+    cluster.run_for(5.5)
+    put(cluster, "n2", None)
+    assert not clock(cluster, "n3").covers("n1#1", 1)
+    cluster.tap = lambda *_: True
+    inject(cluster, "n1", "n3", replies[0])
     assert current_values(cluster) == []
 
 

@@ -17,6 +17,7 @@ because of a write in flight are equal by the second comparison.
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
@@ -360,8 +361,9 @@ class Exchange:
         """Send rate-limited requests, retrying lost ones, and return the responses in order."""
         peer, rate, runner = self.plan.peer, self._context.rate, self._runner
         responses: dict[int, A] = {}
-        timeout_ms = self._context.config.timing.replica_timeout_ms
-        stale_s = runner.now.monotonic_s + timeout_ms / 1000
+        timing = self._context.config.timing
+        stale_s = runner.now.monotonic_s + timing.replica_timeout_ms / 1000
+        expires_s = math.inf
         for _ in range(ATTEMPTS_MAX):
             while runner.now.monotonic_s < rate.next_allowed_s:
                 yield rate.next_allowed_s
@@ -370,7 +372,9 @@ class Exchange:
             sent_s = runner.now.monotonic_s
             if sent_s >= stale_s:
                 requests = [self._with_current_records(message) for message in requests]
-            deadline_ms = runner.now.wall_ms + timeout_ms
+            # Attempts share their IDs, so a response can be as old as the first attempt.
+            expires_s = min(expires_s, sent_s + timing.message_lifetime_s)
+            deadline_ms = runner.now.wall_ms + timing.replica_timeout_ms
             pending: list[Q] = [
                 msgspec.structs.replace(message, deadline_ms=deadline_ms)
                 for message in requests
@@ -392,6 +396,8 @@ class Exchange:
                 size_bytes=size_bytes,
                 waited_s=runner.now.monotonic_s - sent_s,
             )
+            if runner.now.monotonic_s >= expires_s and any(map(_has_records, responses.values())):
+                raise _EndedEarlyError(f"{peer} responded too late")
             if len(responses) == len(requests):
                 return [responses[message.id] for message in requests]
             # Discard the received records, because their keys could be deleted and reaped before
@@ -418,6 +424,10 @@ class Exchange:
             if growth_bytes > REPAIR_BYTES_MAX:
                 raise _EndedEarlyError("the records outgrew their repair message")
         return msgspec.structs.replace(message, copies=tuple(copies))
+
+
+def _has_records(response: object) -> bool:
+    return isinstance(response, MerkleKeysReply | RepairKeysReply) and bool(response.copies)
 
 
 def _chunks(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
