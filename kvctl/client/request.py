@@ -178,6 +178,8 @@ class Pending(msgspec.Struct, eq=False):
     """Whether the key is linearizable."""
     quorum_name: Quorum | None = None
     """The name from which R or W was computed, such as "all"."""
+    quorum_before: int = 0
+    """R or W before it was lowered for the current node, or 0 if it was not lowered."""
 
     @property
     def overwrites(self) -> bool:
@@ -208,9 +210,16 @@ class Pending(msgspec.Struct, eq=False):
         field = "w" if self.writes else "r"
         if self.quorum_name is None or getattr(self.request, field) <= n:
             return False
+        self.quorum_before = self.quorum_before or getattr(self.request, field)
         size = quorum_size(self.quorum_name, n)
         self.request = msgspec.structs.replace(self.request, **{field: size})
         return True
+
+    def restore_quorum(self) -> None:
+        """Undo `lower_quorum`, because the node that reported a smaller N may be outdated."""
+        field = "w" if self.writes else "r"
+        self.request = msgspec.structs.replace(self.request, **{field: self.quorum_before})
+        self.quorum_before = 0
 
     def wait(self) -> None:
         """Block until the request is done. A failure is stored in `error` instead of raised.

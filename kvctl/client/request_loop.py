@@ -352,9 +352,11 @@ class RequestLoop:
         if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:
             return  # This responds to an earlier attempt.
         if failed.n and pending.quorum_name is not None:  # N has shrunk since the last refresh.
-            if pending.lower_quorum(failed.n):
+            connection = self.router.current_connection(pending)
+            if connection is not None and pending.lower_quorum(failed.n):
                 self._dequeue(pending)
-                self._assign(pending, now)
+                pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
+                connection.unsent.append(pending)
             return
         self._dequeue(pending)  # The rejection of an earlier attempt may have requeued it.
         if failed.kind == FailureKind.NOT_OWNER:
@@ -441,6 +443,8 @@ class RequestLoop:
             self._on_no_node(pending, now)
             return
         pending.node = connection.name
+        if pending.quorum_before:
+            pending.restore_quorum()
         pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
         connection.unsent.append(pending)
 

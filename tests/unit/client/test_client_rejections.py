@@ -78,6 +78,26 @@ def test_only_a_named_quorum_is_lowered_after_the_replication_factor_shrinks(
     assert seen == 3 * sent
 
 
+def test_quorum_that_was_lowered_for_an_outdated_node_is_restored_on_failover(
+    cluster: ScriptedCluster,
+) -> None:
+    rejections = [(FailureKind.INVALID, 2), (FailureKind.UNAVAILABLE, 0), (FailureKind.INVALID, 0)]
+    seen = []
+
+    def reject(request: ClientRequest) -> Failed:
+        if not isinstance(request, ClientPut):
+            return Failed(request.id, FailureKind.INVALID, "")
+        seen.append(request.w)
+        kind, n = rejections.pop(0)
+        return Failed(request.id, kind, "", n=n)
+
+    for node in cluster.nodes.values():
+        node.on_request = reject
+    with pytest.raises(InvalidRequestError):
+        cluster.client().put("k", "v", w="all")
+    assert seen == [3, 2, 3]
+
+
 def test_request_fails_after_every_node_rejects_it_once(
     cluster: ScriptedCluster,
 ) -> None:
