@@ -31,15 +31,19 @@ def next_placement(
     goal: ReplicaPlacement,
     lost: frozenset[str] = frozenset(),
     dc_by_node: Mapping[str, str] = SINGLE_DC,
+    *,
+    may_keep_lost: bool = False,
 ) -> ReplicaPlacement:
     """Return the placement after the next change, which is `goal` if one change reaches it.
 
     Every change brings each affected replica set closer to the goal, so repeated calls reach any
     goal. All `lost` replicas are replaced in a single change, because they block writes and their
-    replacements do not.
+    replacements do not. `may_keep_lost` gives the placement of releases before 0.6.0, which could
+    drop a live replica first.
     """
+    drop_first = frozenset[str]() if may_keep_lost else lost
     if not dc_by_node:
-        return _step_toward(old, goal, lost)
+        return _step_toward(old, goal, lost, drop_first)
     parts, goal_parts = split_by_dc(old, dc_by_node), split_by_dc(goal, dc_by_node)
     differing = [
         name for name, part in parts.items() if part.rows != goal_parts.get(name, part).rows
@@ -47,14 +51,14 @@ def next_placement(
     if differing:
         # Start with a data center that has lost disks, because it may lack a quorum.
         dc = min(differing, key=lambda name: lost.isdisjoint(parts[name].owners()))
-        parts[dc] = _step_toward(parts[dc], goal_parts[dc], lost)
+        parts[dc] = _step_toward(parts[dc], goal_parts[dc], lost, drop_first)
     n = sum(part.n for part in parts.values())
     r, w = (goal.r, goal.w) if n == goal.n else (majority(n), majority(n))
     return join_dcs(parts.values(), r, w)
 
 
 def _step_toward(
-    old: ReplicaPlacement, goal: ReplicaPlacement, lost: frozenset[str]
+    old: ReplicaPlacement, goal: ReplicaPlacement, lost: frozenset[str], drop_first: frozenset[str]
 ) -> ReplicaPlacement:
     n = goal.n
     # A single change can always add one replica.
@@ -64,7 +68,7 @@ def _step_toward(
     rows = []
     for before, target in zip(old.rows, goal.rows, strict=True):
         incoming_max = max(max_incoming_replicas(n, w), len(lost.intersection(before)))
-        rows.append(_step_replica_set(before, target, lost, n=n, incoming_max=incoming_max))
+        rows.append(_step_replica_set(before, target, drop_first, n=n, incoming_max=incoming_max))
     return ReplicaPlacement(r, w, tuple(rows))
 
 

@@ -31,7 +31,13 @@ FORCED_EPOCH_GAP: Final = 1 << 20
 """The epoch jump of a forced topology, far larger than any cluster reaches through consensus."""
 
 
-def begin_change(current: ClusterMap, goal: Goal, joiners: Iterable[RingNode] = ()) -> ClusterMap:
+def begin_change(
+    current: ClusterMap,
+    goal: Goal,
+    joiners: Iterable[RingNode] = (),
+    *,
+    may_keep_lost: bool = False,
+) -> ClusterMap:
     """Start the first or next change toward `goal` (STABLE → PENDING).
 
     `joiners` are the nodes in the goal that are not members yet, and they begin to bootstrap.
@@ -40,7 +46,7 @@ def begin_change(current: ClusterMap, goal: Goal, joiners: Iterable[RingNode] = 
     epoch, joiners = current.epoch + 1, tuple(joiners)
     old = _with_weakest_quorums(current.old, goal.placement)
     dc_by_node = {**current.dc_by_node, **{node.name: node.dc for node in joiners if node.dc}}
-    new = next_placement(old, goal.placement, current.lost, dc_by_node)
+    new = next_placement(old, goal.placement, current.lost, dc_by_node, may_keep_lost=may_keep_lost)
     staying = new.owners() | {server.name for server in goal.servers}
     members = [
         member if member.name in staying else structs.replace(member, role=MemberRole.LEAVING)
@@ -174,6 +180,8 @@ def _successors(current: ClusterMap, proposed: ClusterMap) -> Iterator[ClusterMa
             is_allowed = all(member.uuid not in current.removed for member in joiners)
             if is_allowed and goal is not None and current.goal in (None, goal):
                 yield begin_change(current, goal, joiners)
+                # Paxos must be able to decide a step that was accepted before an upgrade.
+                yield begin_change(current, goal, joiners, may_keep_lost=True)
         case Phase.PENDING, Phase.SWITCHED:
             yield switch_reads(current)
         case Phase.SWITCHED, Phase.STABLE:
