@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
@@ -19,6 +20,7 @@ from kvctl.cluster.membership.progress import (
     changes_document,
     is_partway,
     newest_response,
+    straggler_notes,
 )
 from kvctl.cluster.membership.propose import (
     INDETERMINATE_ERRORS,
@@ -26,7 +28,7 @@ from kvctl.cluster.membership.propose import (
     begin_change,
     plan_change,
 )
-from kvctl.cluster.membership.restore_votes import admit_new_disks, await_new_disks
+from kvctl.cluster.membership.restore_votes import Responses, admit_new_disks, await_new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.process_registry import ChangeRecord, ClusterRun
 from kvctl.engine.caller import Caller
@@ -58,6 +60,8 @@ REMOTE_DC_TIMEOUT_S = 3.0
 
 A partitioned data center learns of the change when it reconnects.
 """
+STRAGGLER_NOTE_S = 5.0
+"""How long a member can lag behind a change before it is reported."""
 
 _PARTWAY_HINT = "run `kvctl node cancel` to finish the rollback"
 
@@ -209,6 +213,7 @@ class Members:
     ) -> Iterator[ChangesDocument]:
         stable_s: float | None = None
         before: dict[str, float] = {}
+        notes_due_s: dict[str, float] = {}
         with self._cluster.admin() as nodes:
             dcs = affected_dcs(nodes, change.request())
             for _ in self._cluster.poll(
@@ -221,6 +226,7 @@ class Members:
                 yield document
                 if not plan.alters:
                     return
+                notes_due_s = _report_stragglers(self._cluster, responses, notes_due_s)
                 if document.epoch > plan.epoch and document.phase == "stable":
                     stable_s = stable_s or self._cluster.monotonic()
                     behind = {nodes.dcs[blocker.node] for blocker in document.blocked_by}
@@ -302,6 +308,19 @@ class Members:
     carry_out = execute
     leave_going = detach
     see_through = wait_and_finalize
+
+
+def _report_stragglers(
+    cluster: Deployment, responses: Responses, due_s: dict[str, float]
+) -> dict[str, float]:
+    """Report each member that keeps lagging, once. Return when each current note is due."""
+    now_s = cluster.monotonic()
+    due_s = {note: due_s.get(note, now_s + STRAGGLER_NOTE_S) for note in straggler_notes(responses)}
+    for note in due_s:
+        if now_s >= due_s[note]:
+            cluster.notify(note)
+            due_s[note] = math.inf
+    return due_s
 
 
 def _await_cleanup(cluster: LockedDeployment, names: Sequence[str], timeout_s: float) -> None:

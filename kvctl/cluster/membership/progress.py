@@ -47,6 +47,18 @@ def are_voting(responses: Mapping[str, ChangesAnswer]) -> bool:
     return any(response.voting and response.epoch == epoch for response in responses.values())
 
 
+def straggler_notes(responses: Mapping[str, ChangesAnswer]) -> Iterator[str]:
+    """Yield a note for each member that has not reported the newest topology of a change."""
+    newest = responses[best_informed(responses)[0]]
+    for name in sorted(newest.members.keys() - newest.lost):
+        if name not in responses:
+            yield f"{name} is not responding; run `kvctl status` to see why"
+        elif responses[name].epoch < newest.epoch:
+            yield (
+                f"{name} has not received the new topology; if it is partitioned, run `kvctl heal`"
+            )
+
+
 def changes_document(
     responses: Mapping[str, ChangesAnswer], names: Sequence[str]
 ) -> ChangesDocument:

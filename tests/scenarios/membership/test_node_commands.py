@@ -7,11 +7,13 @@ import pytest
 from kvctl.cluster.membership.lost_nodes import declare_lost
 from kvctl.cluster.membership.restore_votes import force_admission
 from kvctl.engine.change_request import bootstrap_request, decommission_request
-from kvctl.errors import TakenBackError
+from kvctl.errors import TakenBackError, WaitTimeoutError
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
 from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.consensus_messages import MapAccepted
 from kvctl_node.protocol.repair_messages import MerkleQuery
+from kvctl_node.topology import next_change
 from kvctl_node.topology.transitions import FORCED_EPOCH_GAP
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.simulation.operator.deployment import SimulatedDeployment, SimulatedMembers
@@ -101,6 +103,39 @@ def test_lost_node_that_no_quorum_can_readmit_rejoins_by_force(up):
     force_admission(members._cluster)
     assert cluster.run_until(lambda: cluster.may_vote("n3"))
     assert cluster.read("n3") == b"v"
+
+
+def test_step_that_was_accepted_before_an_upgrade_can_still_be_decided(monkeypatch):
+    cluster, step = SimulatedCluster(5, partitions=8), next_change._step_replica_set
+    with Driver(cluster, 0) as driver:
+        members = SimulatedMembers(SimulatedDeployment(driver))
+        declare_lost(members._cluster, ["n5"], timeout_s=30)
+        cluster.tap = lambda _, __, message: not isinstance(message, MapAccepted)
+        with monkeypatch.context() as old_release, pytest.raises(WaitTimeoutError):
+            old_release.setattr(
+                next_change,
+                "_step_replica_set",
+                lambda old, goal, _, **limits: step(old, goal, frozenset(), **limits),
+            )
+            members.begin(decommission_request(members.config, ["n4", "n5"]), timeout_s=1)
+        cluster.tap = lambda *_: True
+        members.wait_and_finalize(timeout_s=60)
+    assert members.config.names == ("n1", "n2", "n3")
+
+
+def test_change_names_the_isolated_node_that_it_waits_for(up):
+    cluster, members = up(5)
+    change, notes = bootstrap_request(members.config), []
+    plan = members.begin(change)
+    members._cluster.on_message = notes.append
+    cluster.isolate(["n3"])
+    with pytest.raises(WaitTimeoutError):
+        list(members.follow(change, plan, timeout_s=20))
+    [note] = notes
+    assert "n3" in note and "`kvctl heal`" in note
+    cluster.heal()
+    list(members.follow(change, plan, timeout_s=20))
+    assert notes == [note]
 
 
 def test_joining_node_can_be_force_removed(up):
