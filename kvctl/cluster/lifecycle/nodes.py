@@ -63,7 +63,12 @@ def start_nodes(
             return tuple(started)
         try:
             snapshots = wait_until_ready(
-                state.directory, state.config, processes, names, timeout_s=timeout_s
+                state.directory,
+                state.config,
+                processes,
+                names,
+                timeout_s=timeout_s,
+                warn=state.caller.warn,
             )
         except NodeStartError:
             # A node that was just killed may have appeared to be running, so start it too.

@@ -106,6 +106,18 @@ def admission_coordinator(responses: Responses) -> str:
     return "" if newest.in_doubt or can_decide(voters(newest), can_vote) else name
 
 
+def stranded_nodes(responses: Responses) -> list[str]:
+    """Return the nodes that cannot confirm the topology until another voter responds.
+
+    A node with a new or restored disk needs a quorum of intact voters, or else all the voters.
+    """
+    newest = responses[best_informed(responses)[0]]
+    intact = responses.keys() - new_disks(responses, newest).keys()
+    if responses.keys() >= set(voters(newest)) or can_decide(voters(newest), intact):
+        return []
+    return [name for name, response in responses.items() if response.in_doubt]
+
+
 def voters(known: ChangesAnswer) -> list[str]:
     """Return the members that vote on the next topology, sorted by name."""
     return [

@@ -8,10 +8,13 @@ the process exits during the wait, its own error message is raised.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
-from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots
+from kvctl.cluster.membership.restore_votes import stranded_nodes
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.processes.spawn import read_exit_reason
+from kvctl.engine.caller import ignore_message
 from kvctl.engine.reports import JOINING, LEAVING
 from kvctl.errors import NodeStartError, PortTakenError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
@@ -19,6 +22,7 @@ from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_sta
 from kvctl.processes.polling import poll
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import EXIT_PORT_TAKEN
+from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.protocol.status import NodeSnapshot
 
 _REQUEST_TIMEOUT_S = 0.25
@@ -37,10 +41,12 @@ def wait_until_ready(
     awaited: Iterable[str],
     *,
     timeout_s: float,
+    warn: Callable[[str], None] = ignore_message,
 ) -> Snapshots:
     """Wait until the awaited nodes are serving and linked to all other running nodes.
 
-    This also waits until rebuilds have progressed enough for every read to reach its quorum.
+    This also waits until rebuilds have progressed enough for every read to reach its quorum. A
+    node that needs stopped nodes to become ready is not waited for, and is reported to `warn`.
 
     `processes` contains all running nodes, including the awaited ones. Other nodes are ignored if
     they are paused or unresponsive. Returns the last snapshots. Raises `NodeStartError` if an
@@ -50,34 +56,40 @@ def wait_until_ready(
     # Do not shorten the last round, because busy nodes would then appear unresponsive.
     round_s = max(_REQUEST_TIMEOUT_S, _TIMEOUT_PER_NODE_S * len(awaited_names))
     round_s = min(round_s, max(0.01, timeout_s))
-    with AdminConnections(config, directory.keys) as connections:
+    with AdminClient(directory, config) as nodes:
         for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
             running = _running(directory, processes, awaited_names)
-            snapshots = connections.query_status(running, timeout_s=round_s)
-            missing = check_readiness(awaited_names, processes, snapshots)
+            snapshots = nodes.connections.query_status(running, timeout_s=round_s)
+            # Until the first membership change, a node takes its ring from the configuration.
+            stranded = _stranded(nodes, processes, snapshots) if config.members_changed else []
+            missing = check_readiness(awaited_names, processes, snapshots, stranded)
             missing = missing or check_read_quorums(config, snapshots)
             if not missing:
+                if stranded:
+                    warn(_stranded_warning(stranded, nodes.unresponsive(processes)))
                 return snapshots
     raise WaitTimeoutError(
         f"cluster {config.name!r} was not ready within {timeout_s:g} s: {missing}",
-        hint=_timeout_hint(config, processes, snapshots),
+        hint="run `kvctl status`, `kvctl doctor` and `kvctl logs` for details, or `kvctl faults` "
+        "to check for injected faults",
     )
 
 
-def _timeout_hint(
-    config: ClusterConfig, processes: Mapping[str, ProcessIdentity], snapshots: Snapshots
-) -> str:
-    """Name the stopped nodes if a wiped node may need them to learn the current topology."""
-    stopped = " ".join(node.name for node in config.nodes if node.name not in processes)
-    rebuilding = any(snapshot.rebuilding for snapshot in snapshots.values())
-    if stopped and rebuilding and config.members_changed:
-        return (
-            f"a rebuilding node may be waiting for a stopped one; run `kvctl start {stopped}`, or "
-            f"`kvctl node rm {stopped} --lost --force` if the failure is permanent"
-        )
+def _stranded(nodes: AdminClient, processes: Collection[str], snapshots: Snapshots) -> list[str]:
+    """Return the running nodes that cannot become ready while the others are stopped."""
+    is_rebuilding = any(snapshot.rebuilding for snapshot in snapshots.values())
+    if not is_rebuilding or not nodes.unresponsive(processes):
+        return []
+    responses = nodes.broadcast(CHANGES, snapshots)
+    return stranded_nodes(responses) if len(responses) == len(processes) else []
+
+
+def _stranded_warning(stranded: Iterable[str], stopped: Iterable[str]) -> str:
+    names = " ".join(stopped)
     return (
-        "run `kvctl status`, `kvctl doctor` and `kvctl logs` for details, or `kvctl faults` "
-        "to check for injected faults"
+        f"{', '.join(stranded)} cannot serve requests until more nodes confirm the topology; run "
+        f"`kvctl start {names}`, or `kvctl node rm {names} --lost --force` if the failure is "
+        "permanent"
     )
 
 
@@ -104,11 +116,14 @@ def start_failure(directory: ClusterDirectory, name: str, nonce: str = "") -> No
 
 
 def check_readiness(
-    awaited: Iterable[str], processes: Mapping[str, ProcessIdentity], snapshots: Snapshots
+    awaited: Iterable[str],
+    processes: Mapping[str, ProcessIdentity],
+    snapshots: Snapshots,
+    stranded: Collection[str] = (),
 ) -> str:
     """Return the reason that the awaited nodes are not ready, or "" if they are.
 
-    Links are not required for a node that has left or never joined, even if its process is running.
+    Links are not required for a node that is `stranded`, has left or never joined.
     """
     awaited_names = list(awaited)
     for name in awaited_names:
@@ -117,7 +132,7 @@ def check_readiness(
             return f"{name} is not responding"
         if snapshot.nonce != processes[name].nonce:
             return f"an unexpected process is responding as {name}"
-    members = _members(snapshots)
+    members = [name for name in _members(snapshots) if name not in stranded]
     for node in members:
         for peer in members:
             if node == peer or (node not in awaited_names and peer not in awaited_names):

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from kvctl.cluster.monitoring import admin_client
 from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.processes import readiness
 from kvctl.cluster.processes.readiness import check_read_quorums, check_readiness, start_failure
@@ -17,6 +19,7 @@ from kvctl.processes import polling
 from kvctl.processes.discovery import ProcessIdentity
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EXIT_FILE
+from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot, TransportSnapshot
 
 NAMES = ("n1", "n2", "n3")
@@ -141,6 +144,9 @@ class BusyNodes:
         self.sleep(min(timeout_s, 0.2))
         return {name: snapshot(name) for name in names} if timeout_s >= 0.2 else {}
 
+    def close(self) -> None:
+        pass
+
     def monotonic(self) -> float:
         return self.now
 
@@ -153,7 +159,7 @@ def test_slow_node_is_not_reported_as_unresponsive_on_timeout(
 ) -> None:
     busy = BusyNodes()
     monkeypatch.setattr(polling, "time", busy)
-    monkeypatch.setattr(readiness, "AdminConnections", lambda *_: nullcontext(busy))
+    monkeypatch.setattr(admin_client, "AdminConnections", lambda *_: busy)
     monkeypatch.setattr(readiness, "_running", lambda *_: NAMES)
     config = ClusterConfig(tuple(map(NodeSpec, NAMES)))
     with pytest.raises(WaitTimeoutError, match="within 1 s: n1 cannot reach n2"):
@@ -162,18 +168,27 @@ def test_slow_node_is_not_reported_as_unresponsive_on_timeout(
         )
 
 
-def test_timeout_names_the_stopped_node_that_a_wiped_node_needs(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize(("size", "is_stranded"), [(3, True), (5, False)])
+def test_wiped_node_is_waited_for_unless_it_needs_a_stopped_node(
+    monkeypatch: pytest.MonkeyPatch, size: int, is_stranded: bool
 ) -> None:
-    nodes = BusyNodes()
-    snapshots = {name: snapshot(name) for name in ("n1", "n3")}
+    disks = {f"n{index}": f"disk {index}" for index in range(1, size + 1)}
+    snapshots = {name: snapshot(name) for name in disks if name != "n2"}
     snapshots["n1"].rebuilding = "its disk was wiped"
-    running = {name: PROCESSES[name] for name in snapshots}
+    running = {name: ProcessIdentity(1, 0.0, f"nonce of {name}") for name in snapshots}
+    response = partial(ChangesAnswer, epoch=4, phase="stable", pending=False, members=disks)
+    responses = {name: response(uuid=disks[name]) for name in running}
+    responses["n1"] = response(uuid="new", in_doubt=True)
+    nodes = BusyNodes()
     monkeypatch.setattr(nodes, "query_status", lambda *_, **__: snapshots)
     monkeypatch.setattr(polling, "time", nodes)
-    monkeypatch.setattr(readiness, "AdminConnections", lambda *_: nullcontext(nodes))
+    monkeypatch.setattr(admin_client, "AdminConnections", lambda *_: nodes)
+    monkeypatch.setattr(admin_client.AdminClient, "broadcast", lambda *_: responses)
     monkeypatch.setattr(readiness, "_running", lambda *_: list(running))
-    config = ClusterConfig(tuple(map(NodeSpec, NAMES)), members_changed=True)
-    with pytest.raises(WaitTimeoutError) as raised:
-        readiness.wait_until_ready(cluster_directory("shop"), config, running, ["n1"], timeout_s=1)
-    assert "`kvctl start n2`" in raised.value.hint
+    config = ClusterConfig(tuple(map(NodeSpec, disks)), members_changed=True)
+    warnings: list[str] = []
+    with nullcontext() if is_stranded else pytest.raises(WaitTimeoutError):
+        readiness.wait_until_ready(
+            cluster_directory("shop"), config, running, ["n1"], timeout_s=1, warn=warnings.append
+        )
+    assert any("`kvctl start n2`" in warning for warning in warnings) == is_stranded
