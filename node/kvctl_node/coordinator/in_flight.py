@@ -117,9 +117,10 @@ class RequestsInFlight:
         them. Forwarded requests stay in the table.
         """
         unfinished: list[UnfinishedRequest] = []
-        for request in list(self.coordinated.values()):
-            if request.answered:  # This may detach batched requests, which are handled below.
-                self.step(request, now, request.on_deadline)
+        for _ in range(2):  # The second pass finishes the requests that batches have just detached.
+            for request in list(self.coordinated.values()):
+                if request.answered:
+                    self.step(request, now, request.on_deadline)
         forwarded = {}
         for request in self.coordinated.values():
             if request.answered:

@@ -1,17 +1,25 @@
 """Requests that a ring change interrupts, and rebalances that a restart interrupts."""
 
+import pytest
+
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import CANCEL, LOST
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.consensus_messages import MapMessage
-from kvctl_node.protocol.peer_messages import PingAck, ReplicaGets, ReplicaPutAck
+from kvctl_node.protocol.peer_messages import (
+    PingAck,
+    ReplicaGets,
+    ReplicaPut,
+    ReplicaPutAck,
+    ReplicaPuts,
+)
 from kvctl_node.protocol.repair_messages import MerkleQuery
-from tests.scenarios.frames import KEYS, gets
+from tests.scenarios.frames import KEYS, gets, puts, send_batch
 from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.membership.rebalance_schedules import KEY, RangeMove
 from tests.scenarios.membership.test_rebalance import is_stable
-from tests.scenarios.repair.helpers import fill, restart
+from tests.scenarios.repair.helpers import fill, records_on_all_nodes, restart
 from tests.scenarios.responses import failure_kind, values
 
 
@@ -95,3 +103,13 @@ def test_parked_put_is_rejected_at_its_deadline_and_never_applied():
     cluster.stop_holding()
     assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch))
     assert not any(cluster.primary_records("plain").values())
+
+
+@pytest.mark.parametrize("keys", [KEYS[:1], KEYS], ids=["one put", "batch"])
+def test_ring_change_stores_hints_for_acknowledged_puts_that_a_replica_missed(keys):
+    cluster = PaxosCluster(linearizable=())
+    cluster.hold(receiver="n3", kind=(ReplicaPut, ReplicaPuts))
+    assert {type(reply) for reply in send_batch(cluster, *puts(cluster, *keys))} == {PutDone}
+    cluster.change_members("n1", add=[cluster.add_host("n4")])
+    assert cluster.run_until(lambda: cluster.node("n1").parts.ring.moving, 1)
+    assert all(records_on_all_nodes(cluster, key)[0].hints for key in keys)
