@@ -172,5 +172,6 @@ def test_invalid_transition_is_never_proposed_and_blocks_no_later_change():
     before = newest_topology(cluster, "n1")
     cluster.command("n1", LOST, names=["n4"], new_disks={"n3": "only valid when forced"})
     cluster.run_for(1)
+    assert not cluster.command("n1", CHANGES).voting
     assert newest_topology(cluster, "n1") == before
     complete_change(cluster, remove=["n4"])

@@ -3,14 +3,22 @@
 import pytest
 
 from kvctl_node.errors import FailureKind
+from kvctl_node.protocol.client_messages import PutKind
 from kvctl_node.protocol.peer_messages import ReplicaPut
-from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut, HomeCopies, RepairKeys
+from kvctl_node.protocol.repair_messages import (
+    HandoffAck,
+    HandoffPut,
+    HomeCopies,
+    MerkleQuery,
+    RepairKeys,
+)
 from kvctl_node.replication.anti_entropy import exchange
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.membership.test_rebalance import is_stable
 from tests.scenarios.repair.helpers import (
     admin,
     await_exchange,
+    compare,
     corrupt_keys,
     cut_off,
     events,
@@ -19,6 +27,7 @@ from tests.scenarios.repair.helpers import (
     position_of,
     repair,
     replicas_agree,
+    restart,
     store,
     version,
 )
@@ -115,3 +124,29 @@ def test_paused_hints_stay_queued_until_delivery_is_resumed():
     assert [queue["target"] for queue in admin(cluster, fallback, "handoff")["queues"]] == [target]
     admin(cluster, fallback, "hints_hold", held=False)
     assert cluster.run_until(lambda: replicas_agree(cluster, "plain"))
+
+
+def test_conflict_is_listed_while_one_replica_rebuilds_its_corrupt_record():
+    cluster = PaxosCluster()
+    for value in ("one", "two"):
+        cluster.put("n1", "plain", value, kind=PutKind.BLIND, w=3)
+    cluster.hold(kind=MerkleQuery)
+    restart(cluster, "n2")
+    corrupt_keys(cluster, "n2", "plain")
+    assert cluster.node("n2").parts.replica.conflicts.counts_by_replica_set(cluster.ring) == {
+        "n1 n2 n3": 1
+    }
+    assert cluster.run_until(lambda: events(cluster, "table_given_up"))
+    assert [key for key, _ in cluster.scan("n2", conflicts_only=True).entries] == [b"plain"]
+
+
+def test_range_known_to_be_corrupt_differs_until_its_own_node_repairs_it():
+    cluster = PaxosCluster()
+    cluster.put("n1", "plain", "v", w=3)
+    cluster.kill("n3")  # n2 then keeps its corrupt table.
+    corrupt_keys(cluster, "n2", "plain")
+    assert cluster.run_until(lambda: cluster.node("n2").parts.replica.merkle.corrupt)
+    partition, _ = position_of(cluster, "plain")
+    assert compare(cluster, "n1", "n2", partition=partition)["keys_differing"] == 1
+    assert repair(cluster, "n2", "n1")["keys_repaired"] == 1
+    assert replicas_agree(cluster, "plain")

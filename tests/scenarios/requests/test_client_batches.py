@@ -4,9 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client import Client, connection
-from kvctl.sim.client_links import StreamFault
+from kvctl.sim.client_links import SimulatedChannel, StreamFault
 from kvctl.sim.driver import Driver
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.client_messages import ClientPut
 from tests.scenarios.frames import KEYS
 
 
@@ -53,3 +54,18 @@ def test_batch_that_exceeds_both_frame_limits_stores_every_key(driver, cluster, 
 def test_client_in_an_unknown_data_center_is_rejected(driver):
     with pytest.raises(InvalidRequestError, match="data center"):
         driver.client("app", dc="west")
+
+
+def test_put_whose_send_blocks_is_sent_once_the_channel_is_writable(driver, monkeypatch):
+    client, received = driver.client("app"), []
+    with client.batch() as batch:
+        batch.get("k", via="n1").wait()
+        driver.links.on_request = lambda _, __, request: received.append(type(request))
+        driver.links.faults["n1", "app"] = StreamFault(delay_s=0.1)
+        slow = batch.get("k", via="n1")
+        batch.get("k", via="n2").wait()
+        with monkeypatch.context() as patch:
+            patch.setattr(SimulatedChannel, "send", lambda *_: False)
+            put = batch.put("k", "v", via="n1")
+            slow.wait()
+    assert put.error is None and received.count(ClientPut) == 1

@@ -458,3 +458,21 @@ def test_client_follows_a_node_to_the_endpoint_in_the_topology(cluster) -> None:
     with client.batch() as batch:
         put = batch.put("k", "v", via="n3")
     assert put.result().coordinator == "n3"
+
+
+def test_second_rejection_of_a_quorum_that_was_already_lowered_is_ignored(cluster) -> None:
+    node = cluster.nodes["n1"]
+    node.script(
+        lambda put: Failed(put.id, FailureKind.INVALID, "", n=2) if put.w > 2 else node.respond(put)
+    )
+    node.pack = lambda replies: replies * 2
+    cluster.client().put("k", "v", w="all", via="n1")
+    assert [put.w for put in node.requests] == [3, 2]
+
+
+def test_batch_completes_when_the_caller_runs_its_turns(cluster) -> None:
+    reader, writer = socket.socketpair()
+    with reader, writer, cluster.client().batch() as batch:
+        put = batch.put("k", "v")
+        wait_until(lambda: batch.turn(reader.fileno()) or put.done, "the put is done")
+        assert b"k" in cluster.store.objects
