@@ -9,6 +9,7 @@ shifts when the clock is set.
 
 from __future__ import annotations
 
+import io
 import os
 import signal
 from collections.abc import Iterable, Mapping, Sequence
@@ -219,7 +220,7 @@ def kill_processes(identities: Sequence[ProcessIdentity]) -> None:
 def find_nodes() -> list[NodeProcess]:
     """Return all node processes on this host that the user can inspect, from any cluster."""
     found = []
-    for pid, arguments in command_lines():
+    for pid, arguments in command_lines(NODE_MODULE):
         options = module_options(arguments, NODE_MODULE)
         if {"--directory", "--name", "--nonce"} <= options.keys():
             identity = ProcessIdentity(pid, start_time_s(pid), options["--nonce"])
@@ -265,7 +266,7 @@ def find_background_processes(directory: Path, flag: str = "--nonce") -> list[Pr
 def background_arguments(directory: Path) -> dict[ProcessIdentity, list[str]]:
     """Return the command-line arguments of each of a cluster's background processes."""
     found = {}
-    for pid, arguments in command_lines():
+    for pid, arguments in command_lines(DEFERRED_MODULE):
         options = module_options(arguments, DEFERRED_MODULE)
         path = options.get("--directory")
         if path and "--nonce" in options and Path(path).resolve() == directory.resolve():
@@ -274,13 +275,25 @@ def background_arguments(directory: Path) -> dict[ProcessIdentity, list[str]]:
     return found
 
 
-def command_lines() -> Iterable[tuple[int, list[str]]]:
-    """Yield the pid and arguments of every process. Zombies have no arguments."""
-    for process in psutil.process_iter():
+def command_lines(marker: str = "") -> Iterable[tuple[int, list[str]]]:
+    """Yield the pid and arguments of every process. Zombies have no arguments.
+
+    Processes whose command line lacks `marker` may be skipped, which is several times faster.
+    """
+    for pid in psutil.pids():
         try:
-            yield process.pid, process_arguments(process)
+            if _may_contain(pid, marker):
+                yield pid, process_arguments(psutil.Process(pid))
         except psutil.Error:
             continue  # the process has exited, or belongs to another user
+
+
+def _may_contain(pid: int, marker: str) -> bool:
+    try:
+        with io.FileIO(f"/proc/{pid}/cmdline") as file:
+            return marker.encode() in file.readall()
+    except OSError:
+        return True  # There may be no `/proc`, so leave the decision to psutil.
 
 
 def module_options(arguments: Sequence[str], module: str) -> dict[str, str]:

@@ -83,7 +83,7 @@ def find_processes(directory: ClusterDirectory | None = None) -> list[ClusterPro
     """Return the processes of one cluster, or of all clusters on this host."""
     wanted = directory and directory.path.resolve()
     found = []
-    for pid, arguments in command_lines():
+    for pid, arguments in command_lines(DIRECTORY_TAG):
         tags = arguments[1:3]
         if (
             len(tags) == 2
