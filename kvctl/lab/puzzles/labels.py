@@ -78,8 +78,8 @@ def check_prose(text: str, previous: Comment | None) -> None:
 def intended_rule_label(text: str) -> str:
     """Return the label of a malformed rule such as `not allowed cut`, or `TASK` for prose."""
     match = _LOOSE_RULE.fullmatch(text)
-    label = _closest_label(match[1]) if match and resembles_rules(match[2]) else TASK
-    return label if label in RULE_LABELS else TASK
+    label = _closest_label(match[1]) if match else TASK
+    return label if match and label in RULE_LABELS and resembles_rules(match[2]) else TASK
 
 
 def _intended_text_label(text: str, previous: Comment) -> str:
