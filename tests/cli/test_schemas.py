@@ -130,10 +130,16 @@ def test_schema_rejects_extra_missing_and_invalid_fields() -> None:
 
 
 def test_every_schema_is_valid_and_printable(kvctl: Command) -> None:
+    checked: list[object] = []
     for name in SCHEMAS:
         printed = kvctl("schema", name)
         assert printed.document == json.loads(json.dumps(build_schema(name)))
-        jsonschema.Draft202012Validator.check_schema(printed.document)
+        # Schemas share most of their definitions, so check each definition once.
+        new = {
+            key: value for key, value in printed.document["$defs"].items() if value not in checked
+        }
+        jsonschema.Draft202012Validator.check_schema(printed.document | {"$defs": new})
+        checked += new.values()
     assert build_schema("node changes") == build_schema("node-changes"), "command names also work"
     rejected = kvctl("schema", "moons")
     assert rejected.code == 2 and "status" in rejected.stderr

@@ -117,10 +117,11 @@ def test_solution_is_printed_with_its_explanation(kvctl: Command) -> None:
 
 
 def test_find_prints_a_runnable_script(kvctl: Command) -> None:
-    found = kvctl("lab", "find", "siblings(cart) > 1")
+    command = ("lab", "find", "siblings(cart) > 1", "--seed", "2")  # This seed succeeds early.
+    found = kvctl(*command)
     assert found.text.endswith("expect siblings(cart) > 1\n")
     assert kvctl("lab", "--script", "-", stdin=found.stdout).code == 0
-    document = kvctl("lab", "find", "siblings(cart) > 1", "-o", "json").document
+    document = kvctl(*command, "-o", "json").document
     assert document["script"] == found.text
 
 

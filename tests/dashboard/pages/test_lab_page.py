@@ -17,7 +17,6 @@ from kvctl.lab.steps.settings import parse_settings
 from kvctl.lab.tui.app import LabApp
 from kvctl.lab.tui.diagram import SequenceDiagram
 from kvctl.lab.tui.lookups import LabLookups
-from kvctl.lab.tui.page import MESSAGES_SHOWN
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 
 
@@ -138,13 +137,18 @@ def test_first_undo_after_opening_replays_no_steps(monkeypatch: pytest.MonkeyPat
     assert (run.cluster.steps, repeated) == (2, [])
 
 
-def test_message_list_is_capped_and_the_filter_finds_the_rest() -> None:
+def test_message_list_is_capped_and_the_filter_finds_the_rest(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    shown = 20
+    monkeypatch.setattr("kvctl.lab.tui.page.MESSAGES_SHOWN", shown)
+
     async def scenario(lab: Dashboard, run: Run) -> None:
-        for number in range(MESSAGES_SHOWN):
+        for number in range(shown):
             run.take(f"put key{number} v --via n1")
         lab.app.interpreter.run("put last v --via n1")
         await lab.press("end", "d")
-        assert f"{2 * MESSAGES_SHOWN + 2} total" in " ".join(lab.text.split())
+        assert f"{2 * shown + 2} total" in " ".join(lab.text.split())
         assert "no message selected" in lab.notice
         await lab.press("slash")
         await lab.type("last")

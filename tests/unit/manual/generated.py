@@ -153,6 +153,12 @@ def _field_rows(struct: type, names: dict[type, str] | None) -> list[tuple[str, 
     return rows
 
 
+@functools.cache
+def _json_structs() -> frozenset[type]:
+    return frozenset(find_structs(_SCHEMA_NAMES))
+
+
+@functools.cache
 def _json_object(struct: type) -> JsonObject:
     section = _SCHEMA_NAMES.get(struct, struct.__name__)
     fields = [
@@ -160,7 +166,7 @@ def _json_object(struct: type) -> JsonObject:
         for name, kind, description in _field_rows(struct, _JSON_TYPES)
     ]
     forms = SCHEMAS.get(section, (struct,))
-    described = set(find_structs(_SCHEMA_NAMES))
+    described = _json_structs()
     candidates = [*forms[: forms.index(struct)], *(c for c in struct.__mro__[1:] if c in described)]
     bases = (base for base in map(_json_object, candidates) if set(base.fields) & set(fields))
     return JsonObject(section, struct_description(struct), fields, next(bases, None))
@@ -169,7 +175,7 @@ def _json_object(struct: type) -> JsonObject:
 @functools.cache
 def _json_objects() -> dict[type, JsonObject]:
     """Return the documents, and then the nested objects except the sections of the settings."""
-    nested = set(find_structs(_SCHEMA_NAMES)) - _SCHEMA_NAMES.keys()
+    nested = _json_structs() - _SCHEMA_NAMES.keys()
     nested -= {getattr(config, f"{name.capitalize()}Config") for name in _TUNING_SECTIONS}
     structs = [struct for _, forms in sorted(SCHEMAS.items()) for struct in forms]
     structs += sorted(nested, key=lambda struct: struct.__name__)
