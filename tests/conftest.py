@@ -9,7 +9,9 @@ recompile the package and pytest would recompile the tests, so the variable is r
 
 Hypothesis deadlines are disabled because they measure the host rather than the code. Property tests
 use the same examples in every run. `--hypothesis-profile search` tries more examples, chosen at
-random; add any failure that it finds as an `@example`.
+random; add any failure that it finds as an `@example`. Only that profile lets Hypothesis draw
+constants from the project's source: each worker would parse every module to find them, and the
+examples would depend on which modules earlier tests had imported.
 
 `pytest -m quick` is meant to run after every change. It collects only `QUICK_FOLDERS`, skips tests
 marked as slow, and tries fewer examples per property.
@@ -27,6 +29,7 @@ from unittest import mock
 
 import pytest
 from hypothesis import settings
+from hypothesis.internal.conjecture import providers
 
 import kvctl
 from tests.support.leaked_processes import FailOnLeakedProcesses
@@ -40,6 +43,7 @@ sys.dont_write_bytecode = False
 settings.register_profile("search", deadline=None, derandomize=False, max_examples=500)
 settings.register_profile("steady", deadline=None, derandomize=True, max_examples=50)
 settings.load_profile("steady")
+settings.register_profile("long", settings())
 settings.register_profile("quick", settings(), max_examples=10, stateful_step_count=10)
 gc.disable()  # re-enabled after collection
 
@@ -63,7 +67,11 @@ def pytest_configure(config: pytest.Config) -> None:
     config.option.loadscopereorder = False
     if not hasattr(config, "workerinput"):
         config.pluginmanager.register(FailOnLeakedProcesses())
-    if not config.option.long:
+    if config.getoption("hypothesis_profile", None) != "search":
+        providers.is_local_module_file = lambda _: False
+    if config.option.long:
+        settings.load_profile("long")
+    else:
         config.pluginmanager.register(LeaveOutLongTests())
     if config.option.markexpr == QUICK:
         settings.load_profile(QUICK)

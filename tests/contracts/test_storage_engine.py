@@ -11,6 +11,7 @@ from kvctl_node.errors import CorruptRecordError, StorageFullError
 from kvctl_node.ports import Position, Record, StorageEngine, StoredEntry
 from kvctl_node.storage.engine import SqliteStorageEngine
 from tests.contracts.disks import PARTITIONS, Disk, MemoryDisk, SqliteDisk, record
+from tests.support.long_tests import example_count
 from tests.support.placing import place_keys
 
 START = Position(0, b"")
@@ -257,7 +258,7 @@ class SqliteStorageMachine(StorageMachine):
 TestMemoryStorageMachine = MemoryStorageMachine.TestCase
 TestSqliteStorageMachine = pytest.mark.slow(SqliteStorageMachine.TestCase)
 TestMemoryStorageMachine.settings = TestSqliteStorageMachine.settings = settings(
-    max_examples=40,
+    max_examples=example_count(15, long=40),
     stateful_step_count=30,
     deadline=None,
     derandomize=True,

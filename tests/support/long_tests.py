@@ -6,6 +6,7 @@ Without it, those tests are deselected and the summary lists their files.
 from collections import Counter
 
 import pytest
+from hypothesis import settings
 
 _OUTPUT_KEY = "left_out"
 
@@ -13,6 +14,11 @@ _OUTPUT_KEY = "left_out"
 def sizes(default: int, *, long: int) -> list[object]:
     """Return the parameters of a search that runs at full size only with `--long`."""
     return [default, pytest.param(long, marks=pytest.mark.long)]
+
+
+def example_count(default: int, *, long: int) -> int:
+    """Return `max_examples` for a costly property. The `search` profile also uses the full size."""
+    return long if settings.get_current_profile_name() in ("long", "search") else default
 
 
 class LeaveOutLongTests:

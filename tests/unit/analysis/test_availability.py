@@ -24,6 +24,7 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.preference_list import assign_slots
+from tests.support.long_tests import example_count
 from tests.support.placing import first_ring
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
 
@@ -73,7 +74,7 @@ def reference_availability(
 
 
 @pytest.mark.slow
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=example_count(30, long=80), deadline=None)
 @given(rings(), st.data())
 def test_outlook_matches_slot_assignment_per_side_and_overall(
     ring: PartitionMap, data: st.DataObject

@@ -22,6 +22,7 @@ from kvctl_node.causality.dvvset import (
     put_version,
     replace_version,
 )
+from tests.support.long_tests import example_count
 
 ACTORS = ("x#1", "y#1", "z#1")
 
@@ -128,7 +129,9 @@ class Replicas(RuleBasedStateMachine):
             assert compute_digest(content) == compute_digest(encode_object(decode_object(content)))
 
 
-Replicas.TestCase.settings = settings(max_examples=60, stateful_step_count=30, deadline=None)
+Replicas.TestCase.settings = settings(
+    max_examples=example_count(20, long=60), stateful_step_count=30, deadline=None
+)
 test_replicas_satisfy_dvvset_properties = pytest.mark.slow(Replicas.TestCase)
 
 

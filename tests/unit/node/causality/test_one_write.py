@@ -26,6 +26,7 @@ from kvctl_node.causality.idempotency import (
     IdempotencyLog,
     IdempotencyRecord,
 )
+from tests.support.long_tests import example_count
 
 NODES = ("x#1", "y#1", "z#1")
 NO_LIMIT = 10_000
@@ -216,7 +217,7 @@ class RetryingClients(RuleBasedStateMachine):
 
 
 RetryingClients.TestCase.settings = settings(
-    max_examples=150, stateful_step_count=25, deadline=None
+    max_examples=example_count(40, long=150), stateful_step_count=25, deadline=None
 )
 test_retried_request_acts_as_one_write = pytest.mark.slow(RetryingClients.TestCase)
 

@@ -33,7 +33,7 @@ from kvctl_node.protocol.codec import (
 )
 from kvctl_node.protocol.peer_frames import decode_peer_frame, decode_requests
 from kvctl_node.protocol.peer_messages import PeerFrame, Ping, ReplicaPutAck
-from tests.support.long_tests import sizes
+from tests.support.long_tests import example_count, sizes
 
 Decode = Callable[[bytes], object]
 Kind = type[msgspec.Struct]
@@ -101,7 +101,7 @@ def encode_as_peer(messages: list) -> bytes:
     "kind", [*REQUESTS, *REPLIES, *PEER_MESSAGES], ids=lambda kind: kind.__name__
 )
 def test_every_message_type_round_trips(kind: Kind) -> None:
-    @settings(max_examples=15)
+    @settings(max_examples=example_count(6, long=15))
     @given(strategy_for(kind))
     def check(message: object) -> None:
         if kind in REQUESTS:

@@ -14,6 +14,7 @@ from kvctl_node.replication.anti_entropy.key_listing import list_keys
 from kvctl_node.replication.anti_entropy.merkle_pair import PairTree
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.ring.partitioner import leaf_of, partition_of
+from tests.support.long_tests import example_count
 from tests.support.placing import place_keys
 
 PARTITIONS = 8
@@ -80,7 +81,7 @@ STEPS = st.lists(
 
 
 @pytest.mark.slow
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=example_count(50, long=200), deadline=None)
 @given(STEPS)
 def test_tree_matches_recomputation_after_writes_during_rebuilds(steps) -> None:
     disk = Disk(partitions=2)

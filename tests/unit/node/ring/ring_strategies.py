@@ -11,8 +11,11 @@ from hypothesis import strategies as st
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import ReplicaSet
 from kvctl_node.ring.quota import compute_quotas
+from tests.support.long_tests import example_count
 
-PROPERTY_SETTINGS = settings(max_examples=80, deadline=None, derandomize=True)
+PROPERTY_SETTINGS = settings(
+    max_examples=example_count(25, long=80), deadline=None, derandomize=True
+)
 
 capacities = st.sampled_from([0.01, 0.3, 0.5, 1.0, 1.0, 1.0, 2.0, 3.7, 8.0, 1000.0])
 zones = st.sampled_from(["", "", "a", "b", "c", "d"])
