@@ -38,7 +38,7 @@ def test_the_options_reach_only_cassandra_clusters(tmp_path: Path) -> None:
     (tmp_path / "pytest.ini").write_text(INI)
     (tmp_path / "tests").mkdir()
     (tmp_path / "tests" / "test_it.py").write_text(TEST)
-    command = [sys.executable, "-m", "pytest", "--kvctl-set", "b=option"]
+    command = [sys.executable, "-m", "pytest", "-pno:hypothesispytest", "--kvctl-set", "b=option"]
     result = subprocess.run(
         command, cwd=tmp_path / "tests", capture_output=True, text=True, check=False
     )

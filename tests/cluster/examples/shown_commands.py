@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -54,6 +55,7 @@ _CLUSTER_CREATING_COMMANDS = ("kvctl up", "kvctl check", "kvctl run")
 _TERMINAL_VARIABLES = ("COLUMNS", "LINES", "TERM")
 _INTERRUPT = "^C"
 _INTERRUPTED_EXIT_CODE = 130
+_SIMPLE_COMMAND = re.compile(r"kvctl (?:[\w :=,./%-]|'[^']*')*")
 _PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)
 _LAB = re.compile(r"`(\w+\.lab)`:\n\n```lab\n(.*?)```", re.DOTALL)
 _TOML = re.compile(r"```toml\n(.*?)```", re.DOTALL)
@@ -146,11 +148,11 @@ class Reader:
             options for prefix, options in _EXTRA_OPTIONS.items() if line.startswith(prefix)
         )
         with Terminal(
-            [line],
+            [],
             columns=COLUMNS,
             rows=ROWS,
             environment=self.environment,
-            program=("bash", "-o", "pipefail", "-c"),
+            program=_program(line),
             folder=self._folder,
         ) as terminal:
             is_interrupted = True
@@ -172,6 +174,13 @@ class Reader:
         for shown, actual in self._ports.items():
             text = text.replace(f":{actual}", f":{shown}").replace(actual, shown.rjust(len(actual)))
         return self._cluster.sub("default", text) if self._cluster else text
+
+
+def _program(line: str) -> list[str]:
+    """Return the command that runs a line. The fork server can start one that needs no shell."""
+    if _SIMPLE_COMMAND.fullmatch(line):
+        return [sys.executable, "-m", *shlex.split(line)]
+    return ["bash", "-o", "pipefail", "-c", line]
 
 
 def has_own_cluster(page: str) -> bool:
@@ -209,10 +218,11 @@ def has_examples(page: str) -> bool:
     return bool(shown_commands(page) or _PYTHON.search(page))
 
 
-def check_page(page: str, folder: Path, *, seen_in: str = "") -> None:
+def check_page(page: str, folder: Path, *, seen_in: str = "", full_size: bool = False) -> None:
     """Run a page's commands and then its Python blocks, and fail if the page is wrong.
 
     Python blocks that also appear in the page `seen_in` are skipped, because they run there.
+    Simulated tests make only ten runs each, unless `full_size` is set.
     """
     with open_reader(page, folder) as reader:
         for shown in shown_commands(page):
@@ -235,7 +245,10 @@ def check_page(page: str, folder: Path, *, seen_in: str = "") -> None:
             else:
                 _run_python(reader, folder, file)
         if tests:
-            _run_python(reader, folder, "-m", "pytest", "-q", "-p", "no:hypothesispytest", *tests)
+            options = ["-q", "-pno:hypothesispytest", f"--basetemp={folder / 'tmp'}"]
+            if not full_size:
+                options.append("--kvctl-runs=10")
+            _run_python(reader, folder, "-m", "pytest", *options, *tests)
 
 
 def _run_python(reader: Reader, folder: Path, *arguments: str | Path) -> None:

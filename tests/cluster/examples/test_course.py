@@ -62,6 +62,7 @@ def run_tests(course, *options):
         "pytest",
         "-q",
         "--tb=short",
+        "-pno:hypothesispytest",
         "--junitxml=report.xml",
         *options,
     ]

@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.cluster.examples.__main__ import PAGES, README
 from tests.cluster.examples.shown_commands import check_page
 
 
-def test_readme_examples_run_and_print_the_documented_output(tmp_path: Path) -> None:
+@pytest.mark.usefixtures("fresh_interpreters")
+def test_readme_examples_run_and_print_the_documented_output(
+    tmp_path: Path, pytestconfig: pytest.Config
+) -> None:
     readme, testing = (PAGES[name].read_text(encoding="utf-8") for name in (README, "testing"))
-    check_page(readme, tmp_path, seen_in=testing)
+    check_page(readme, tmp_path, seen_in=testing, full_size=pytestconfig.option.long)

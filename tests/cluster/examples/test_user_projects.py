@@ -136,8 +136,9 @@ def test_fails_on_its_own_cluster(kvctl_proc):
 class Project:
     """A directory that contains a user's packages and tests."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, **variables: str) -> None:
         self.directory = directory
+        self._variables = variables
         for name in COMMON_NAMES:
             self.write(f"{name}/__init__.py", 'OWNER = "the user"\n')
 
@@ -154,7 +155,7 @@ class Project:
             env={
                 **{name: value for name, value in os.environ.items() if "PYTEST" not in name},
                 "KVCTL_HOME": str(self.directory / "home"),
-                "PYTHONPATH": str(self.directory),
+                **self._variables,
             },
             capture_output=True,
             text=True,
@@ -174,45 +175,51 @@ def project(tmp_path: Path) -> Project:
     return Project(tmp_path)
 
 
+@pytest.fixture
+def project_on_path(tmp_path: Path, fresh_interpreters: None) -> Project:
+    """A project whose modules take precedence in every process, including the nodes."""
+    return Project(tmp_path, PYTHONPATH=str(tmp_path))
+
+
 def test_the_plugin_is_loaded_by_its_entry_point() -> None:
     [plugin] = [entry for entry in distribution("kvctl").entry_points if entry.group == "pytest11"]
     assert plugin.value == "kvctl.pytest_plugin"
 
 
 def test_project_with_common_package_names_runs_with_and_without_a_cluster(
-    project: Project,
+    project_on_path: Project,
 ) -> None:
-    project.write("tests/test_own.py", USES_ITS_OWN_MODULES.format(names=COMMON_NAMES))
-    project.write("tests/test_cluster.py", USES_THE_FIXTURE)
-    code, output = project.pytest("--kvctl-nodes", "1")
+    project_on_path.write("tests/test_own.py", USES_ITS_OWN_MODULES.format(names=COMMON_NAMES))
+    project_on_path.write("tests/test_cluster.py", USES_THE_FIXTURE)
+    code, output = project_on_path.pytest("--kvctl-nodes", "1")
     assert code == 0, output
     assert f"{len(COMMON_NAMES) + 1} passed" in output
 
 
-def test_user_modules_with_common_names_do_not_break_commands(project: Project) -> None:
+def test_user_modules_with_common_names_do_not_break_commands(project_on_path: Project) -> None:
     for name in ("node", "tests", "cli"):
-        (project.directory / name / "__init__.py").unlink()
-        (project.directory / name).rmdir()
-        project.write(f"{name}.py", "raise RuntimeError('kvctl imported a user module')")
-    up = project.python("-m", "kvctl", "-c", "beside", "up", "-n", "1")
+        (project_on_path.directory / name / "__init__.py").unlink()
+        (project_on_path.directory / name).rmdir()
+        project_on_path.write(f"{name}.py", "raise RuntimeError('kvctl imported a user module')")
+    up = project_on_path.python("-m", "kvctl", "-c", "beside", "up", "-n", "1")
     try:
         assert up.returncode == 0, up.stderr
-        assert project.python("-m", "kvctl", "put", "k", "v").returncode == 0
+        assert project_on_path.python("-m", "kvctl", "put", "k", "v").returncode == 0
     finally:
-        down = project.python("-m", "kvctl", "-c", "beside", "down", "--purge")
+        down = project_on_path.python("-m", "kvctl", "-c", "beside", "down", "--purge")
     assert down.returncode == 0, down.stderr
 
 
 def test_kvctl_loads_lazily_and_a_broken_install_fails_only_cluster_tests(
-    project: Project,
+    project_on_path: Project,
 ) -> None:
     for name in DEPENDENCIES:
-        project.write(f"{name}.py", "raise ImportError('a broken installation')")
-    project.write(
+        project_on_path.write(f"{name}.py", "raise ImportError('a broken installation')")
+    project_on_path.write(
         "tests/test_1.py", CHECKS_LOADED_MODULES.format(names=(*KVCTL_PACKAGES, *DEPENDENCIES))
     )
-    project.write("tests/test_2.py", USES_THE_FIXTURE)
-    code, output = project.pytest()
+    project_on_path.write("tests/test_2.py", USES_THE_FIXTURE)
+    code, output = project_on_path.pytest()
     assert code == 1
     assert "1 passed, 1 error" in output
     assert "a broken installation" in output
