@@ -59,6 +59,11 @@ class ClusterTimes:
             times_s += islice((at_s for at_s, read_ms in recent if read_ms >= time_ms), 1)
         return min(times_s, default=None)
 
+    def was_set_back_past(self, time_ms: int, at_s: float) -> bool:
+        """Return whether several wrong clocks made a node read `time_ms` well before `at_s`."""
+        reached_s = self.first_reached_s(time_ms, 0.0)
+        return len(self._wrong) > 1 and reached_s is not None and reached_s < at_s - 1
+
     def bounds_ms(self, name: str, since_s: float) -> tuple[int, int]:
         """Return the node's lowest and highest reading since `since_s`."""
         recent = takewhile(lambda reading: reading[0] >= since_s, reversed(self._readings[name]))

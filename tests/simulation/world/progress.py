@@ -67,9 +67,15 @@ def check_lasting_fault(
 
 
 def _lost_its_id(world: Simulation, call: Call) -> bool:
-    """Return True if a retry failed because the run keeps so few request IDs."""
+    """Return True if a retry failed because the nodes may have discarded its request ID.
+
+    That takes a tiny table, or IDs that were discarded while most clocks were ahead.
+    """
+    if call.error.message != idempotency_undecidable(0).message:
+        return False
     is_tiny = world.options.requests_kept < LimitsConfig().recent_requests_max
-    return is_tiny and call.error.message == idempotency_undecidable(0).message
+    started_ms = call.request.started_ms
+    return is_tiny or world.oracle.times.was_set_back_past(started_ms, call.started_s)
 
 
 def _inject(world: Simulation, victim: str, rng: random.Random) -> bool:
