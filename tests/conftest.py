@@ -29,7 +29,6 @@ from unittest import mock
 
 import pytest
 from hypothesis import settings
-from hypothesis.internal.conjecture import providers
 
 import kvctl
 from tests.support.fork_server import ForkServer, start_server, without_server
@@ -74,7 +73,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.option.loadscopereorder = False
     if not hasattr(config, "workerinput"):
         config.pluginmanager.register(FailOnLeakedProcesses())
-    if config.getoption("hypothesis_profile", None) != "search":
+    providers = sys.modules.get("hypothesis.internal.conjecture.providers")  # not in old releases
+    if providers and config.getoption("hypothesis_profile", None) != "search":
         providers.is_local_module_file = lambda _: False
     if config.option.long:
         settings.load_profile("long")

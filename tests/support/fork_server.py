@@ -231,7 +231,8 @@ def _main() -> None:
         return  # The kernel does not support this, so the caller starts its processes as usual.
     gc.disable()
     for name in _PRELOADED:
-        importlib.import_module(name)
+        with suppress(ModuleNotFoundError):  # aiohttp and redis are optional
+            importlib.import_module(name)
     commands = importlib.import_module("kvctl.cli.commands")
     for found in pkgutil.iter_modules(commands.__path__, f"{commands.__name__}."):
         importlib.import_module(found.name)

@@ -18,7 +18,7 @@ def sizes(default: int, *, long: int) -> list[object]:
 
 def example_count(default: int, *, long: int) -> int:
     """Return `max_examples` for a costly property. The `search` profile also uses the full size."""
-    return long if settings.get_current_profile_name() in ("long", "search") else default
+    return long if settings.default in map(settings.get_profile, ("long", "search")) else default
 
 
 class LeaveOutLongTests:
