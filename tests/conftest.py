@@ -59,9 +59,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--long", action="store_true", help="also run long searches, real Cassandra and browsers"
     )
-    parser.addoption(
-        "--no-fork-server", action="store_true", help="start a new interpreter for every process"
-    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -151,8 +148,8 @@ def fork_server() -> Iterator[ForkServer]:
 
 @pytest.fixture(scope="module", autouse=True)
 def forked_processes(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Use the fork server for the processes of the tests in `FORKING_FOLDERS`."""
-    is_enabled = sys.platform == "linux" and not request.config.option.no_fork_server
+    """Use the fork server for the processes of the tests in `FORKING_FOLDERS`, unless `--long`."""
+    is_enabled = sys.platform == "linux" and not request.config.option.long
     with ExitStack() as stack:
         if is_enabled and any(map(request.path.is_relative_to, FORKING_FOLDERS)):
             stack.enter_context(request.getfixturevalue("fork_server").patch())

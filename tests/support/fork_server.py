@@ -7,7 +7,7 @@ with its own command line, environment, working directory, standard streams and 
 
 Anything that a fork cannot reproduce, such as another `PYTHONPATH`, starts a new interpreter as
 usual. So does every process of a test with the `fresh_interpreters` fixture, and of a run
-with `--no-fork-server`.
+with `--long`.
 """
 
 from __future__ import annotations
