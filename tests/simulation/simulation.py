@@ -153,6 +153,19 @@ class Simulation(RecordingHosts):
         super().check_final_state()
         self.client_oracle.check_final_state()
 
+    def find_divergence(self) -> tuple[bytes, str]:
+        """Also require the nodes to agree on the time again, if most clocks may have changed."""
+        if Fault.CLOCK in self.options.faults:
+            offsets_ms = [
+                host.wall_ahead_ms + host.node.parts.membership.clock.correction_ms
+                for host in self.hosts.values()
+                if host.node is not None
+            ]
+            spread_ms = max(offsets_ms, default=0) - min(offsets_ms, default=0)
+            if spread_ms > 2 * self.config.timing.clock_skew_ms:
+                return b"", f"the nodes' cluster times differ by {spread_ms} ms"
+        return super().find_divergence()
+
     def converge(self) -> None:
         """Wait until the cluster converges. Raise `Violation` on timeout."""
         deadline_s, problem = self.time.time_s + CONVERGENCE_S_MAX, "all"
