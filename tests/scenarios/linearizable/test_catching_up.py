@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from kvctl_node.config import QuorumConfig, RepairConfig, TimingConfig
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.admin_messages import CHANGES
+from kvctl_node.protocol.admin_messages import CHANGES, LOST
 from kvctl_node.protocol.client_messages import GetDone, PutDone
 from kvctl_node.protocol.consensus_messages import MapMessage
 from kvctl_node.protocol.register_messages import KeyAccept, KeyAccepted, KeyPromise
@@ -190,6 +190,34 @@ def test_reads_do_not_switch_before_a_new_replica_knows_every_chosen_value():
     cluster.stop_holding()
     assert cluster.run_until(lambda: cluster.command(leaver, CHANGES).may_stop, 60)
     assert cluster.read_without(behind, holder) == b"v"
+
+
+def _check_catch_up_after_force_removal(nodes):
+    """A force-removed node is not a required source, so only the majority rule applies."""
+    cluster = PaxosCluster(nodes, quorum=READ_ONE)
+    partition = cluster.ring.partition_of(b"k")
+    holder, behind, lost = old = cluster.ring.owners_of(partition)
+    (learner,) = cluster.hosts.keys() - old or {behind}
+    cluster.write_without(holder, "v", behind)
+    cluster.hold(learner, holder, MerkleQuery)
+    cluster.kill(lost)
+    cluster.run_for(1)
+    cluster.command(holder, LOST, names=(lost,))
+    assert cluster.run_until(lambda: cluster.command(holder, CHANGES).lost)
+    cluster.change_members(holder, remove=(lost,))
+    cluster.run_for(10)
+    assert partition in cluster.node(learner).parts.rebuild.streaming
+    cluster.stop_holding()
+    assert cluster.run_until(lambda: lost not in cluster.command(holder, CHANGES).members, 60)
+    assert cluster.hosts[learner].storage.committed(partition, b"k")
+
+
+def test_replacement_of_a_lost_replica_catches_up_from_a_majority():
+    _check_catch_up_after_force_removal(nodes=4)
+
+
+def test_set_that_shrinks_after_a_loss_catches_up_from_a_majority():
+    _check_catch_up_after_force_removal(nodes=3)
 
 
 def test_replica_of_a_shrinking_set_catches_up_from_a_majority():

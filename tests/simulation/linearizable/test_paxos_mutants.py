@@ -93,11 +93,11 @@ SCHEDULES = [
     ),
     (
         mutants.new_replica_follows_r_and_w,
-        catching_up.test_reads_do_not_switch_before_a_new_replica_knows_every_chosen_value,
+        catching_up.test_replacement_of_a_lost_replica_catches_up_from_a_majority,
     ),
     (
         mutants.new_replica_follows_r_and_w,
-        catching_up.test_replica_of_a_shrinking_set_catches_up_from_a_majority,
+        catching_up.test_set_that_shrinks_after_a_loss_catches_up_from_a_majority,
     ),
     (mutants.fallback_nodes_vote, requests.test_fallback_nodes_do_not_make_a_majority),
     (mutants.ceiling_is_not_synced, rounds.test_ceiling_is_synced_before_a_promise_is_sent),
