@@ -49,7 +49,7 @@ def test_force_removed_node_is_rejected_when_it_returns() -> None:
 
 @pytest.mark.parametrize("nodes", [2, 3, 4])
 def test_decommission_keeps_the_writes_that_only_the_leaving_node_has(nodes: int) -> None:
-    """Writes with W=1 whose hints have expired are in that state until the next repair."""
+    """A write with W=1 whose hints have expired has only one copy until the next repair."""
     cluster = SimulatedCluster(nodes, r=1 if nodes == 2 else 2, partitions=16, timing=TIMING)
     leaving, ring = f"n{nodes}", cluster.ring
     candidates = (f"k{number}" for number in range(20))

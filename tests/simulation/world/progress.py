@@ -69,7 +69,7 @@ def check_lasting_fault(
 def _lost_its_id(world: Simulation, call: Call) -> bool:
     """Return True if a retry failed because the nodes may have discarded its request ID.
 
-    That takes a tiny table, or IDs that were discarded while most clocks were ahead.
+    This happens if the ID table is tiny, or if several clocks were ahead and have been set back.
     """
     if call.error.message != idempotency_undecidable(0).message:
         return False

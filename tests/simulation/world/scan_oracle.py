@@ -96,25 +96,25 @@ class ScanOracle:
         if write.strict:
             needed = quorums.for_write(write.w, write.coordinator)
             return quorums.must_overlap(needed, QuorumRequirement(self._r))
-        is_default = not self._oracle.has_mixed_quorums and quorum.mode == "sloppy"
-        if not self._is_backup:
+        if not self._is_backup or write.w < quorum.w:
             return False
         was_disturbed = any(at_s >= self._started_s for at_s, _ in self._world.nemesis.attempts)
         if self._started_healthy and not was_disturbed and self._is_every_node_reachable():
-            return write.w >= quorum.w
+            return True
+        is_default = not self._oracle.has_mixed_quorums and quorum.mode == "sloppy"
         holders = {name for dot in write.dots for name in history.versions[dot].holders}
         lost_a_copy = history.has_data_loss and holders & self._oracle.destroyed
-        return is_default and write.w >= quorum.w and not lost_a_copy
+        return is_default and not lost_a_copy
 
     def _is_every_node_reachable(self) -> bool:
         """Return whether all nodes respond promptly, and none of them suspects a member."""
-        network, members = self._world.network, tuple(self._world.members())
+        network, members = self._world.network, set(self._world.members())
         if network.cut or network.quality or network.default_quality != PERFECT:
             return False
         return all(
             host.node is not None
             and not (host.paused or host.turn_s)
-            and len(host.node._liveness.filter_reachable(members)) == len(members)
+            and members - {host.name} <= host.node.parts.membership.liveness.reachable
             for host in self._world.hosts.values()
             if not host.retired
         )
