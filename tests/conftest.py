@@ -23,7 +23,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 from unittest import mock
 
@@ -31,7 +31,6 @@ import pytest
 from hypothesis import settings
 
 import kvctl
-from tests.support.fork_server import ForkServer, start_server, without_server
 from tests.support.leaked_processes import FailOnLeakedProcesses
 from tests.support.long_tests import LeaveOutLongTests
 
@@ -50,9 +49,6 @@ gc.disable()  # re-enabled after collection
 QUICK = "quick"
 TESTS = Path(__file__).parent
 QUICK_FOLDERS = tuple(TESTS / name for name in ("contracts", "scenarios", "unit"))
-FORKING_FOLDERS = tuple(
-    TESTS / name for name in ("cli/commands", "cluster", "dashboard/end_to_end")
-)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -137,29 +133,6 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
 def frozen_to_the_end() -> Iterator[None]:
     """Stop in-process nodes from calling `gc.unfreeze()`, which would undo the freeze above."""
     with mock.patch("gc.unfreeze"):
-        yield
-
-
-@pytest.fixture(scope="session")
-def fork_server() -> Iterator[ForkServer]:
-    with ExitStack() as stack:
-        yield start_server(stack)
-
-
-@pytest.fixture(scope="module", autouse=True)
-def forked_processes(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Use the fork server for the processes of the tests in `FORKING_FOLDERS`, unless `--long`."""
-    is_enabled = sys.platform == "linux" and not request.config.option.long
-    with ExitStack() as stack:
-        if is_enabled and any(map(request.path.is_relative_to, FORKING_FOLDERS)):
-            stack.enter_context(request.getfixturevalue("fork_server").patch())
-        yield
-
-
-@pytest.fixture
-def fresh_interpreters() -> Iterator[None]:
-    """Bypass the fork server, for a test of imports or of how a process starts and exits."""
-    with without_server():
         yield
 
 

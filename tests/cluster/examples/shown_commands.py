@@ -21,7 +21,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import signal
 import subprocess
 import sys
@@ -55,7 +54,6 @@ _CLUSTER_CREATING_COMMANDS = ("kvctl up", "kvctl check", "kvctl run")
 _TERMINAL_VARIABLES = ("COLUMNS", "LINES", "TERM")
 _INTERRUPT = "^C"
 _INTERRUPTED_EXIT_CODE = 130
-_SIMPLE_COMMAND = re.compile(r"kvctl (?:[\w :=,./%-]|'[^']*')*")
 _PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)
 _LAB = re.compile(r"`(\w+\.lab)`:\n\n```lab\n(.*?)```", re.DOTALL)
 _TOML = re.compile(r"```toml\n(.*?)```", re.DOTALL)
@@ -148,11 +146,11 @@ class Reader:
             options for prefix, options in _EXTRA_OPTIONS.items() if line.startswith(prefix)
         )
         with Terminal(
-            [],
+            [line],
             columns=COLUMNS,
             rows=ROWS,
             environment=self.environment,
-            program=_program(line),
+            program=("bash", "-o", "pipefail", "-c"),
             folder=self._folder,
         ) as terminal:
             is_interrupted = True
@@ -174,13 +172,6 @@ class Reader:
         for shown, actual in self._ports.items():
             text = text.replace(f":{actual}", f":{shown}").replace(actual, shown.rjust(len(actual)))
         return self._cluster.sub("default", text) if self._cluster else text
-
-
-def _program(line: str) -> list[str]:
-    """Return the command that runs a line. The fork server can start one that needs no shell."""
-    if _SIMPLE_COMMAND.fullmatch(line):
-        return [sys.executable, "-m", *shlex.split(line)]
-    return ["bash", "-o", "pipefail", "-c", line]
 
 
 def has_own_cluster(page: str) -> bool:

@@ -10,7 +10,6 @@ from tests.cluster.examples.__main__ import PAGES, README
 from tests.cluster.examples.shown_commands import check_page
 
 
-@pytest.mark.usefixtures("fresh_interpreters")
 def test_readme_examples_run_and_print_the_documented_output(
     tmp_path: Path, pytestconfig: pytest.Config
 ) -> None:

@@ -176,7 +176,7 @@ def project(tmp_path: Path) -> Project:
 
 
 @pytest.fixture
-def project_on_path(tmp_path: Path, fresh_interpreters: None) -> Project:
+def project_on_path(tmp_path: Path) -> Project:
     """A project whose modules take precedence in every process, including the nodes."""
     return Project(tmp_path, PYTHONPATH=str(tmp_path))
 

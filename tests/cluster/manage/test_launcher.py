@@ -17,7 +17,6 @@ from tests.cluster.fast_timing import fast_config
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the launcher requires Linux")
 
 
-@pytest.mark.usefixtures("fresh_interpreters")
 @pytest.mark.parametrize("launcher", ["works", "cannot rename", "fails"])
 def test_nodes_start_and_are_found_by_command_line(
     launcher: str, monkeypatch: pytest.MonkeyPatch
