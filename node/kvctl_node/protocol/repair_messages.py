@@ -96,7 +96,7 @@ class MerkleReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=86
     ballot_ceiling: int = 0
     """For a closing query, a bound on the replier's promises for linearizable keys."""
     corrupt: tuple[int, ...] = ()
-    """For a closing query, the partitions that the replier left out because it cannot list them."""
+    """The partitions that the replier leaves out because it cannot list them."""
     lost: tuple[str, ...] | None = None
     """The members that the replier has fenced off as lost, or None if it does not report them."""
     obsolete_through_ms: int = 0
@@ -144,6 +144,8 @@ class MerkleKeysReply(msgspec.Struct, array_like=True, frozen=True, gc=False, ta
     """The `sparse` partitions that kvctl 0.2.0 must query individually, which is all of them."""
     copies: tuple[RepairRecord, ...] = ()
     """Some of the replier's records for keys that the requester lacks."""
+    is_partial: bool = False
+    """Whether the replier left out its own keys, because the partition is corrupt."""
 
 
 class RepairKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=89):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
 from kvctl.sim.cluster import SimulatedCluster
@@ -9,11 +11,11 @@ from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, ChangesAnswer
 from kvctl_node.protocol.client_messages import ClientSetQuorum, Failed, PutDone
 from kvctl_node.protocol.peer_messages import PeerMessage, PingAck
-from kvctl_node.protocol.repair_messages import MerkleQuery
+from kvctl_node.protocol.repair_messages import MerkleKeys, MerkleQuery
 from kvctl_node.topology.cluster_map import Phase
 from tests.scenarios.frames import write_to_one_replica
 from tests.scenarios.membership.test_rebalance import is_stable, newest_topology
-from tests.scenarios.repair.helpers import restart, wipe
+from tests.scenarios.repair.helpers import corrupt_keys, restart, wipe
 from tests.scenarios.responses import failure_kind, values
 from tests.simulation.options import TIMING
 
@@ -66,6 +68,70 @@ def test_decommission_keeps_the_writes_that_only_the_leaving_node_has(nodes: int
     assert cluster.run_until(lambda: progress(cluster, leaving).may_stop, 60)
     cluster.kill(leaving)
     assert [values(cluster.get("n1", key, r=nodes - 1)) for key in keys] == [["v"]] * len(keys)
+
+
+def cluster_with_two_keys_only_on_n3(n: int) -> tuple[SimulatedCluster, str, str]:
+    """Return a cluster and two keys of the same range."""
+    cluster = SimulatedCluster(3, n=n, r=1, w=n, partitions=8, timing=TIMING)
+    ring = cluster.ring
+    partition = min(ring.partitions_of("n3"))
+    candidates = (f"k{number}" for number in range(100))
+    first, second, *_ = (key for key in candidates if ring.partition_of(key.encode()) == partition)
+    cluster.run_for(1)
+    for key in (first, second):
+        write_to_one_replica(cluster, "n3", key, b"v")
+    return cluster, first, second
+
+
+@pytest.mark.parametrize("n", [1, 2])
+def test_decommission_keeps_the_intact_records_of_a_corrupt_range(n: int) -> None:
+    cluster, corrupt, intact = cluster_with_two_keys_only_on_n3(n)
+    storage = cluster.hosts["n3"].storage
+    with mock.patch.object(storage, "discard_quarantined"):  # Salvaging a table takes time.
+        corrupt_keys(cluster, "n3", corrupt)
+        cluster.change_members("n1", remove=("n3",))
+        assert not cluster.run_until(lambda: progress(cluster, "n3").may_stop, 20)
+        assert "corrupt" in " ".join(progress(cluster, "n3").waits)
+    write_to_one_replica(cluster, "n3", corrupt, b"v")
+    assert cluster.run_until(lambda: progress(cluster, "n3").may_stop, 60)
+    cluster.kill("n3")
+    assert values(cluster.get("n1", intact, r=n)) == ["v"]
+
+
+@pytest.mark.parametrize("is_found_by_listing", [False, True])
+def test_range_that_is_repaired_during_an_exchange_is_streamed_again(is_found_by_listing) -> None:
+    cluster, corrupt, intact = cluster_with_two_keys_only_on_n3(1)
+    delayed = []
+
+    def delay_closing_query(sender: str, receiver: str, message: PeerMessage) -> bool:
+        if receiver == "n3" and isinstance(message, MerkleKeys):
+            corrupt_keys(cluster, "n3", corrupt)
+        if receiver == "n3" and isinstance(message, MerkleQuery) and message.closing:
+            delayed.append(sender)
+            return False
+        return True
+
+    if not is_found_by_listing:
+        corrupt_keys(cluster, "n3", corrupt)
+        cluster.run_for(2)
+    cluster.tap = delay_closing_query
+    cluster.change_members("n1", remove=("n3",))
+    assert cluster.run_until(lambda: set(delayed) == {"n1", "n2"}, 10)
+    cluster.tap = None
+    write_to_one_replica(cluster, "n3", corrupt, b"v")
+    assert cluster.run_until(lambda: progress(cluster, "n3").may_stop, 60)
+    cluster.kill("n3")
+    assert values(cluster.get("n1", intact)) == ["v"]
+
+
+def test_leaving_node_names_the_new_replica_that_it_cannot_reach() -> None:
+    cluster = SimulatedCluster(4, partitions=16, timing=TIMING)
+    cluster.run_for(1)
+    cluster.cut.update({("n2", "n4"), ("n4", "n2")})
+    cluster.change_members("n1", remove=("n4",))
+    assert cluster.run_until(lambda: "reach n2" in " ".join(progress(cluster, "n4").waits), 20)
+    cluster.heal()
+    assert cluster.run_until(lambda: progress(cluster, "n4").may_stop, 60)
 
 
 def test_decommission_waits_for_a_failed_leaving_node_until_it_is_declared_lost() -> None:

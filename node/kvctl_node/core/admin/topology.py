@@ -6,7 +6,7 @@ the plan is based on, so any node can apply the plan while that topology is acti
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 import msgspec
 from msgspec import structs
@@ -33,7 +33,7 @@ from kvctl_node.protocol.admin_messages import (
 )
 from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.ring.node_spec import RingNode
+from kvctl_node.ring.node_spec import MemberRole, RingNode
 from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 from kvctl_node.topology.addresses import AddressBook
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, can_decide
@@ -75,7 +75,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             members={member.name: member.uuid for member in newest.members},
             standing={member.name: member.role.name.lower() for member in newest.members},
             lost=tuple(member.name for member in newest.members if member.lost),
-            waits=consensus.blockers,
+            waits=(*consensus.blockers, *self._decommission_blockers()),
             gaining=len(gaining),
             gained=len(self.ring.pending),
             owned=len(self.ring.map.partitions_of(self.ring.name)),
@@ -92,6 +92,17 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             voting=consensus.is_voting,
             shares=newest.shares,
         )
+
+    def _decommission_blockers(self) -> Iterator[str]:
+        """Yield the reasons why the new replicas cannot stream from this node before it leaves."""
+        ring, newest = self.ring, self.consensus.topology_log.newest
+        member = newest.by_name.get(ring.name)
+        if newest.phase != Phase.PENDING or member is None or member.role != MemberRole.LEAVING:
+            return
+        if any(map(ring.owns, self.replica.merkle.corrupt)):
+            yield f"{ring.name} cannot stream the ranges in which it has corrupt records"
+        if cut_off := sorted(newest.incoming_nodes - {ring.name, *self.liveness.reachable}):
+            yield f"{ring.name} cannot reach {', '.join(cut_off)} to stream its data"
 
     def _estimate_owned_data(self) -> tuple[int, int]:
         """Return the estimated key count and size in bytes of the ranges that this node owns.

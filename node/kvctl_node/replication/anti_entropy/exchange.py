@@ -102,6 +102,8 @@ class Exchange:
         self._leaves: set[int] = set()
         """The leaves that contain differing keys."""
         self._differing = self._repaired = self._bytes = 0
+        self._skipped: set[int] = set()
+        """The partitions that the peer left out as corrupt, even if it has repaired them since."""
         self._recheck_keys: list[bytes] = []
         self._runner = TaskRunner(context.outbox, context.config.timing.replica_timeout_ms)
         self._runner.start(self._run())
@@ -196,6 +198,7 @@ class Exchange:
         """Return the children of `parents` whose hashes differ from the peer's."""
         self._level = level.name.lower()
         reply = yield from self._query(level, parents)
+        self._skipped.update(reply.corrupt)
         return sorted(set(self._pair.children(level, parents)).intersection(reply.differing))
 
     def _compare_partitions(self, partitions: Sequence[int]) -> Task[None]:
@@ -220,6 +223,8 @@ class Exchange:
             ]
             replies = yield from self._request(requests, MerkleKeysReply)
             for request, reply in zip(requests, replies, strict=True):
+                if reply.is_partial:
+                    self._skipped.add(request.partition)
                 # If the peer has more keys, its reply may cover less than the requested range.
                 end = request.stop if reply.next_key is None else reply.next_key
                 if end is not None and end > request.start:
@@ -331,7 +336,12 @@ class Exchange:
         The response carries the peer's reap watermark, its ballot ceiling and the partitions for
         which it is not authoritative.
         """
-        self.closing = reply = yield from self._query(MerkleLevel.ROOT, (), closing=True)
+        reply = yield from self._query(MerkleLevel.ROOT, (), closing=True)
+        self.closing = msgspec.structs.replace(
+            reply,
+            unproven=tuple(sorted(self._skipped.union(reply.unproven))),
+            corrupt=tuple(sorted(self._skipped.union(reply.corrupt))),
+        )
         advance_reap_watermark(self._storage, reply.reaped_through_ms)
         advance_obsolete_watermark(self._storage, reply.obsolete_through_ms, reply.pruned_length)
 

@@ -67,17 +67,17 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
             level = MerkleLevel(message.level)
         except ValueError as error:
             raise ProtocolError(f"invalid Merkle tree level {message.level}") from error
+        corrupt = tuple(sorted(pair.corrupt))
         if message.closing:
             unverified = tuple(sorted(self._unverified_partitions(pair)))
             reaped_ms = reaped_through_ms(self.replica.storage)
-            ceiling, corrupt = self.replica.promises.ceiling, tuple(sorted(pair.corrupt))
             reply = MerkleReply(
                 message.id,
                 MerkleState.READY,
                 (),
                 unverified,
                 reaped_ms,
-                ceiling,
+                self.replica.promises.ceiling,
                 corrupt,
                 obsolete_through_ms=obsolete_through_ms(self.replica.storage),
                 pruned_length=pruned_length(self.replica.storage),
@@ -91,7 +91,9 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
             # This node repairs its corrupt partitions key by key, in exchanges that it initiates.
             differing = [partition for partition in differing if partition not in pair.corrupt]
         lost = tuple(sorted(self.ring.lost))
-        reply = MerkleReply(message.id, MerkleState.READY, tuple(differing), lost=lost)
+        reply = MerkleReply(
+            message.id, MerkleState.READY, tuple(differing), corrupt=corrupt, lost=lost
+        )
         self.outbox.send(sender, reply)
 
     def _unverified_partitions(self, pair: PairTree) -> set[int]:
@@ -105,11 +107,13 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
             reply = MerkleKeysReply(message.id, (), None, message.sparse)
             self.outbox.send(sender, reply)
             return
-        theirs, end = dict(message.entries), None
+        theirs, end, is_partial = dict(message.entries), None, False
         if message.partition < 0:
             ours = self._read_records(theirs)
         elif message.partition in self.pair_with(sender).partitions:
-            ours, end = self._read_page(message)
+            page = self._read_page(message)
+            is_partial = page is None
+            ours, end = page or (self._read_records(theirs), message.stop)
         else:
             raise ProtocolError("cannot compare a token range that the two nodes do not share")
         differing: list[tuple[bytes, bytes]] = []
@@ -125,13 +129,15 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
                 and len(record.content) <= INLINE_RECORD_BYTES_MAX
             ):
                 copies.append((key, record.content, record.recent))
-        reply = MerkleKeysReply(message.id, tuple(differing), end, copies=tuple(copies))
+        reply = MerkleKeysReply(
+            message.id, tuple(differing), end, copies=tuple(copies), is_partial=is_partial
+        )
         self.outbox.send(sender, reply)
 
-    def _read_page(self, message: MerkleKeys) -> tuple[dict[bytes, Record], bytes | None]:
+    def _read_page(self, message: MerkleKeys) -> tuple[dict[bytes, Record], bytes | None] | None:
         """Return the local records in the requested leaves, and the end of the range covered.
 
-        If the partition is corrupt, return only the keys that the sender listed.
+        Return None if the partition is corrupt.
         """
         partition, leaves, start = message.partition, message.leaves, message.start
         storage, merkle = self.replica.storage, self.replica.merkle
@@ -141,8 +147,8 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
             )
         except CorruptRecordError:
             if partition not in merkle.corrupt:
-                merkle.invalidate(partition)  # the closing reply must report this
-            return self._read_records(key for key, _ in message.entries), message.stop
+                merkle.invalidate(partition)
+            return None
 
     def _read_records(self, keys: Iterable[bytes]) -> dict[bytes, Record]:
         partition_of, readable = self.ring.map.partition_of, self.replica.read_or_none

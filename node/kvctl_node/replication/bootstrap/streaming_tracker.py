@@ -39,7 +39,7 @@ Replicas that stay must also catch up in some changes, such as when a replica se
 
 **A replica that is being decommissioned is always a source.** It may have the only copy of a write
 that used a smaller W. Other outgoing replicas hand off such records after the change, but this one
-is gone by then.
+is gone by then. A corrupt partition cannot be listed, so it is streamed again after its repair.
 
 **Linearizable keys** need more, regardless of R and W. After a data loss, the node votes again only
 once it has streamed from all other replicas (`replica.voting_rights`). In a membership change, it
@@ -340,7 +340,7 @@ class BootstrapTracker:
         """Return whether this node has the data of each replica that is being decommissioned."""
         ring = self._ring
         leaving = ring.transitional.intersection(ring.map.owners[partition]) - ring.lost
-        return leaving <= self._sources.keys()
+        return leaving <= self._complete_sources(partition)
 
     def _may_take_over_votes(self, partition: int) -> bool:
         """Return whether this node knows enough to vote without the old replica set."""
