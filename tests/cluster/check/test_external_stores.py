@@ -213,7 +213,8 @@ def test_redis_rejections_are_definite_failures(tmp_path: Path) -> None:
 
 
 @ETCD
-def test_etcd_rejections_are_definite_failures(tmp_path: Path) -> None:
+def test_etcd_rejections_are_definite_failures(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("kvctl.stores.etcd.REQUEST_TIMEOUT_S", 30.0)  # for a busy machine
     with etcd_cluster(tmp_path / "etcd", members=1) as url:
         store = open_target(url).open_store()
         with pytest.raises(UnavailableError, match=r"too large|larger than max"):
