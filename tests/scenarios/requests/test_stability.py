@@ -5,11 +5,14 @@ from msgspec.structs import replace
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.network import LinkQuality
+from kvctl_node.causality.dvvset import decode_context
 from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, PER_CLIENT, decode_idempotency_log
 from kvctl_node.config import LimitsConfig
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from tests.scenarios.frames import send_batch
 from tests.scenarios.repair.helpers import position_of, store, version
+from tests.scenarios.requests.test_clock_pruning import token
+from tests.scenarios.responses import values
 
 
 @pytest.mark.parametrize("is_batched", [False, True])
@@ -37,3 +40,18 @@ def test_retries_do_not_fill_the_log_of_a_key_that_is_never_overwritten():
         cluster.put("n1", "k", "first attempt", kind=PutKind.BLIND, w=3)
         retry = replace(cluster.put_request("k", "retry", kind=PutKind.BLIND, w=3), attempt=1)
         assert isinstance(send_batch(cluster, retry)[0], PutDone)
+
+
+def test_a_request_with_two_live_dots_stays_one_write_after_it_is_stable():
+    cluster = SimulatedCluster(3, partitions=8, limits=LimitsConfig(recent_requests_max=4))
+    cluster.run_for(3)
+    retry = cluster.put_request("k", "twice", kind=PutKind.BLIND, w=3, attempt=1)
+    cluster.send("n2", replace(retry, id=1000))
+    [done] = send_batch(cluster, retry)
+    assert cluster.await_reply(1000).context != done.context
+    for _ in range(8 * HARD_CAP_FACTOR):
+        cluster.put("n1", "k", "other", kind=PutKind.BLIND, w=3)
+    cluster.put(
+        "n1", "k", "new", kind=PutKind.CONTEXT, context=token(decode_context(done.context)), w=3
+    )
+    assert set(values(cluster.get("n1", "k", r=3))) == {"other", "new"}

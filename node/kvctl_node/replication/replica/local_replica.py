@@ -6,6 +6,7 @@ before any message that depends on it leaves the node.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import Final
 
@@ -343,7 +344,7 @@ class Replica:
     ) -> MintedVersion:
         """Replace `local` with `minted`, adding an idempotency record for its new `write`."""
         base, content = local or NO_RECORD, encode_object(minted)
-        requests = self._add_idempotency_record(key, base.recent, write, stamp_ms)
+        requests = self._add_idempotency_record(key, base.recent, minted, write, stamp_ms)
         recent = encode_idempotency_log(requests)
         record = Record(content, compute_digest(content), recent, write.actor, base.hints)
         self.store(partition, key, local, record, minted)
@@ -355,7 +356,7 @@ class Replica:
         )
 
     def _add_idempotency_record(
-        self, key: bytes, recent: bytes, write: Sibling, stamp_ms: int
+        self, key: bytes, recent: bytes, minted: StoredObject, write: Sibling, stamp_ms: int
     ) -> IdempotencyLog:
         """Return a key's idempotency records with `write` added and evictable entries removed."""
         before, entries_max = decode_idempotency_log(recent), self.limits.recent_requests_max
@@ -376,6 +377,9 @@ class Replica:
         stable: Collection[IdempotencyRecord] = ()
         if len(before.applied) >= PER_CLIENT:
             stable = self.stability.stable_requests(key, recent, before)
+            if stable and len(minted.siblings) > 1:
+                live_dots = Counter(sibling.request for sibling in minted.siblings)
+                stable = {record for record in stable if live_dots[record[1:3]] < 2}
         updated = before.with_request(
             applied,
             entries_max=entries_max,
