@@ -462,6 +462,19 @@ def find_superseded_attempts(
     return removed
 
 
+def find_linked_requests(
+    stored: StoredObject, requests: Iterable[IdempotencyRecord]
+) -> set[tuple[int, int]]:
+    """Return the live requests that a put could still supersede under another dot."""
+    live = {sibling.request: sibling.dot for sibling in stored.siblings}
+    remaining = {*stored.overtaken, *(sibling.dot for sibling in stored.siblings)}
+    return {
+        record[1:3]
+        for record in requests
+        if record[1:3] in live and record[3:5] in remaining and record[3:5] != live[record[1:3]]
+    }
+
+
 def drop_superseded_attempts(
     stored: StoredObject, requests: Sequence[IdempotencyRecord]
 ) -> StoredObject:

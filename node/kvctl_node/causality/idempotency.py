@@ -11,8 +11,8 @@ the others do not know. A record can be evicted once it is *stable*: all N prima
 versions, including this one, and no member has any hints (see
 `kvctl_node.replication.replica.fully_replicated_records`). Stable records are kept for the retry
 window, up to `PER_CLIENT` per client and `entries_max` in total, so a client that constantly
-overwrites a key does not grow the log. The records of a request that is live under several dots
-are never stable, because a later put may supersede only one of those dots.
+overwrites a key does not grow the log. The records of a live request with several dots are
+not stable, because a later put may supersede only one of those dots.
 
 While a primary is unreachable, no record becomes stable, so the log grows. Its *cap* is
 `HARD_CAP_FACTOR` times `entries_max`. Whether a record can be evicted then depends on its request:

@@ -5,7 +5,16 @@ from msgspec.structs import replace
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.network import LinkQuality
-from kvctl_node.causality.dvvset import decode_context
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT
+from kvctl_node.causality.dvvset import (
+    EMPTY_OBJECT,
+    StoredObject,
+    decode_context,
+    decode_object,
+    encode_object,
+    put_version,
+    replace_version,
+)
 from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, PER_CLIENT, decode_idempotency_log
 from kvctl_node.config import LimitsConfig
 from kvctl_node.protocol.client_messages import PutDone, PutKind
@@ -42,13 +51,23 @@ def test_retries_do_not_fill_the_log_of_a_key_that_is_never_overwritten():
         assert isinstance(send_batch(cluster, retry)[0], PutDone)
 
 
-def test_a_request_with_two_live_dots_stays_one_write_after_it_is_stable():
+@pytest.mark.parametrize("is_overtaken", [False, True])
+def test_a_request_with_two_dots_stays_one_write_after_it_is_stable(is_overtaken):
     cluster = SimulatedCluster(3, partitions=8, limits=LimitsConfig(recent_requests_max=4))
     cluster.run_for(3)
     retry = cluster.put_request("k", "twice", kind=PutKind.BLIND, w=3, attempt=1)
     cluster.send("n2", replace(retry, id=1000))
     [done] = send_batch(cluster, retry)
     assert cluster.await_reply(1000).context != done.context
+    if is_overtaken:  # A concurrent overwrite learned of only the dot that the client knows.
+        stored = decode_object(cluster.hosts["n1"].storage.get(*position_of(cluster, "k")).content)
+        known = StoredObject(decode_context(done.context), stored.siblings[:1])
+        other, write = put_version(
+            EMPTY_OBJECT, b"other", actor="n3#1", seen=EMPTY_CONTEXT, stamp_ms=0
+        )
+        replaced, _ = replace_version(other, write.dot, known, stamp_ms=0)
+        for name in cluster.hosts:
+            store(cluster, name, "k", encode_object(replaced))
     for _ in range(8 * HARD_CAP_FACTOR):
         cluster.put("n1", "k", "other", kind=PutKind.BLIND, w=3)
     cluster.put(

@@ -6,7 +6,6 @@ before any message that depends on it leaves the node.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import Final
 
@@ -24,6 +23,7 @@ from kvctl_node.causality.dvvset import (
     drop_superseded_attempts,
     encode_context,
     encode_object,
+    find_linked_requests,
     merge_objects,
     put_version,
 )
@@ -378,8 +378,8 @@ class Replica:
         if len(before.applied) >= PER_CLIENT:
             stable = self.stability.stable_requests(key, recent, before)
             if stable and len(minted.siblings) > 1:
-                live_dots = Counter(sibling.request for sibling in minted.siblings)
-                stable = {record for record in stable if live_dots[record[1:3]] < 2}
+                linked = find_linked_requests(minted, before.applied)
+                stable = {record for record in stable if record[1:3] not in linked}
         updated = before.with_request(
             applied,
             entries_max=entries_max,
