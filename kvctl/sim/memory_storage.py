@@ -2,9 +2,10 @@
 
 Every simulated node uses one as its disk. Committed data survives `crash()`, and uncommitted data
 is discarded. Faults can be injected: `full` rejects writes, `fail_next_commit` makes the next
-commit raise without applying anything, and `corrupt()` makes a record unreadable until it is
-rewritten. `image()` captures the committed state so that it can be restored like a backup.
-`observers`, such as the simulation's checkers, see every change.
+commit raise without applying anything, `corrupt()` makes a record unreadable until it is rewritten,
+and `fail_reads()` makes intact records unreadable for a while. `image()` captures the committed
+state so that it can be restored like a backup. `observers`, such as the simulation's checkers, see
+every change.
 
 `tests/contracts` runs the same tests against this engine and SQLite.
 """
@@ -128,6 +129,8 @@ class MemoryStorageEngine:
         self._order: list[Position] = []
         """Every position ever written, in sorted order. `scan` skips those without a record."""
         self._corrupt: set[Position] = set()
+        self._recoverable: set[Position] = set()
+        """The positions in `_corrupt` whose records are intact (see `fail_reads`)."""
         self._corrupt_reads = 0
         self._failed = False
         self.full = False
@@ -209,7 +212,9 @@ class MemoryStorageEngine:
         """The positions of corrupt records that the current turn has not replaced."""
         return self._corrupt - self._pending.keys()
 
-    def corrupt_partitions(self) -> frozenset[int]:
+    def corrupt_partitions(self) -> frozenset[int] | None:
+        if self._recoverable:
+            return None
         return frozenset(position.partition for position in self._unreadable)
 
     def discard_quarantined(self, partitions: Collection[int]) -> None:
@@ -217,7 +222,8 @@ class MemoryStorageEngine:
 
         Do nothing if any of them lies outside `partitions`.
         """
-        if self.corrupt_partitions() <= set(partitions):
+        holes = self.corrupt_partitions()
+        if holes is not None and holes <= set(partitions):
             self._pending.update(dict.fromkeys(self._unreadable))
 
     def accepts_writes(self) -> bool:
@@ -241,6 +247,7 @@ class MemoryStorageEngine:
             observer.on_commit(self._pending)
         for position, record in self._pending.items():
             self._corrupt.discard(position)
+            self._recoverable.discard(position)
             if record is None:
                 self._committed.pop(position, None)
             else:
@@ -296,7 +303,7 @@ class MemoryStorageEngine:
             dict(self._committed),
             dict(self._committed_metadata),
             dict(self.hints.committed),
-            frozenset(self._corrupt),
+            frozenset(self._corrupt - self._recoverable),
             self._committed_conflicts,
         )
 
@@ -306,7 +313,7 @@ class MemoryStorageEngine:
         self.crash()
         self._committed = dict(image.records)
         self._committed_metadata = dict(image.metadata)
-        self._corrupt = set(image.corrupt)
+        self._corrupt, self._recoverable = set(image.corrupt), set()
         self._order = sorted(image.records)
         self.hints.committed = dict(image.hints)
 
@@ -317,6 +324,17 @@ class MemoryStorageEngine:
     def corrupt(self, partition: int, key: bytes) -> None:
         """Mark a committed record as corrupt, so that reads raise until it is rewritten."""
         self._corrupt.add(Position(partition, key))
+        self._recoverable.discard(Position(partition, key))
+
+    def fail_reads(self) -> None:
+        """Make the committed records unreadable until `recover_reads`, as an I/O error would."""
+        self._recoverable |= self._committed.keys() - self._corrupt
+        self._corrupt |= self._recoverable
+
+    def recover_reads(self) -> None:
+        """End `fail_reads`, like a salvage that finds an SSTable intact."""
+        self._corrupt -= self._recoverable
+        self._recoverable.clear()
 
     def _notify_put(self, position: Position, new: Record | None) -> None:
         if self.observers:

@@ -287,6 +287,11 @@ CASES = [
     Case(mutants.corrupt_record_counts_as_absent, {10}, CORRUPTION_WITH_R_ONE),
     Case(mutants.fallback_miss_counts_as_absent, {10}, FALLBACKS),
     Case(mutants.hint_is_deleted_when_sent, {15}),
+    Case(
+        mutants.unreadable_record_loses_its_hint,
+        {7},
+        partial(FALLBACKS, faults={Fault.PARTITION: 1, Fault.READ_ERROR: 1}),
+    ),
     Case(mutants.fallback_stores_no_hint, {1, 7, 19}, FALLBACKS),
     Case(mutants.blocking_read_repairs_only_r_replicas, {11}, R_ONE),
     Case(mutants.replacement_dot_is_unmarked, {1, 4, 8}, RACES),

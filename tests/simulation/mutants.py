@@ -38,6 +38,7 @@ from kvctl_node.coordinator.read_resolver import ReadResolver
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.core.node import Node
+from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.ports import Record, StorageEngine
@@ -259,6 +260,21 @@ def hint_is_deleted_when_sent(patch: pytest.MonkeyPatch) -> None:
         return {}
 
     patch.setattr(HintedHandoff, "_send_batch", send_and_forget)
+
+
+def unreadable_record_loses_its_hint(patch: pytest.MonkeyPatch) -> None:
+    """Drop a hint at the first read error, although its record may be intact."""
+    next_hints = HintedHandoff._next_hints
+
+    def drop_unreadable(self: HintedHandoff, target: str, queue: Any, now: Any) -> Any:
+        for entry in self._storage.hints.page(target, queue.cursor, self._window(target)):
+            try:
+                self._storage.get(entry.partition, entry.key)
+            except CorruptRecordError:
+                self._restore_hint(target, entry, None, now)
+        return next_hints(self, target, queue, now)
+
+    patch.setattr(HintedHandoff, "_next_hints", drop_unreadable)
 
 
 def fallback_stores_no_hint(patch: pytest.MonkeyPatch) -> None:

@@ -70,6 +70,7 @@ class Fault(Enum):
     MASS_RESTART = "all processes crash simultaneously"
     REBOOT = "a host reboots and gets a new boot ID"
     BIT_FLIP = "a record is corrupted on an expendable disk"
+    READ_ERROR = "the records on an expendable disk are temporarily unreadable"
     WIPE = "an expendable disk is replaced by an empty one"
     RESTORE = "an expendable disk is restored from a backup"
     CLOCK = "a host's wall clock is temporarily off by up to a day"
@@ -87,7 +88,7 @@ MEMBERSHIP_FAULTS = frozenset({Fault.MOVE, Fault.JOIN, Fault.LEAVE, Fault.CANCEL
 OPERATOR_FAULTS = MEMBERSHIP_FAULTS | {Fault.QUORUM, Fault.OPERATOR_INTERRUPT}
 MULTI_DC_FAULTS = frozenset({Fault.DC_OUTAGE})
 CLOCK_FAULTS = frozenset({Fault.CLOCK, Fault.LONE_CLOCK})
-DESTRUCTIVE = frozenset({Fault.BIT_FLIP, Fault.WIPE, Fault.RESTORE, Fault.LOSE})
+DESTRUCTIVE = frozenset({Fault.BIT_FLIP, Fault.READ_ERROR, Fault.WIPE, Fault.RESTORE, Fault.LOSE})
 
 
 class Action(Enum):
@@ -345,7 +346,7 @@ def _with_data_centers(options: Options, modes: set[str], rng: random.Random) ->
 def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Options:
     if "membership" not in modes and rng.random() < 0.15:
         return _with_contention(options, rng)
-    special = CLOCK_FAULTS | OPERATOR_FAULTS | MULTI_DC_FAULTS
+    special = CLOCK_FAULTS | OPERATOR_FAULTS | MULTI_DC_FAULTS | {Fault.READ_ERROR}
     share = rng.choice([0.1, 0.2, 0.4, 0.7])
     faults = _draw_weights(rng, [fault for fault in Fault if fault not in special], share)
     if rng.random() < 0.25:
@@ -364,6 +365,8 @@ def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Optio
         faults |= _draw_weights(rng, [Fault.LOSE, Fault.OPERATOR_INTERRUPT])
         faults |= _draw_weights(rng, [Fault.QUORUM], 0.3)
     is_partitioned = bool(faults) and rng.random() < (0.7 if "zones" in modes else 0.2)
+    if rng.random() < 0.2:
+        faults[Fault.READ_ERROR] = 2
     return replace(options, faults=faults, starts_partitioned=is_partitioned)
 
 

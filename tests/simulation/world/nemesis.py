@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 CUT_S = (0.05, 4.0)
 PAUSE_S = (0.05, 3.0)
 DOWN_S = (0.0, 3.0)
+READ_ERROR_S = (0.01, 0.1, 0.5, 3.0)
 SLOW_TURN_S = (0.002, 0.08)
 DAY_MS = 24 * 60 * 60 * 1000
 EFFECTS = {
@@ -41,6 +42,7 @@ EFFECTS = {
     Fault.REPAIR: "# repair",
     Fault.DISK_FULL: "disk",
     Fault.BIT_FLIP: "damage",
+    Fault.READ_ERROR: "# read errors",
     Fault.WIPE: "wipe",
     Fault.RESTORE: "restore",
     **dict.fromkeys(CLOCK_FAULTS, "clock"),
@@ -89,6 +91,7 @@ class Nemesis:
             Fault.MASS_RESTART: self._restart_all,
             Fault.REBOOT: self._reboot,
             Fault.BIT_FLIP: self._corrupt_record,
+            Fault.READ_ERROR: self._fail_reads,
             Fault.WIPE: self._wipe,
             Fault.RESTORE: self._restore,
             Fault.CLOCK: self._set_clock,
@@ -152,6 +155,7 @@ class Nemesis:
             cluster.set_clock(host.name, self._normal_skew_ms.get(host.name, host.wall_ahead_ms))
             cluster.set_full(host.name, False)
             host.storage.fail_next_commit = False
+            host.storage.recover_reads()
             host.crash_point = None
             if host.paused:
                 cluster.resume(host.name)
@@ -362,6 +366,15 @@ class Nemesis:
         if positions:
             position = self._rng.choice(positions)
             self._cluster.corrupt_record(name, position.key)
+
+    def _fail_reads(self) -> None:
+        """Make a disk unreadable for a while. A write in that time replaces the intact record."""
+        name = self._rng.choice(self._options.expendable)
+        storage, duration_s = self._cluster.hosts[name].storage, self._rng.choice(READ_ERROR_S)
+        self._cluster.record_step(f"# read errors on {name} for {duration_s} s")
+        self._cluster.on_disk_lost(name)
+        storage.fail_reads()
+        self._later(duration_s, storage.recover_reads)
 
     def _wipe(self) -> None:
         name = self._rng.choice(self._options.expendable)

@@ -34,6 +34,8 @@ class HintDeliveryQueue:
         self.runner = runner
         self.cursor = 0
         """The number of the last hint read, or 0 to start from the first hint."""
+        self.has_unreadable = False
+        """Whether a hint was skipped as unreadable since the last pass that redirected hints."""
         self.count = 0
         self.bytes = 0
         self.oldest_ms = 0

@@ -24,8 +24,8 @@ node hands its records to the reachable replicas and discards its hints (see
 `unowned_record_cleanup`).
 
 Invariants: a hint that counted toward a write quorum is never dropped until its target or W
-replicas have the record, unless the record is corrupt. At the byte limit, a node refuses to be a
-fallback instead. Every hint that is dropped is counted in `dropped`.
+replicas have the record, unless the record has been discarded as corrupt. At the byte limit, a node
+refuses to be a fallback instead. Every hint that is dropped is counted in `dropped`.
 """
 
 from __future__ import annotations
@@ -180,27 +180,17 @@ class HintedHandoff:
         self.dropped += 1
         self._unreported_drops[target, reason] += 1
 
-    def _read_record(self, entry: HintedKey) -> Record | None:
-        """Return a hint's record, or None if the record is missing or corrupt.
-
-        Anti-entropy repairs such a record instead.
-        """
-        try:
-            return self._storage.get(entry.partition, entry.key)
-        except CorruptRecordError:
-            return None
-
     def remove_hint(self, entry: HintedKey) -> Hint | None:
         """Remove and return a hint that has been delivered or abandoned.
 
         Return None if the target has missed a newer write in the meantime, or if the record is
-        gone.
+        gone or unreadable.
         """
-        record = self._read_record(entry)
-        if record is None:
+        try:
+            record = self._storage.get(entry.partition, entry.key)
+        except CorruptRecordError:
             return None
-        hint = _find_hint(entry, record)
-        if hint is None:
+        if record is None or (hint := _find_hint(entry, record)) is None:
             return None
         remaining = [other for other in record.hints if other is not hint]
         self._write_hints(entry.partition, entry.key, record, remaining)
@@ -279,7 +269,8 @@ class HintedHandoff:
                 yield from self._await_acks(queue, self._send_batch(target, queue, runner.now))
             elif not reachable and (has_new_owners or self._ring.is_decommissioning):
                 self._redirect_hints(target, queue, runner.now)
-                has_new_owners = bool(queue.cursor)
+                if not queue.cursor:
+                    has_new_owners, queue.has_unreadable = queue.has_unreadable, False
             pause_s = self._timing.handoff_interval_ms / 1000
             if queue.cursor:
                 pause_s = self._window(target) / self._limits.handoff_per_s
@@ -296,15 +287,19 @@ class HintedHandoff:
         """Yield the next page of hints with their records.
 
         Hints that were lost to corruption are restored, and hints for a former replica are
-        redirected. Neither kind is yielded.
+        redirected. Neither kind is yielded. The hint of an unreadable record stays queued until the
+        record is readable again, replaced or discarded.
         """
         page = self._storage.hints.page(target, queue.cursor, self._window(target))
         queue.cursor = page[-1].number if page else 0
         for entry in page:
-            record = self._read_record(entry)
-            hint = None if record is None else _find_hint(entry, record)
-            if record is None or hint is None:
-                self._restore_hint(target, entry, now)
+            try:
+                record = self._storage.get(entry.partition, entry.key)
+            except CorruptRecordError:
+                queue.has_unreadable = True
+                continue
+            if record is None or (hint := _find_hint(entry, record)) is None:
+                self._restore_hint(target, entry, record, now)
             elif (
                 target[0] != DC_PREFIX and target not in self._ring.final_replicas[entry.partition]
             ):
@@ -383,13 +378,11 @@ class HintedHandoff:
                 self._replace_hint(entry, unreachable, queue.runner.now)
                 queue.on_delivered(entry.key)
 
-    def _restore_hint(self, target: str, entry: HintedKey, now: Instant) -> None:
-        """Restore a hint that was lost to corruption.
-
-        If the record is unreadable, drop the hint instead.
-        """
+    def _restore_hint(
+        self, target: str, entry: HintedKey, record: Record | None, now: Instant
+    ) -> None:
+        """Restore a hint that was lost to corruption, or drop it if its record was discarded."""
         self._dequeue(target, entry)
-        record = self._read_record(entry)
         if record is None:
             self._count_drop(target, "damaged")
         elif target not in [hint.target for hint in record.hints]:

@@ -25,6 +25,7 @@ import msgspec
 
 from kvctl_node.config import TimingConfig
 from kvctl_node.config.data_centers import majority
+from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant, Position, Record
 from kvctl_node.ports.outbox import Outbox
@@ -157,7 +158,11 @@ class StrayCleanup:
         size_bytes = 0
         while self._candidates and len(strays) < BATCH_KEYS and size_bytes < BATCH_BYTES_MAX:
             key, partition = self._candidates.popitem()
-            record = self._replica.read_or_none(partition, key)
+            try:
+                record = self._storage.get(partition, key)
+            except CorruptRecordError:  # The read error may be transient.
+                self._needs_rescan = True
+                continue
             if record is not None and self._can_hand_off(partition, record):
                 strays[key] = _Stray(partition, record.digest, set())
                 size_bytes += len(record.content)
