@@ -6,7 +6,8 @@ because many small runs try more combinations than a few large ones.
 
 Fault budget: destroying W disks can lose an acknowledged write. Therefore, at most W - 1 nodes,
 chosen in advance (`expendable`), ever have their disks wiped, restored or corrupted. Linearizable
-keys, data centers and membership changes each lower that limit (`_expendable_max`).
+keys, data centers and membership changes each lower that limit (`_expendable_max`). Transient read
+errors affect any disk.
 """
 
 from __future__ import annotations
@@ -70,7 +71,7 @@ class Fault(Enum):
     MASS_RESTART = "all processes crash simultaneously"
     REBOOT = "a host reboots and gets a new boot ID"
     BIT_FLIP = "a record is corrupted on an expendable disk"
-    READ_ERROR = "the records on an expendable disk are temporarily unreadable"
+    READ_ERROR = "the records on a disk are temporarily unreadable"
     WIPE = "an expendable disk is replaced by an empty one"
     RESTORE = "an expendable disk is restored from a backup"
     CLOCK = "a host's wall clock is temporarily off by up to a day"
@@ -88,7 +89,7 @@ MEMBERSHIP_FAULTS = frozenset({Fault.MOVE, Fault.JOIN, Fault.LEAVE, Fault.CANCEL
 OPERATOR_FAULTS = MEMBERSHIP_FAULTS | {Fault.QUORUM, Fault.OPERATOR_INTERRUPT}
 MULTI_DC_FAULTS = frozenset({Fault.DC_OUTAGE})
 CLOCK_FAULTS = frozenset({Fault.CLOCK, Fault.LONE_CLOCK})
-DESTRUCTIVE = frozenset({Fault.BIT_FLIP, Fault.READ_ERROR, Fault.WIPE, Fault.RESTORE, Fault.LOSE})
+DESTRUCTIVE = frozenset({Fault.BIT_FLIP, Fault.WIPE, Fault.RESTORE, Fault.LOSE})
 
 
 class Action(Enum):
@@ -365,7 +366,7 @@ def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Optio
         faults |= _draw_weights(rng, [Fault.LOSE, Fault.OPERATOR_INTERRUPT])
         faults |= _draw_weights(rng, [Fault.QUORUM], 0.3)
     is_partitioned = bool(faults) and rng.random() < (0.7 if "zones" in modes else 0.2)
-    if rng.random() < 0.2:
+    if rng.random() < 0.15:
         faults[Fault.READ_ERROR] = 2
     return replace(options, faults=faults, starts_partitioned=is_partitioned)
 

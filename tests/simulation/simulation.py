@@ -180,6 +180,10 @@ class Simulation(RecordingHosts):
 
     # ------------------------------------------------------------ Host callbacks
 
+    def start(self, name: str) -> None:
+        super().start(name)
+        self.nemesis.on_start(name)
+
     def on_exit(self, name: str, reason: str) -> None:
         super().on_exit(name, reason)
         self.nemesis.on_death(name)

@@ -31,6 +31,7 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, decode_context, decode_object, encode_context
 from kvctl_node.causality.pruning import unused_entries
 from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.service import MembershipService
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
@@ -195,8 +196,11 @@ class ClockGC:
 
     def _needed_actors(self, key: bytes, entries: CausalContext) -> set[str]:
         """Return the actors in `entries` whose versions this node holds or might still accept."""
-        partition, replica = self._ring.map.partition_of(key), self._replica
-        record = replica.read_or_none(partition, key)
+        partition = self._ring.map.partition_of(key)
+        try:
+            record = self._replica.storage.get(partition, key)
+        except CorruptRecordError:
+            return {actor for actor, _, _ in EMPTY_CONTEXT.missing(entries)}
         if not self._ring.owns(partition):
             confirmed = entries if record is None else EMPTY_CONTEXT
         else:

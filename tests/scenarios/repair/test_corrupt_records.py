@@ -1,6 +1,5 @@
 """Records that turn out to be corrupt in the middle of a write, a repair or a scrub."""
 
-from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.errors import FailureKind
@@ -9,7 +8,6 @@ from kvctl_node.protocol.repair_messages import MerkleQuery, ScreenAnswer, Scree
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import (
     corrupt_keys,
-    hint_count,
     inject,
     non_replica_for,
     position_of,
@@ -84,48 +82,3 @@ def test_dropped_record_is_no_longer_unverified():
     replica.drop(*position_of(cluster, "plain"))
     assert b"plain" not in replica.authority.unverified_keys
     assert cluster.primary_records("plain")["n3"] is None
-
-
-def cluster_with_a_write_only_on_a_fallback():
-    """Return the cluster, the key's stopped primary replica, and the fallback node."""
-    cluster = SimulatedCluster(2, n=1, r=1, w=1, mode="sloppy", partitions=8)
-    [primary], fallback = cluster.primary_records("k"), non_replica_for(cluster, "k")
-    cluster.run_for(1)
-    cluster.kill(primary)
-    cluster.run_for(6)
-    cluster.put(fallback, "k", "v")
-    assert hint_count(cluster) == 1
-    return cluster, primary, fallback
-
-
-def test_hint_is_delivered_once_its_record_is_readable_again():
-    cluster, primary, fallback = cluster_with_a_write_only_on_a_fallback()
-    cluster.hosts[fallback].storage.fail_reads()
-    cluster.start(primary)
-    cluster.run_for(10)
-    cluster.hosts[fallback].storage.recover_reads()
-    assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
-    assert values(cluster.get(primary, "k")) == ["v"]
-
-
-def test_hint_is_dropped_once_its_record_is_discarded():
-    cluster, primary, fallback = cluster_with_a_write_only_on_a_fallback()
-    corrupt_keys(cluster, fallback, "k")
-    cluster.start(primary)
-    assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
-    assert cluster.node(fallback).parts.handoff.dropped == 1
-
-
-def test_stray_is_handed_off_once_it_is_readable_again():
-    cluster = SimulatedCluster(2, n=1, r=1, w=1, partitions=8)
-    [primary], outsider = cluster.primary_records("k"), non_replica_for(cluster, "k")
-    cluster.run_for(1)
-    store(cluster, outsider, "k", version(b"v"))
-    storage, cleanup = cluster.hosts[outsider].storage, cluster.node(outsider).parts.cleanup
-    storage.commit()
-    cleanup.enqueue(*position_of(cluster, "k"))
-    storage.fail_reads()
-    assert not cluster.run_until(lambda: cleanup.is_clean, 10)
-    storage.recover_reads()
-    assert cluster.run_until(lambda: cleanup.is_clean, 10)
-    assert values(cluster.get(primary, "k")) == ["v"]

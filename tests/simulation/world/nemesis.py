@@ -15,6 +15,7 @@ from kvctl.sim.client_links import StreamFault
 from kvctl.sim.hosts import CrashMoment
 from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import Link, LinkQuality
+from kvctl_node.ports import Position, Record
 from kvctl_node.protocol.admin_messages import REPAIR
 from kvctl_node.protocol.client_messages import ClientAdmin
 from tests.simulation.operator.commands import Operator
@@ -368,13 +369,31 @@ class Nemesis:
             self._cluster.corrupt_record(name, position.key)
 
     def _fail_reads(self) -> None:
-        """Make a disk unreadable for a while. A write in that time replaces the intact record."""
-        name = self._rng.choice(self._options.expendable)
+        name = self._rng.choice(list(self._cluster.hosts))
         storage, duration_s = self._cluster.hosts[name].storage, self._rng.choice(READ_ERROR_S)
         self._cluster.record_step(f"# read errors on {name} for {duration_s} s")
-        self._cluster.on_disk_lost(name)
+        if name in self._options.expendable:
+            self._cluster.on_disk_lost(name)
         storage.fail_reads()
         self._later(duration_s, storage.recover_reads)
+
+    def on_start(self, name: str) -> None:
+        """Make read errors end before a write, unless the node's disk is expendable.
+
+        A write replaces a record that it cannot read, which would exceed the fault budget.
+        """
+        host = self._cluster.hosts[name]
+        if host.node is None or name in self._options.expendable:
+            return
+        replica = host.node.parts.replica
+        read_for_update = replica.read_for_update
+
+        def recover_and_read(partition: int, key: bytes) -> Record | None:
+            if host.storage.is_corrupt(Position(partition, key)):
+                host.storage.recover_reads()
+            return read_for_update(partition, key)
+
+        replica.read_for_update = recover_and_read
 
     def _wipe(self) -> None:
         name = self._rng.choice(self._options.expendable)

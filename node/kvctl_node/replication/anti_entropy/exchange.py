@@ -305,7 +305,9 @@ class Exchange:
             message = RepairKeys(self._context.outbox.next_id(), tuple(batch.copies), 0)
             [reply] = yield from self._request([message], RepairKeysReply)
             if reply.state == MerkleState.REFUSED:
-                raise _EndedEarlyError(f"{self.plan.peer} is not accepting writes")
+                raise _EndedEarlyError(
+                    f"{self.plan.peer} is not accepting writes or cannot read a record"
+                )
             batch_keys = [waiting.popleft() for _ in batch.copies]
             sent.update(batch_keys)
             waiting.extend(key for key in reply.deferred if key in sent)

@@ -140,14 +140,13 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
         Return None if the partition is corrupt.
         """
         partition, leaves, start = message.partition, message.leaves, message.start
-        storage, merkle = self.replica.storage, self.replica.merkle
+        storage = self.replica.storage
         try:
             return list_keys(
                 storage, partition, leaves, start, message.stop, keys_max=message.keys_max
             )
         except CorruptRecordError:
-            if partition not in merkle.corrupt:
-                merkle.invalidate(partition)
+            self.replica.on_unreadable(partition)
             return None
 
     def _read_records(self, keys: Iterable[bytes]) -> dict[bytes, Record]:
@@ -164,7 +163,12 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
         changed = merge_records(self.replica, ring, [copy for copy in message.copies if copy[1]])
         batch, deferred = RepairBatch(), []
         for key, content, _ in message.copies:
-            record = self.replica.read_or_none(ring.partition_of(key), key)
+            try:
+                record = self.replica.storage.get(ring.partition_of(key), key)
+            except CorruptRecordError:  # The sender must not count this exchange as complete.
+                self.replica.on_unreadable(ring.partition_of(key))
+                self.outbox.send(sender, RepairKeysReply(message.id, MerkleState.REFUSED))
+                return
             if record is None or record.content == content:
                 continue
             if not batch.try_add(key, record):

@@ -46,7 +46,9 @@ partition respond that they cannot be witnesses, their disks are stale or new to
 then hold the only remaining records, so nothing is dropped. If some replicas do not respond, the
 node waits until they do or are declared lost, since it has no quorum without them anyway.
 
-An unreadable record causes the scrub to skip the record before it and the rest of its partition.
+A read error may be transient, so the scrub and its witness both wait for the salvage to finish. If
+the record is still unreadable, the scrub skips the record before it and the rest of its partition,
+and a witness reports it as not obsolete.
 """
 
 from __future__ import annotations
@@ -79,6 +81,7 @@ from kvctl_node.topology.active_ring import ActiveRing
 
 PAGE_KEYS = 256
 PAGE_BYTES_MAX = 4 * 1024 * 1024
+SALVAGE_POLL_S = 0.2
 
 
 class _Candidate(msgspec.Struct, frozen=True):
@@ -161,10 +164,11 @@ class StaleDiskScrub:
         self._witnesses.clear()
         yield from self._find_witnesses()
         while cursor is not None and max(self._witnesses.values(), default=0) > 0:
-            candidates, cursor = self._read_candidates(cursor)
+            start = cursor
+            candidates, cursor = self._read_candidates(start)
             while candidates:
                 candidates = yield from self._check_candidates(candidates)
-            yield self._runner.now.monotonic_s
+            yield self._runner.now.monotonic_s + (SALVAGE_POLL_S if cursor == start else 0)
         self._finish()
         self._outbox.record("screening_finished", dropped=self.dropped)
 
@@ -194,10 +198,16 @@ class StaleDiskScrub:
             for row in set(self._ring.map.owners)
         )
 
+    @property
+    def _is_salvaging(self) -> bool:
+        """Whether the storage engine has yet to determine which unreadable data is lost."""
+        return self._storage.corrupt_partitions() is None
+
     def _read_candidates(self, cursor: Position) -> tuple[list[_Candidate], Position | None]:
         """Return a page of records and the next position.
 
-        Near corrupt data, records are read one at a time.
+        Near corrupt data, records are read one at a time. The position does not advance past an
+        unreadable record during a salvage.
         """
         stop = self._ring.map.partitions
         for keys_max in (PAGE_KEYS, 1):
@@ -206,6 +216,8 @@ class StaleDiskScrub:
             )
             if not page.corrupt:
                 break
+        if page.corrupt and self._is_salvaging:
+            return [], cursor
         candidates = [
             _Candidate(partition, key, record.digest, decode_object(record.content).context)
             for partition, key, record in page.entries
@@ -261,11 +273,15 @@ class StaleDiskScrub:
         """Drop these records, except any that an in-flight request has changed in the meantime."""
         dropped = 0
         for candidate in candidates:
-            record = self._replica.read_or_none(candidate.partition, candidate.key)
-            if record is not None and record.digest == candidate.digest:
+            try:
+                record = self._storage.get(candidate.partition, candidate.key)
+                if record is None or record.digest != candidate.digest:
+                    continue
                 self._handoff.release(record)
-                self._replica.drop(candidate.partition, candidate.key)
-                dropped += 1
+            except CorruptRecordError:
+                pass  # It is dropped anyway, because it could become readable again.
+            self._replica.drop(candidate.partition, candidate.key)
+            dropped += 1
         if dropped:
             self.dropped += dropped
             self._outbox.record(
@@ -285,23 +301,27 @@ class StaleDiskScrub:
         """Report which records on the sender's stale disk have been reaped or pruned here."""
         reaped_ms = reaped_through_ms(self._storage)
         is_witness = self._authority.may_witness
-        obsolete = [
-            is_witness and self._is_obsolete(key, decode_context(context), reaped_ms)
-            for key, context in message.copies
-        ]
-        if not is_witness:
-            obsolete.clear()
+        try:
+            obsolete = [
+                self._is_obsolete(key, decode_context(context), reaped_ms)
+                for key, context in (message.copies if is_witness else ())
+            ]
+        except CorruptRecordError:
+            return  # The sender repeats its query.
         pruned_ms = pruned_through_ms(self._storage)
         response = ScreenAnswer(message.id, is_witness, reaped_ms, tuple(obsolete), pruned_ms)
         self._outbox.send(sender, response)
 
     def _is_obsolete(self, key: bytes, context: CausalContext, reaped_ms: int) -> bool:
+        """Return whether the record is obsolete. Raise `CorruptRecordError` during a salvage."""
         partition, last_write_ms = self._ring.map.partition_of(key), newest_stamp_ms(context)
         if not self._ring.owns(partition):
             return False
         try:
             record = self._storage.get(partition, key)
         except CorruptRecordError:
+            if self._is_salvaging:
+                raise
             return False
         if record is None:
             return last_write_ms <= reaped_ms
