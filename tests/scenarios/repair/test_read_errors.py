@@ -1,6 +1,7 @@
 """Records that are unreadable for a while, but intact."""
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object, encode_context
@@ -124,6 +125,21 @@ def test_read_error_during_a_scrub_resurrects_no_value(name, with_records):
     restore_disks(cluster, images)
     await_healthy(cluster)
     assert triggers and values(cluster.get("n1", "k", r=2)) == ["new"]
+
+
+@pytest.mark.parametrize("name", ["n1", "n2"], ids=["witness", "restored"])
+def test_scrub_does_not_wait_for_a_failing_salvage(name, monkeypatch):
+    cluster = make_gc_cluster(2, n=2, r=1, w=2, partitions=8)
+    cluster.put("n2", "k", "v")
+    images = backup_disks(cluster, "n2")
+    delete_and_reap(cluster, "other")
+    restore_disks(cluster, images)
+    storage, authority = cluster.hosts[name].storage, cluster.node("n2").parts.authority
+    storage.fail_reads()
+    assert not cluster.run_until(lambda: not authority.needs_scrub, 5)
+    failing = replace(storage.stats(), background_error="salvage failed: not enough disk space")
+    monkeypatch.setattr(storage, "stats", lambda: failing)
+    assert cluster.run_until(lambda: not authority.needs_scrub, 5)
 
 
 def test_unreadable_stray_confirms_no_clock_entry():

@@ -46,9 +46,9 @@ partition respond that they cannot be witnesses, their disks are stale or new to
 then hold the only remaining records, so nothing is dropped. If some replicas do not respond, the
 node waits until they do or are declared lost, since it has no quorum without them anyway.
 
-A read error may be transient, so the scrub and its witness both wait for the salvage to finish. If
-the record is still unreadable, the scrub skips the record before it and the rest of its partition,
-and a witness reports it as not obsolete.
+A read error may be transient, so the scrub and its witness both wait until the salvage finishes or
+fails. If the record is still unreadable, the scrub skips the record before it and the rest of its
+partition, and a witness reports it as not obsolete.
 """
 
 from __future__ import annotations
@@ -200,8 +200,12 @@ class StaleDiskScrub:
 
     @property
     def _is_salvaging(self) -> bool:
-        """Whether the storage engine has yet to determine which unreadable data is lost."""
-        return self._storage.corrupt_partitions() is None
+        """Whether the storage engine is about to determine which unreadable data is lost.
+
+        A salvage that fails, for example for lack of space, may never finish.
+        """
+        storage = self._storage
+        return storage.corrupt_partitions() is None and not storage.stats().background_error
 
     def _read_candidates(self, cursor: Position) -> tuple[list[_Candidate], Position | None]:
         """Return a page of records and the next position.
