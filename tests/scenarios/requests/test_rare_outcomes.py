@@ -16,8 +16,18 @@ from kvctl_node.config import LimitsConfig
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientUpdate, PutDone, PutKind
-from kvctl_node.protocol.peer_messages import ReplicaGet
-from kvctl_node.protocol.repair_messages import ReapAnswer, ReapQuestion
+from kvctl_node.protocol.peer_messages import (
+    Forward,
+    ForwardReply,
+    PeerFrame,
+    ReplicaGet,
+    ReplicaGetReply,
+    ReplicaPut,
+    ReplicaPutReport,
+    ReplicaRefused,
+    ReplicaSame,
+)
+from kvctl_node.protocol.repair_messages import ReapAnswer, ReapQuestion, ScreenAnswer
 from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.repair.helpers import (
     corrupt_keys,
@@ -157,3 +167,55 @@ def test_invalid_default_quorum_is_rejected_and_the_old_one_stays(cluster):
     cluster.set_quorum(1, 4, "sloppy")
     assert {failure_kind(reply) for reply in cluster.replies.values()} == {FailureKind.INVALID}
     assert cluster.describe("n1").quorum == cluster.config.quorum
+
+
+def test_coordinator_that_stalls_during_its_prior_read_stores_nothing():
+    cluster = PaxosCluster()
+    cluster.hold(receiver="n1", kind=(ReplicaGetReply, ReplicaSame))
+    retry = cluster.begin("n1", "v", key="plain", attempt=1)
+    cluster.pause("n1")
+    cluster.deliver((ReplicaGetReply, ReplicaSame))
+    cluster.run_for(31)
+    cluster.resume("n1")
+    assert failure_kind(cluster.await_reply(retry.id)) == FailureKind.UNAVAILABLE
+    assert not any(cluster.primary_records("plain").values())
+
+
+def test_overwrite_is_indeterminate_if_the_disk_fills_before_its_second_round():
+    cluster = PaxosCluster()
+    cluster.hold(receiver="n1", kind=ReplicaPut)
+    cluster.put("n2", "plain", "old")
+    cluster.hold(kind=ReplicaPutReport)
+    overwrite = cluster.begin("n1", "new", key="plain")
+    first_round = cluster.primary_records("plain")["n1"]
+    cluster.hosts["n1"].storage.full = True
+    cluster.deliver(ReplicaPutReport)
+    assert failure_kind(cluster.await_reply(overwrite.id)) == FailureKind.INDETERMINATE
+    assert cluster.primary_records("plain")["n1"] == first_round
+
+
+@pytest.mark.parametrize("is_behind", [False, True])
+def test_forward_for_a_range_of_a_newer_topology_is_deferred(is_behind):
+    cluster = PaxosCluster(4)
+    sender, *_ = cluster.primary_records("plain")
+    outsider = non_replica_for(cluster, "plain")
+    replies = watch(cluster, ForwardReply, ReplicaRefused)
+    generation = cluster.node(outsider).identity.generation
+    forward = Forward(1, cluster.put_request("plain", "v"), generation)
+    epoch = cluster.node(outsider).ring_epoch + is_behind
+    cluster.arrive(outsider, PeerFrame(sender, epoch, [forward]))
+    cluster.run_for(1)
+    assert len(replies) == (0 if is_behind else 1)
+
+
+def test_stale_disk_serves_no_replica_read_before_its_scrub():
+    cluster = PaxosCluster()
+    cluster.put("n1", "plain", "v", w=3)
+    image = cluster.snapshot_disk("n3")
+    cluster.hold(kind=ScreenAnswer)
+    cluster.kill("n3")
+    cluster.restore("n3", image)
+    cluster.start("n3")
+    replies = watch(cluster, ReplicaRefused, ReplicaGetReply)
+    inject(cluster, "n1", "n3", ReplicaGet(1, b"plain", b"", cluster.now.wall_ms + 1000))
+    assert [type(reply) for _, _, reply in replies] == [ReplicaRefused]
