@@ -23,5 +23,6 @@ Other modules:
 * `options`: options that several commands share, and their shell completions.
 * `help_text`: `--help` output, generated from the same signatures.
 * `suggestions`: hints for typos and for commands from other tools.
+* `equivalents`: the tables of those commands, and of common mistakes.
 * `render`: human-readable output that several commands share.
 """

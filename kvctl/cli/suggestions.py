@@ -1,9 +1,6 @@
 """Hints for commands, options and arguments that kvctl does not have.
 
-A hint is only a suggestion; kvctl never runs it. The equivalents for other tools come from the
-tables of the `coming-from` manual page. The first column has what the user typed, and the second
-has either one code span ("did you mean ...?") or the complete hint. Further columns are ignored.
-(`registry.ALIASES` has the few foreign names that kvctl does accept.)
+A hint is only a suggestion; kvctl never runs it. The fixed hints are in `equivalents`.
 """
 
 from __future__ import annotations
@@ -19,7 +16,6 @@ from kvctl.text.escaping import shell_join
 from kvctl_node.config.suggestions import closest_matches, did_you_mean
 
 # These patterns are compiled on first use, because every command imports this module.
-_ROW = r"(?m)^\| (`[^|]+`) \| ([^|]+) \|"
 _CODE = r"`([^`]+)`"
 _OPTION = r"(?<![\w-])--?[A-Za-z][\w-]*"
 _TYPO_CUTOFF = 0.8
@@ -28,24 +24,15 @@ _SIMILARITY_CUTOFF = 0.7
 """Minimum similarity for any suggestion. Unrelated words reach 0.67 (`drain` and `ring`)."""
 
 
-def equivalents() -> list[tuple[str, str]]:
-    """Return the entries in the tables of the `coming-from` manual page.
-
-    Each entry pairs the words that a user might type with the text of the table's second column.
-    """
-    from kvctl.manual.pages import page_text  # noqa: PLC0415 - needed only after a usage error
-
-    rows = re.findall(_ROW, page_text("coming-from"))
-    return [(typed, equivalent) for words, equivalent in rows for typed in re.findall(_CODE, words)]
-
-
 @cache
 def _equivalents_by_input() -> dict[str, str]:
+    from kvctl.cli.equivalents import equivalents  # noqa: PLC0415 - only after a usage error
+
     return dict(equivalents())
 
 
 def equivalent_hint(*words: str) -> str:
-    """Return the manual's hint for these words, or "" if it has none."""
+    """Return the fixed hint for these words, or "" if there is none."""
     equivalent = _equivalents_by_input().get(" ".join(words), "")
     hint = f"did you mean {equivalent}?" if re.fullmatch(_CODE, equivalent) else equivalent
     # On a terminal, commands keep their backticks and options do not.

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from kvctl.cli.context import GlobalOptions, all_commands, group_parameters
+from kvctl.cli.equivalents import equivalents
 from kvctl.cli.registry import ALIASES, COMMANDS
-from kvctl.cli.suggestions import equivalents, hint_for_command
+from kvctl.cli.suggestions import hint_for_command
 from kvctl_node import VERSION
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object

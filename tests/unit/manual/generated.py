@@ -22,6 +22,7 @@ from msgspec import inspect as types
 
 from kvctl.check.guarantees import GUARANTEES
 from kvctl.cli.commands.schema import SCHEMAS, find_structs
+from kvctl.cli.equivalents import TOOLS
 from kvctl.cli.registry import COMMANDS
 from kvctl.cluster.config.explain import explain, explain_levels
 from kvctl.demos.assertions import Check
@@ -62,7 +63,7 @@ PAGE_GROUPS = {
 _SCHEMA_NAMES = {struct: name for name, structs in reversed(SCHEMAS.items()) for struct in structs}
 _TUNING_SECTIONS = ("storage", "limits", "timing", "repair", "tracing")
 _GENERATED_SECTION = re.compile(
-    r"^(<!-- generated: ([\w ]+) -->\n).*?^(<!-- end -->)$", re.M | re.S
+    r"^(<!-- generated: ([\w -]+) -->\n).*?^(<!-- end -->)$", re.M | re.S
 )
 
 
@@ -351,6 +352,15 @@ def levels() -> str:
     )
 
 
+def tool_equivalents(tool: str) -> str:
+    """Tabulate another tool's commands, with a column for notes if any command has one."""
+    rows = [
+        (", ".join(f"`{typed}`" for typed in row.inputs), row.hint, row.note) for row in TOOLS[tool]
+    ]
+    columns = 3 if any(row.note for row in TOOLS[tool]) else 2
+    return _table((tool, "kvctl", "Notes")[:columns], (row[:columns] for row in rows))
+
+
 def _name_table(first: str, second: str, rows: Iterable[tuple[str, str]]) -> str:
     """Render a two-column table whose first column contains code names."""
     return _table((first, second), [(f"`{name}`", description) for name, description in rows])
@@ -393,5 +403,6 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "failures": lambda: _table(("Kind", "Meaning"), _members(FailureKind)),
     "guarantees": guarantees,
     "levels": levels,
+    **{tool: functools.partial(tool_equivalents, tool) for tool in TOOLS},
 }
 """The generator of each section, by the name in its comment."""

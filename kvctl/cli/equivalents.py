@@ -1,0 +1,238 @@
+"""What to suggest for the commands of other tools, and for common mistakes.
+
+The `coming-from` manual page is generated from `TOOLS`. (`registry.ALIASES` has the few foreign
+names that kvctl does accept.)
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Equivalent(NamedTuple):
+    """The suggestion for one or more inputs that kvctl rejects."""
+
+    inputs: list[str]
+    """What the user typed. `...` stands for an extra argument, `-...` for a value that starts with
+    a dash, `NODE` for a node's name, and `name=` for a setting."""
+    hint: str
+    """Either one code span, which is shown as "did you mean ...?", or the complete hint."""
+    note: str = ""
+    """A remark that only the manual shows."""
+
+
+_NODETOOL = (
+    Equivalent(["info", "describecluster"], "`status`", "Shows every node."),
+    Equivalent(["describering"], "`ring`", "The ring has a fixed number of token ranges."),
+    Equivalent(
+        ["getendpoints"],
+        "`where`",
+        "Takes a key, with no keyspace or table. Also lists the fallback nodes.",
+    ),
+    Equivalent(
+        ["gossipinfo", "failuredetector"], "`gossip`", "Shows each node's view of its peers."
+    ),
+    Equivalent(["drain", "stopdaemon"], "`stop`", "Shuts the node down gracefully."),
+    Equivalent(["decommission"], "`node rm`", "Streams the node's data to the remaining nodes."),
+    Equivalent(["removenode"], "`node rm --lost`", "Force-removes a node whose disk is lost."),
+    Equivalent(["netstats"], "`node changes`", "Shows the membership change in progress."),
+    Equivalent(["rebuild"], "`repair --dc DC`", "Copies missing data to a data center."),
+    Equivalent(["statushandoff", "listpendinghints"], "`hints`", "Lists the pending hints."),
+    Equivalent(
+        ["pausehandoff", "disablehandoff"],
+        "`hints hold`",
+        "Pauses delivery; hints are still stored.",
+    ),
+    Equivalent(["resumehandoff", "enablehandoff"], "`hints release`", "Resumes delivery."),
+    Equivalent(
+        ["tpstats", "tablestats", "cfstats"],
+        "`metrics`",
+        "Prints metrics in the OpenMetrics text format.",
+    ),
+    Equivalent(["snapshot"], "`backup`", "Backs up the cluster, not a single node."),
+)
+_CCM = (
+    Equivalent(["create", "populate"], "`up`", "`kvctl up -n 3` creates and starts three nodes."),
+    Equivalent(["add"], "`node add`", "Also starts the node and streams data to it."),
+    Equivalent(
+        ["switch"],
+        "select a cluster with `-c NAME`, or set KVCTL_CLUSTER",
+        "Not needed if you have only one cluster.",
+    ),
+    Equivalent(["updateconf"], "`config set`", "Changes a setting of an existing cluster."),
+    Equivalent(["clear"], "`reset --purge`", "Erases all data, and leaves the nodes running."),
+    Equivalent(["showlog"], "`logs`", "Merges the logs of all nodes unless you name one."),
+    Equivalent(["stress"], "`bench`", "Also verifies every read."),
+)
+_ETCDCTL = (
+    Equivalent(["member", "member list", "endpoint", "endpoint status"], "`status`"),
+    Equivalent(["endpoint health"], "`status --check`"),
+    Equivalent(["member add"], "`node add`"),
+    Equivalent(["member remove"], "`node rm`"),
+    Equivalent(["snapshot save"], "`backup`"),
+    Equivalent(["snapshot restore"], "`restore`"),
+    Equivalent(
+        ["txn"],
+        "on a linearizable key, run `kvctl put` with `--if-revision`, `--if-value` or "
+        "`--if-absent`",
+    ),
+    Equivalent(
+        ["lock", "lease"], "on a linearizable key, run `kvctl put KEY OWNER --if-absent --ttl 30s`"
+    ),
+    Equivalent(["get --prefix"], "run `kvctl scan PREFIX` to list matching keys and their values"),
+    Equivalent(["get --keys-only"], "run `kvctl scan PREFIX --keys-only` to list keys"),
+    Equivalent(["get --limit"], "run `kvctl scan PREFIX --limit N` to list at most N keys"),
+    Equivalent(["get --from-key"], "run `kvctl scan` to list all keys"),
+    Equivalent(
+        ["get --rev"], "old versions are not kept; run `kvctl why KEY` to see the write history"
+    ),
+)
+_REDIS_CLI = (
+    Equivalent(
+        ["set ..."],
+        "run `kvctl put KEY VALUE` to store a value, or `kvctl set add KEY ELEMENT` to add to a "
+        "set",
+        "Add `--ttl` to make the key expire.",
+    ),
+    Equivalent(["setnx"], "`put --if-absent`", "Needs a linearizable key."),
+    Equivalent(["incrby"], "`incr KEY N`"),
+    Equivalent(["decr", "decrby"], "`incr --by -1`", "Any negative amount subtracts."),
+    Equivalent(["sadd"], "`set add`", "An add wins over a concurrent remove."),
+    Equivalent(["srem"], "`set rm`", "Removing the last element deletes the key."),
+    Equivalent(["smembers"], "`get`", "Prints one element per line."),
+    Equivalent(
+        ["ttl", "pttl"],
+        "run `kvctl get KEY`, which shows the remaining TTL on a terminal, and expires_ms with "
+        "`-o json`",
+    ),
+    Equivalent(
+        ["expire", "pexpire", "setex"],
+        "write the value with a TTL: `kvctl put KEY VALUE --ttl 10m`",
+        "A TTL belongs to a write.",
+    ),
+    Equivalent(
+        ["exists"], "run `kvctl get KEY`, which exits with code 1 if the key does not exist"
+    ),
+    Equivalent(["mget"], "`get`", "Accepts several keys."),
+    Equivalent(["keys"], "`scan --keys-only`", "Matches a prefix, not a glob pattern."),
+    Equivalent(["ping"], "`status --check`", "Reports the cluster's health in the exit code."),
+    Equivalent(
+        ["monitor"],
+        "`events --follow`",
+        "Streams node events. To stream changes to keys, use `watch`.",
+    ),
+)
+_CONTAINER_TOOLS = (
+    Equivalent(["describe"], "`status`"),
+    Equivalent(["top"], "`status --watch`"),
+    Equivalent(["scale"], "`node add --count`"),
+    Equivalent(["unpause"], "`resume`"),
+    Equivalent(["config view"], "`config show`"),
+    Equivalent(["completion bash"], "`completion show bash`"),
+    Equivalent(["completion zsh"], "`completion show zsh`"),
+    Equivalent(["completion fish"], "`completion show fish`"),
+    Equivalent(
+        ["up --detach", "up -d"],
+        "omit the option: the cluster runs in the background unless you pass `--fg`",
+    ),
+    Equivalent(["up --scale"], "`--nodes`"),
+    Equivalent(["up --build"], "`--config`"),
+    Equivalent(
+        ["down -v", "down --volumes", "down --rmi"],
+        "use `--purge` to delete all of the cluster's data",
+    ),
+)
+_COMMAND_NAMES = (
+    Equivalent(["write", "insert", "store"], "`put`"),
+    Equivalent(["read", "fetch"], "`get`"),
+    Equivalent(["increment", "counter"], "`incr`"),
+    Equivalent(["set remove", "set del", "set delete"], "`set rm`"),
+    Equivalent(["set get", "set ls", "set list", "set members"], "`get`"),
+    Equivalent(["cas"], "`put --if-value V`"),
+    Equivalent(["siblings"], "`conflicts`"),
+    Equivalent(["history", "blame"], "`why`"),
+    Equivalent(["clusters"], "`ls`"),
+    Equivalent(["nodes", "members"], "`status`"),
+    Equivalent(["node list", "node ls", "node status", "node info"], "`status`"),
+    Equivalent(["node remove", "node delete", "node del", "node decommission"], "`node rm`"),
+    Equivalent(["node start"], "`start`"),
+    Equivalent(["node stop"], "`stop`"),
+    Equivalent(["node restart"], "`restart`"),
+    Equivalent(["node kill"], "`kill`"),
+    Equivalent(["node pause"], "`pause`"),
+    Equivalent(["node resume"], "`resume`"),
+    Equivalent(["node wait"], "`node changes --watch`"),
+    Equivalent(["locate"], "`where`"),
+    Equivalent(["partitions", "tokens"], "`ring`"),
+    Equivalent(["stats"], "`metrics`"),
+    Equivalent(["autoscale enable", "autoscale start"], "`autoscale on`"),
+    Equivalent(["autoscale disable", "autoscale stop"], "`autoscale off`"),
+    Equivalent(["gateway start", "gateway on", "gateway up"], "`gateway redis`"),
+    Equivalent(["gateway stop", "gateway down", "gateway disable"], "`gateway off`"),
+    Equivalent(["config list", "config ls"], "`config show`"),
+    Equivalent(["man", "manual", "docs"], "`help`"),
+)
+_OPTION_NAMES = (
+    Equivalent(["--json"], "`-o json`"),
+    Equivalent(
+        ["--consistency", "--consistency-level"],
+        "use `-r` to set the read quorum and `-w` to set the write quorum",
+    ),
+    Equivalent(["--latency"], "`--delay`"),
+    Equivalent(["link --cut"], "`--drop`"),
+    Equivalent(["events --last", "events --lines", "events --limit"], "`--tail`"),
+    Equivalent(["logs --last", "logs --lines", "logs --limit"], "`--tail`"),
+)
+_SETTING_NAMES = (
+    Equivalent(
+        ["replicas=", "replication=", "replication_factor=", "rf=", "copies="],
+        "set the replication factor when you create the cluster, with `kvctl up --replicas N`",
+    ),
+    Equivalent(
+        ["nodes=", "size="], "use `kvctl node add` or `kvctl node rm NODE` to resize the cluster"
+    ),
+    Equivalent(["capacity="], "run `kvctl node set NODE --capacity C` to change a node's capacity"),
+    Equivalent(
+        ["consistency="], "set the read and write quorums with r and w; see `kvctl config explain`"
+    ),
+)
+_ARGUMENT_MISTAKES = (
+    Equivalent(["put ..."], "quote a value that contains spaces: `kvctl put KEY 'TWO WORDS'`"),
+    Equivalent(
+        ["put -..."], "use -- before a value that starts with a dash: `kvctl put KEY -- -5`"
+    ),
+    Equivalent(["del ..."], "delete one key at a time, or use `--prefix`"),
+    Equivalent(["incr ..."], "specify one key and one amount: `kvctl incr KEY 5`"),
+    Equivalent(["incr -..."], "use `--by` to set the amount: `kvctl incr KEY --by -5`"),
+    Equivalent(
+        ["set add -...", "set rm -..."],
+        "use -- before an element that starts with a dash: `kvctl set add KEY -- -5`",
+    ),
+    Equivalent(
+        ["scan ..."], "specify a single prefix, or run `kvctl get KEY KEY` to read several keys"
+    ),
+    Equivalent(["repair ..."], "run `kvctl repair NODE` to repair one node against all the others"),
+    Equivalent(["up NODE"], "run `kvctl start NODE` to start a single node"),
+    Equivalent(["up ..."], "use `-c` to select a cluster: `kvctl -c NAME up`"),
+    Equivalent(["down NODE"], "run `kvctl stop NODE` to stop a single node"),
+    Equivalent(["down ..."], "use `-c` to select a cluster: `kvctl -c NAME down`"),
+    Equivalent(
+        ["status NODE"],
+        "run `kvctl status` to see all nodes, or `kvctl logs NODE` to read this node's log",
+    ),
+    Equivalent(["status ..."], "use `-c` to select a cluster: `kvctl -c NAME status`"),
+)
+
+TOOLS = {
+    "nodetool": _NODETOOL,
+    "ccm": _CCM,
+    "etcdctl": _ETCDCTL,
+    "redis-cli": _REDIS_CLI,
+    "kubectl or Docker Compose": _CONTAINER_TOOLS,
+}
+_TABLES = (*TOOLS.values(), _COMMAND_NAMES, _OPTION_NAMES, _SETTING_NAMES, _ARGUMENT_MISTAKES)
+
+
+def equivalents() -> list[tuple[str, str]]:
+    """Return every input with its hint."""
+    return [(typed, row.hint) for table in _TABLES for row in table for typed in row.inputs]
