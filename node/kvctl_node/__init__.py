@@ -36,7 +36,7 @@ node clockwise acts as a fallback for that primary. The fallback stores the reco
 that names the primary. When the primary responds to a probe again,
 `replication/handoff/hinted_handoff` sends it the record, and the acknowledgment removes the hint.
 Once no hints remain and W primaries hold the record, the fallback drops it
-(`replication/handoff/unowned_record_cleanup`).
+(`replication/handoff/stray_cleanup`).
 
 If no fallback is available, as in a three-node cluster, or if a primary does not acknowledge, the
 coordinator adds the hint to its own record. Unlike a fallback's hint, this one can expire.

@@ -59,7 +59,7 @@ MODULES: dict[str, str] = {
     "kvctl_node.replication.filling.disk_screening": "kvctl_node.replication.bootstrap.stale_disk_scrub",
     "kvctl_node.replication.filling.filling": "kvctl_node.replication.bootstrap.streaming_tracker",
     "kvctl_node.replication.filling.quarantine": "kvctl_node.replication.bootstrap.sstable_quarantine",
-    "kvctl_node.replication.handoff.stray_copies": "kvctl_node.replication.handoff.unowned_record_cleanup",
+    "kvctl_node.replication.handoff.stray_copies": "kvctl_node.replication.handoff.stray_cleanup",
     "kvctl_node.replication.own_progress": "kvctl_node.replication.bootstrap.streaming_progress",
     "kvctl_node.replication.replica.copies": "kvctl_node.replication.replica.local_replica",
     "kvctl_node.replication.replica.corrections": "kvctl_node.replication.replica.overwrite_fixups",
@@ -340,6 +340,8 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl_node.protocol.otlp": {"Value": "AttributeValue", "trace_line": "encode_trace"},
     "kvctl_node.protocol.repair_messages": {
         "RepairQuestion": "ExpiringRepairMessage",
+        "ScreenAnswer": "ScrubReply",
+        "ScreenQuestion": "ScrubQuery",
         "SentCopy": "RepairRecord",
     },
     "kvctl_node.protocol.status": {"Readable": "DictAccessMixin"},
@@ -373,7 +375,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl_node.replication.bootstrap.stale_disk_scrub": {"DiskScreening": "StaleDiskScrub"},
     "kvctl_node.replication.bootstrap.streaming_progress": {"OwnProgress": "StreamingProgress"},
-    "kvctl_node.replication.bootstrap.streaming_tracker": {"Filling": "BootstrapTracker"},
+    "kvctl_node.replication.bootstrap.streaming_tracker": {"Filling": "StreamingTracker"},
     "kvctl_node.replication.coroutine_task": {"Conversation": "TaskRunner", "Story": "Task"},
     "kvctl_node.replication.handoff.hint_queue": {
         "CENTER_MARK": "DC_PREFIX",
@@ -384,7 +386,7 @@ NAMES: dict[str, dict[str, str]] = {
         "FAR_WINDOWS": "REMOTE_WINDOW_FACTOR",
         "TURN_UP_S": "RECONNECT_GRACE_S",
     },
-    "kvctl_node.replication.handoff.unowned_record_cleanup": {
+    "kvctl_node.replication.handoff.stray_cleanup": {
         "AGAIN_S": "RETRY_DELAY_S",
         "StrayCopies": "StrayCleanup",
     },

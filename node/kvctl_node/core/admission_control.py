@@ -43,7 +43,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaScan,
 )
 from kvctl_node.protocol.register_messages import RegisterReply, RegisterRequest
-from kvctl_node.protocol.repair_messages import CoOwnerMessage, ScreenAnswer, ScreenQuestion
+from kvctl_node.protocol.repair_messages import CoOwnerMessage, ScrubQuery, ScrubReply
 from kvctl_node.replication.replica.authority import Refusal
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -69,7 +69,7 @@ DATA_PATH_MESSAGES = frozenset(
 )
 """Put and get messages, which create no follow-up work for the timers."""
 WITHOUT_DATA = (
-    PingAck | GossipDigest | GossipReply | GossipDeltas | ScreenQuestion | ScreenAnswer | MapMessage
+    PingAck | GossipDigest | GossipReply | GossipDeltas | ScrubQuery | ScrubReply | MapMessage
 )
 """Messages that a node handles before it trusts its disk.
 

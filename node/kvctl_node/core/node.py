@@ -118,7 +118,7 @@ class Node:
             **parts.anti_entropy.handlers(),
             **parts.tombstone_gc.handlers(),
             **parts.clock_gc.handlers(),
-            **parts.cleanup.handlers(),
+            **parts.stray_cleanup.handlers(),
             **parts.stale_disk_scrub.handlers(),
             **parts.consensus.handlers(),
         }
@@ -251,9 +251,9 @@ class Node:
             if self._ring.map.hash != before.hash or (is_first and self._ring.moving):
                 self._on_ring_change(now)
             if newly_lost:
-                self.parts.rebuild.restart_streaming()
+                self.parts.streaming_tracker.restart_streaming()
             if is_first:
-                self.parts.rebuild.on_first_topology()
+                self.parts.streaming_tracker.on_first_topology()
             if self._is_fenced(self._ring.name) and self._consensus.is_member:
                 self._membership.retire_lost_disk()
                 self._distrust_disk("it was declared lost")
@@ -269,7 +269,7 @@ class Node:
 
     def _distrust_disk(self, reason: str) -> None:
         """Catch up with the topology, scrub the disk and rebuild, as after a restore."""
-        self.parts.rebuild.rebuild(reason)
+        self.parts.streaming_tracker.rebuild(reason)
         self._consensus.on_stale_disk()
         self._scrub.begin()
 
@@ -299,8 +299,8 @@ class Node:
         self._membership.sync_with_ring(now)
         self.outbox.ring_epoch = self._ring.map.epoch
         self.outbox.scale_event_rate(len(self._ring.map.members))
-        parts.rebuild.on_new_ring()
-        parts.cleanup.on_new_ring()
+        parts.streaming_tracker.on_new_ring()
+        parts.stray_cleanup.on_new_ring()
         parts.handoff.on_new_ring()
         parts.tombstone_gc.on_new_ring()
         parts.replica.stability.clear()

@@ -56,7 +56,7 @@ class Timers:
             parts.anti_entropy,
             parts.tombstone_gc,
             parts.clock_gc,
-            parts.cleanup,
+            parts.stray_cleanup,
             parts.handoff,
         )
         self._stability, self._authority = parts.replica.stability, parts.authority

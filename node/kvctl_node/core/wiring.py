@@ -35,10 +35,10 @@ from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
 from kvctl_node.replication.bootstrap.sstable_quarantine import Quarantine
 from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
 from kvctl_node.replication.bootstrap.streaming_progress import StreamingProgress
-from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
+from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
 from kvctl_node.replication.clock_gc import ClockGC
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
+from kvctl_node.replication.handoff.stray_cleanup import StrayCleanup
 from kvctl_node.replication.replica.acceptor import KeyAcceptor
 from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.local_replica import Replica
@@ -107,7 +107,7 @@ class NodeParts:
         self.handoff = handoff = HintedHandoff(ring, storage, liveness, outbox, limits, timing)
         self.replica = replica = _build_replica(config, identity, storage, ring, outbox)
         self.authority = replica.authority
-        self.cleanup = cleanup = StrayCleanup(ring, replica, handoff, liveness, outbox, timing)
+        self.stray_cleanup = StrayCleanup(ring, replica, handoff, liveness, outbox, timing)
         self.membership = MembershipService(
             config,
             identity,
@@ -116,11 +116,11 @@ class NodeParts:
             liveness,
             outbox,
             rng,
-            has_foreign_data=lambda: handoff.count > 0 or not cleanup.is_clean,
+            has_foreign_data=lambda: handoff.count > 0 or not self.stray_cleanup.is_clean,
         )
         clock = self.membership.clock
-        self.rebuild = BootstrapTracker(ring, quorum, self.authority, outbox, config.timing)
-        progress = StreamingProgress(replica, self.rebuild, handoff, cleanup)
+        self.streaming_tracker = StreamingTracker(ring, quorum, self.authority, outbox, timing)
+        progress = StreamingProgress(replica, self.streaming_tracker, handoff, self.stray_cleanup)
         self.consensus = ConsensusCoordinator(
             identity, chain, storage, outbox, rng, progress, linearizable=bool(config.linearizable)
         )
@@ -136,8 +136,8 @@ class NodeParts:
             liveness,
             outbox,
             rng,
-            bootstrap=self.rebuild,
-            quarantine=Quarantine(ring, replica, liveness, outbox, self.rebuild),
+            streaming_tracker=self.streaming_tracker,
+            quarantine=Quarantine(ring, replica, liveness, outbox, self.streaming_tracker),
         )
         tracer = RequestTracer(identity.name, outbox, clock, one_in=config.tracing.one_in)
         here = CoordinatingNode(config, ring, quorum, liveness, replica, handoff, outbox, tracer)
@@ -170,7 +170,7 @@ def register_admin_commands(parts: NodeParts, admin: AdminCommands) -> None:
         parts.quorum,
         parts.replica,
         liveness,
-        parts.cleanup,
+        parts.stray_cleanup,
         parts.addresses,
     ).register(admin)
     AntiEntropyCommands(parts.anti_entropy, parts.ring, parts.replica).register(admin)

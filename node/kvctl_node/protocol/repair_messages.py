@@ -92,7 +92,7 @@ class MerkleReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=86
     unproven: tuple[int, ...] = ()
     """For a closing query, the shared partitions for which the replier is not authoritative."""
     reaped_through_ms: int = 0
-    """For a closing query, the replier's reap watermark (see `ScreenAnswer`), to be adopted."""
+    """For a closing query, the replier's reap watermark (see `ScrubReply`), to be adopted."""
     ballot_ceiling: int = 0
     """For a closing query, a bound on the replier's promises for linearizable keys."""
     corrupt: tuple[int, ...] = ()
@@ -174,7 +174,7 @@ class RepairKeysReply(msgspec.Struct, array_like=True, frozen=True, gc=False, ta
     """The request indices of the keys for which the replier is not authoritative."""
 
 
-class ScreenQuestion(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=95):
+class ScrubQuery(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=95):
     """A query from a node with a stale disk: which of these keys have since been reaped?
 
     Each entry is (key, encoded context). An empty query asks whether the receiver is able to
@@ -185,7 +185,7 @@ class ScreenQuestion(msgspec.Struct, array_like=True, frozen=True, gc=False, tag
     copies: tuple[tuple[bytes, bytes], ...]
 
 
-class ScreenAnswer(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=96):
+class ScrubReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=96):
     """Whether each queried key has been reaped. `forgotten` is empty if `can_tell` is false."""
 
     id: int
@@ -274,4 +274,4 @@ CoOwnerMessage = (
     | PruneReply
 )
 """Repair messages that are valid only between nodes on the same ring epoch."""
-RepairMessage = CoOwnerMessage | HandoffAck | ScreenQuestion | ScreenAnswer
+RepairMessage = CoOwnerMessage | HandoffAck | ScrubQuery | ScrubReply

@@ -14,7 +14,7 @@ import pytest
 
 from kvctl_node.coordinator.get import GetCoordinator
 from kvctl_node.coordinator.linearizable.writes import Write
-from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
+from kvctl_node.replication.handoff.stray_cleanup import StrayCleanup
 from tests.simulation.mutants import hint_is_deleted_when_sent
 
 ROOT = Path(__file__).parents[3]

@@ -8,7 +8,7 @@ from kvctl_node.protocol.admin_messages import CHANGES, LOST
 from kvctl_node.protocol.client_messages import GetDone, PutDone
 from kvctl_node.protocol.consensus_messages import MapMessage
 from kvctl_node.protocol.register_messages import KeyAccept, KeyAccepted, KeyPromise
-from kvctl_node.protocol.repair_messages import HomeCopies, MerkleQuery, ScreenAnswer
+from kvctl_node.protocol.repair_messages import HomeCopies, MerkleQuery, ScrubReply
 from kvctl_node.topology.cluster_map import Phase
 from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.repair.helpers import corrupt_keys, position_of, restart, store, watch, wipe
@@ -89,7 +89,7 @@ def test_restored_disk_drops_a_reaped_value_despite_a_higher_proposal():
     cluster.propose_locally(witness, "unchosen")
     cluster.hold(restored, witness, MerkleQuery)
     for name in others:
-        cluster.hold(name, restored, ScreenAnswer)
+        cluster.hold(name, restored, ScrubReply)
     cluster.kill(restored)
     cluster.restore(restored, image)
     cluster.start(restored)
@@ -186,7 +186,7 @@ def test_reads_do_not_switch_before_a_new_replica_knows_every_chosen_value():
     cluster.hold(kind=HomeCopies)
     cluster.change_members(holder, remove=(leaver,))
     cluster.run_for(30)
-    assert cluster.ring.partition_of(b"k") in cluster.node(joiner).parts.rebuild.streaming
+    assert cluster.ring.partition_of(b"k") in cluster.node(joiner).parts.streaming_tracker.streaming
     cluster.stop_holding()
     assert cluster.run_until(lambda: cluster.command(leaver, CHANGES).may_stop, 60)
     assert cluster.read_without(behind, holder) == b"v"
@@ -206,7 +206,7 @@ def _check_catch_up_after_force_removal(nodes):
     assert cluster.run_until(lambda: cluster.command(holder, CHANGES).lost)
     cluster.change_members(holder, remove=(lost,))
     cluster.run_for(10)
-    assert partition in cluster.node(learner).parts.rebuild.streaming
+    assert partition in cluster.node(learner).parts.streaming_tracker.streaming
     cluster.stop_holding()
     assert cluster.run_until(lambda: lost not in cluster.command(holder, CHANGES).members, 60)
     assert cluster.hosts[learner].storage.committed(partition, b"k")
@@ -227,7 +227,7 @@ def test_replica_of_a_shrinking_set_catches_up_from_a_majority():
     cluster.change_members("n1", remove=("n3",))
     cluster.run_for(10)
     assert phase_at(cluster, "n1") == Phase.PENDING
-    assert cluster.node("n2").parts.rebuild.streaming
+    assert cluster.node("n2").parts.streaming_tracker.streaming
     cluster.stop_holding()
     assert cluster.run_until(lambda: cluster.command("n3", CHANGES).may_stop, 60)
     assert cluster.primary_records("k")["n2"]

@@ -205,8 +205,9 @@ def put_in_flight_after_stray_cleanup() -> None:
     def clean_up_first(_: str, receiver: str, message: PeerMessage) -> bool:
         if receiver == move.c and isinstance(message, ReplicaGetReply):
             parts.replica.drop(move.partition, KEY.encode())
-            parts.cleanup._cursor, parts.cleanup._in_flight = None, {}  # End the cleanup scan.
-            parts.cleanup._runner.start(parts.cleanup._run())
+            # End the cleanup scan.
+            parts.stray_cleanup._cursor, parts.stray_cleanup._in_flight = None, {}
+            parts.stray_cleanup._runner.start(parts.stray_cleanup._run())
         return isinstance(message, HomeCopies)
 
     move.drop_messages(ReplicaPut, to=move.cluster.hosts)

@@ -192,10 +192,10 @@ def test_cleanup_without_stray_records_does_not_scan(monkeypatch: pytest.MonkeyP
     cluster.run_for(5)
     node = cluster.node("n1")
     monkeypatch.setattr(cluster.hosts["n1"].storage, "scan", None)
-    node.parts.cleanup.on_new_ring()
-    assert not node.parts.cleanup.is_clean
-    node.parts.cleanup.on_tick(cluster.now)
-    assert node.parts.cleanup.is_clean
+    node.parts.stray_cleanup.on_new_ring()
+    assert not node.parts.stray_cleanup.is_clean
+    node.parts.stray_cleanup.on_tick(cluster.now)
+    assert node.parts.stray_cleanup.is_clean
 
 
 def test_description_lists_leaving_node_last() -> None:

@@ -16,10 +16,10 @@ from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.coordinator.routing import RequestRouter
 from kvctl_node.core.admission_control import EpochFence
 from kvctl_node.protocol.client_messages import ClientPut
-from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
+from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
 from kvctl_node.replication.coroutine_task import Task
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
+from kvctl_node.replication.handoff.stray_cleanup import StrayCleanup
 from kvctl_node.replication.tombstone_gc import TombstoneGC
 from kvctl_node.topology import active_ring
 from kvctl_node.topology.active_ring import ActiveRing
@@ -51,20 +51,20 @@ def reads_use_pending_replicas(patch: pytest.MonkeyPatch) -> None:
 @caught_by(steered.pending_replica_reaches_only_stale_replica)
 def bootstrap_ends_after_one_exchange(patch: pytest.MonkeyPatch) -> None:
     """Consider a range bootstrapped after an exchange with any single replica."""
-    patch.setattr(BootstrapTracker, "_is_bootstrapped", lambda self, _: bool(self._sources))
+    patch.setattr(StreamingTracker, "_is_bootstrapped", lambda self, _: bool(self._sources))
 
 
 @caught_by(steered.pending_replica_exchanged_before_the_move)
 def earlier_exchanges_count(patch: pytest.MonkeyPatch) -> None:
     """Count exchanges from an earlier topology toward bootstrap."""
 
-    def remember(self: BootstrapTracker, peer: str, session: int, closing: Any) -> None:
+    def remember(self: StreamingTracker, peer: str, session: int, closing: Any) -> None:
         self._sources[peer] = frozenset(closing.unproven)
         if self.trigger:
             self._update_progress()
 
-    patch.setattr(BootstrapTracker, "_clear_sources", lambda self: None)
-    patch.setattr(BootstrapTracker, "on_exchange_complete", remember)
+    patch.setattr(StreamingTracker, "_clear_sources", lambda self: None)
+    patch.setattr(StreamingTracker, "on_exchange_complete", remember)
 
 
 @caught_by(steered.put_in_flight_when_move_begins)

@@ -11,7 +11,7 @@ from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Position
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
-from kvctl_node.protocol.repair_messages import MerkleQuery, ScreenAnswer
+from kvctl_node.protocol.repair_messages import MerkleQuery, ScrubReply
 from tests.scenarios.membership.test_rebalance import is_stable
 from tests.scenarios.repair.helpers import (
     events,
@@ -296,7 +296,7 @@ def test_lost_scrub_response_is_requested_again():
     lost = []
 
     def drop_first_of_each_kind(sender: str, receiver: str, message: object) -> bool:
-        if isinstance(message, ScreenAnswer):
+        if isinstance(message, ScrubReply):
             kind = bool(message.forgotten)
             lost.append(kind)
             return lost.count(kind) > 1
@@ -341,7 +341,7 @@ def test_scrub_keeps_a_record_that_is_overwritten_while_its_witness_responds():
     old = decode_object(cluster.primary_records("k")["n2"])
     images = backup_disks(cluster, "n2")
     delete_and_reap(cluster, "k")
-    answers = watch(cluster, ScreenAnswer)
+    answers = watch(cluster, ScrubReply)
     restore_disks(cluster, images)
     assert cluster.run_until(lambda: any(answer.forgotten == (True,) for *_, answer in answers))
     new, _ = put_version(old, b"new", actor="n9#1", seen=old.context, stamp_ms=cluster.wall_ms)

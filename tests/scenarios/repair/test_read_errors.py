@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object, encode_context
 from kvctl_node.protocol.peer_messages import ReplicaPut
-from kvctl_node.protocol.repair_messages import PruneQuery, PruneReply, RepairKeys, ScreenQuestion
+from kvctl_node.protocol.repair_messages import PruneQuery, PruneReply, RepairKeys, ScrubQuery
 from kvctl_node.replication.anti_entropy.responder import INLINE_RECORD_BYTES_MAX
 from tests.scenarios.repair.helpers import (
     corrupt_keys,
@@ -80,7 +80,7 @@ def test_stray_is_handed_off_once_it_is_readable_again():
     [primary], outsider = cluster.primary_records("k"), non_replica_for(cluster, "k")
     cluster.run_for(1)
     store(cluster, outsider, "k", version(b"v"))
-    storage, cleanup = cluster.hosts[outsider].storage, cluster.node(outsider).parts.cleanup
+    storage, cleanup = cluster.hosts[outsider].storage, cluster.node(outsider).parts.stray_cleanup
     storage.commit()
     cleanup.enqueue(*position_of(cluster, "k"))
     storage.fail_reads()
@@ -119,7 +119,7 @@ def test_read_error_during_a_scrub_resurrects_no_value(name, with_records):
     cluster.put("n2", "k", "new")
 
     def is_query(receiver, message):
-        return isinstance(message, ScreenQuestion) and bool(message.copies) == with_records
+        return isinstance(message, ScrubQuery) and bool(message.copies) == with_records
 
     triggers = fail_reads_at(cluster, name, is_query, 0.003)
     restore_disks(cluster, images)

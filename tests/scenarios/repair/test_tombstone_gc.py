@@ -189,7 +189,7 @@ def test_hint_stored_after_first_response_is_found_by_second_query():
     ("objects", "clear"),
     [
         (lambda parts, position: None, True),
-        (lambda parts, position: parts.rebuild.rebuild("something was lost"), False),
+        (lambda parts, position: parts.streaming_tracker.rebuild("something was lost"), False),
         (lambda parts, position: parts.authority.mark_unverified(position[1]), False),
         (lambda parts, position: parts.replica.apply(*position, version(b"v", "n9#1"), b""), False),
         (

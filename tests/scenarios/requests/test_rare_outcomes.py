@@ -27,7 +27,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaRefused,
     ReplicaSame,
 )
-from kvctl_node.protocol.repair_messages import ReapAnswer, ReapQuestion, ScreenAnswer
+from kvctl_node.protocol.repair_messages import ReapAnswer, ReapQuestion, ScrubReply
 from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.repair.helpers import (
     corrupt_keys,
@@ -212,7 +212,7 @@ def test_stale_disk_serves_no_replica_read_before_its_scrub():
     cluster = PaxosCluster()
     cluster.put("n1", "plain", "v", w=3)
     image = cluster.snapshot_disk("n3")
-    cluster.hold(kind=ScreenAnswer)
+    cluster.hold(kind=ScrubReply)
     cluster.kill("n3")
     cluster.restore("n3", image)
     cluster.start("n3")

@@ -21,7 +21,7 @@ from kvctl_node.membership import identity
 from kvctl_node.protocol.register_messages import KeyAccept, KeyPrepare, RegisterRequest
 from kvctl_node.replication.anti_entropy import responder
 from kvctl_node.replication.bootstrap import stale_disk_scrub
-from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
+from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
 from kvctl_node.replication.replica import local_replica
 from kvctl_node.replication.replica.acceptor import KeyAcceptor
 from kvctl_node.replication.replica.authority import ReplicaAuthority
@@ -194,15 +194,15 @@ def votes_are_never_suspended(patch: pytest.MonkeyPatch) -> None:
 
 def one_source_may_be_missing(patch: pytest.MonkeyPatch) -> None:
     """Vote again after an exchange with all but one of the other replicas."""
-    missing = BootstrapTracker._missing_vote_sources
+    missing = StreamingTracker._missing_vote_sources
     patch.setattr(
-        BootstrapTracker, "_missing_vote_sources", lambda *args: set(sorted(missing(*args))[1:])
+        StreamingTracker, "_missing_vote_sources", lambda *args: set(sorted(missing(*args))[1:])
     )
 
 
 def skipped_partition_counts(patch: pytest.MonkeyPatch) -> None:
     """Count an exchange for a partition that the source left out because of corruption."""
-    patch.setattr(BootstrapTracker, "_complete_sources", lambda self, _: set(self._sources))
+    patch.setattr(StreamingTracker, "_complete_sources", lambda self, _: set(self._sources))
 
 
 def scrub_trusts_a_higher_ballot(patch: pytest.MonkeyPatch) -> None:
@@ -227,7 +227,7 @@ def cloned_disk_votes_at_once(patch: pytest.MonkeyPatch) -> None:
 
 def new_replica_follows_r_and_w(patch: pytest.MonkeyPatch) -> None:
     """Finish bootstrapping as soon as plain keys have caught up."""
-    patch.setattr(BootstrapTracker, "_may_take_over_votes", lambda self, partition: True)
+    patch.setattr(StreamingTracker, "_may_take_over_votes", lambda self, partition: True)
 
 
 def fallback_nodes_vote(patch: pytest.MonkeyPatch) -> None:

@@ -31,7 +31,7 @@ from kvctl_node.protocol.admin_messages import (
     PlanAnswer,
     ShareChange,
 )
-from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
+from kvctl_node.replication.handoff.stray_cleanup import StrayCleanup
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.ring.node_spec import MemberRole, RingNode
 from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
@@ -49,7 +49,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
     quorum: QuorumDefaults
     replica: Replica
     liveness: PeerLiveness
-    cleanup: StrayCleanup
+    stray_cleanup: StrayCleanup
     addresses: AddressBook
 
     def register(self, admin: AdminCommands) -> None:
@@ -82,7 +82,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             keys=keys,
             bytes=size_bytes,
             since_ms=round(max(0.0, now.monotonic_s - consensus.learned_s) * 1000),
-            clean=self.cleanup.is_clean,
+            clean=self.stray_cleanup.is_clean,
             in_doubt=consensus.topology_log.may_be_stale,
             removed=consensus.is_removed,
             may_stop=consensus.is_decommission_complete(),

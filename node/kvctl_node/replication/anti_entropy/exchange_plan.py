@@ -66,7 +66,7 @@ class ExchangePlan(msgspec.Struct, frozen=True):
     peer: str
     mode: ExchangeMode
     trigger: str
-    """The cause: `background`, `command`, or a value of `BootstrapTracker.trigger`."""
+    """The cause: `background`, `command`, or a value of `StreamingTracker.trigger`."""
     partition: int | None = None
     """The only partition to compare, or None for all shared partitions."""
 

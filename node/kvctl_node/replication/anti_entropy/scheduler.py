@@ -42,7 +42,7 @@ from kvctl_node.replication.anti_entropy.exchange_plan import (
 from kvctl_node.replication.anti_entropy.merkle_pair import PairTree, shared_partitions
 from kvctl_node.replication.anti_entropy.responder import AntiEntropyResponder
 from kvctl_node.replication.bootstrap.sstable_quarantine import Quarantine
-from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
+from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -82,7 +82,7 @@ class AntiEntropyScheduler:
         outbox: Outbox,
         rng: random.Random,
         *,
-        bootstrap: BootstrapTracker,
+        streaming_tracker: StreamingTracker,
         quarantine: Quarantine,
     ) -> None:
         self._config = config.repair
@@ -92,7 +92,7 @@ class AntiEntropyScheduler:
         self._liveness = liveness
         self._outbox = outbox
         self._rng = rng
-        self.bootstrap = bootstrap
+        self._streaming_tracker = streaming_tracker
         self._quarantine = quarantine
         self._tree = replica.merkle
         rate = RepairRateLimiter(
@@ -152,7 +152,7 @@ class AntiEntropyScheduler:
 
     def on_peer_reachable(self) -> None:
         """If this node has ranges to bootstrap, look for a streaming source immediately."""
-        if self.bootstrap.streaming:
+        if self._streaming_tracker.streaming:
             self._next_poll_s = 0.0
 
     def next_s(self) -> float:
@@ -166,7 +166,7 @@ class AntiEntropyScheduler:
 
     def on_tick(self, now: Instant) -> None:
         """Continue the tree build, advance running exchanges, and start any that are due."""
-        if self.bootstrap.on_tick(now):
+        if self._streaming_tracker.on_tick(now):
             self._next_poll_s = 0.0
         if now.monotonic_s < self.next_s():
             return
@@ -206,9 +206,9 @@ class AntiEntropyScheduler:
         if now.monotonic_s >= self._next_tree_rebuild_s:
             self._start_tree_rebuild(now)
         is_urgent = any(item.plan.trigger != "background" for item in self._running.values())
-        trigger = self.bootstrap.trigger
+        trigger = self._streaming_tracker.trigger
         if trigger is not None and not self._authority.quarantined_tables and not is_urgent:
-            peer = self.bootstrap.choose_streaming_source(self._available_sources(now))
+            peer = self._streaming_tracker.choose_streaming_source(self._available_sources(now))
             if peer:
                 self._start_exchange(ExchangePlan(peer, ExchangeMode.REPAIR, trigger), now)
         # Only one background exchange runs at a time, so start with the most overdue peer.
@@ -303,9 +303,9 @@ class AntiEntropyScheduler:
         if exchange.succeeded:
             self._last_success_ms[peer] = now.wall_ms
         if exchange.closing is not None and not self._authority.quarantined_tables:
-            if self.bootstrap.trigger:
+            if self._streaming_tracker.trigger:
                 self._replica.promises.raise_floor(exchange.closing.ballot_ceiling)
-            self.bootstrap.on_exchange_complete(peer, exchange.id, exchange.closing)
+            self._streaming_tracker.on_exchange_complete(peer, exchange.id, exchange.closing)
         row = exchange.progress(self._last_success_ms.get(peer))
         self._results[exchange.id] = row
         if len(self._results) > RESULTS_KEPT_MAX:
@@ -369,5 +369,5 @@ class AntiEntropyScheduler:
             peer == exchange.plan.peer and not exchange.finished
             for peer, exchange in self._running.items()
         )
-        self.bootstrap.check_invariants()
+        self._streaming_tracker.check_invariants()
         self._authority.check_invariants()

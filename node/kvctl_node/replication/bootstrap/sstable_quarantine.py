@@ -26,7 +26,7 @@ from __future__ import annotations
 
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
+from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -40,7 +40,7 @@ class Quarantine:
         replica: Replica,
         liveness: PeerLiveness,
         outbox: Outbox,
-        bootstrap: BootstrapTracker,
+        streaming_tracker: StreamingTracker,
     ) -> None:
         self.kept_reason: str | None = None
         """Why the quarantined tables cannot be discarded, or None if nothing prevents it."""
@@ -50,7 +50,7 @@ class Quarantine:
         self._liveness = liveness
         self._outbox = outbox
         self._identity, self._storage = replica.identity, replica.storage
-        self._bootstrap = bootstrap
+        self._streaming_tracker = streaming_tracker
         self._holes = frozenset[int]()
         """The partitions with unreadable data that have been reported to the Merkle tree."""
         self._discarding: frozenset[int] | None = None
@@ -86,7 +86,7 @@ class Quarantine:
         self.kept_reason = None
         self._outbox.record("table_replaced", tables=sorted(tables))
         self._invalidate_tree(self._holes | self._replica.merkle.corrupt)
-        self._bootstrap.restart_streaming()
+        self._streaming_tracker.restart_streaming()
 
     def _discard_if_safe(self, holes: frozenset[int]) -> None:
         owned = holes.intersection(self._ring.map.partitions_of(self._ring.name))
@@ -105,7 +105,7 @@ class Quarantine:
         self._discarding = holes
         self._identity.raise_actor_epoch(self._storage)
         if to_rebuild:
-            self._bootstrap.rebuild("a damaged table was given up", to_rebuild)
+            self._streaming_tracker.rebuild("a damaged table was given up", to_rebuild)
         self._storage.discard_quarantined(holes)
         self._outbox.record(
             "table_given_up",
@@ -119,7 +119,7 @@ class Quarantine:
         reachable = set(self._liveness.reachable)
         missing: set[str] = set()
         for partition in partitions:
-            if not self._bootstrap.has_enough_sources(
+            if not self._streaming_tracker.has_enough_sources(
                 partition, authoritative=reachable, sources=reachable
             ):
                 missing.update(self._ring.map.owners[partition])

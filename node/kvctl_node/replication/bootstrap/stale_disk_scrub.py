@@ -65,7 +65,7 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Instant, Position
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.protocol.repair_messages import ScreenAnswer, ScreenQuestion
+from kvctl_node.protocol.repair_messages import ScrubQuery, ScrubReply
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
@@ -120,7 +120,7 @@ class StaleDiskScrub:
         self._runner = TaskRunner(outbox, config.timing.replica_timeout_ms)
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
-        return {ScreenQuestion: self.on_query, ScreenAnswer: self.on_response}
+        return {ScrubQuery: self.on_query, ScrubReply: self.on_response}
 
     # ------------------------------------------------------------ scheduling
 
@@ -175,10 +175,10 @@ class StaleDiskScrub:
     def _find_witnesses(self) -> Task[None]:
         """Ask all members whether they can be witnesses, until enough have responded."""
         while not self._has_enough_witnesses():
-            query = ScreenQuestion(self._outbox.next_id(), ())
-            yield from self._runner.request(dict.fromkeys(self._ring.peers(), query), ScreenAnswer)
+            query = ScrubQuery(self._outbox.next_id(), ())
+            yield from self._runner.request(dict.fromkeys(self._ring.peers(), query), ScrubReply)
 
-    def on_response(self, sender: str, message: ScreenAnswer, now: Instant) -> None:
+    def on_response(self, sender: str, message: ScrubReply, now: Instant) -> None:
         """Handle a member's witness status, or its report of which records are obsolete."""
         if not message.forgotten:
             was_enough = self._has_enough_witnesses()
@@ -244,13 +244,13 @@ class StaleDiskScrub:
                 by_witness.setdefault(witness, []).append(candidate)
         message_id = self._outbox.next_id()
         queries = {
-            node: ScreenQuestion(
+            node: ScrubQuery(
                 message_id,
                 tuple((candidate.key, encode_context(candidate.context)) for candidate in batch),
             )
             for node, batch in by_witness.items()
         }
-        responses = yield from self._runner.request(queries, ScreenAnswer)
+        responses = yield from self._runner.request(queries, ScrubReply)
         unchecked = []
         for node, batch in by_witness.items():
             response = responses.get(node)
@@ -301,7 +301,7 @@ class StaleDiskScrub:
 
     # ------------------------------------------------------------ witness
 
-    def on_query(self, sender: str, message: ScreenQuestion, now: Instant) -> None:
+    def on_query(self, sender: str, message: ScrubQuery, now: Instant) -> None:
         """Report which records on the sender's stale disk have been reaped or pruned here."""
         reaped_ms = reaped_through_ms(self._storage)
         is_witness = self._authority.may_witness
@@ -313,7 +313,7 @@ class StaleDiskScrub:
         except CorruptRecordError:
             return  # The sender repeats its query.
         pruned_ms = pruned_through_ms(self._storage)
-        response = ScreenAnswer(message.id, is_witness, reaped_ms, tuple(obsolete), pruned_ms)
+        response = ScrubReply(message.id, is_witness, reaped_ms, tuple(obsolete), pruned_ms)
         self._outbox.send(sender, response)
 
     def _is_obsolete(self, key: bytes, context: CausalContext, reaped_ms: int) -> bool:

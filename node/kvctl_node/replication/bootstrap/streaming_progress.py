@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
+from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
+from kvctl_node.replication.handoff.stray_cleanup import StrayCleanup
 from kvctl_node.replication.replica.local_replica import Replica
 
 
@@ -14,15 +14,15 @@ class StreamingProgress(msgspec.Struct, frozen=True):
     """A `ChangeProgress` that reads its values from the components that do the work."""
 
     replica: Replica
-    filling: BootstrapTracker
+    streaming_tracker: StreamingTracker
     handoff: HintedHandoff
-    strays: StrayCleanup
+    stray_cleanup: StrayCleanup
 
     @property
     def is_caught_up(self) -> bool:
         authority = self.replica.authority
         return authority.all_authoritative and not (
-            authority.voting.suspended or self.filling.streaming
+            authority.voting.suspended or self.streaming_tracker.streaming
         )
 
     @property
@@ -32,4 +32,4 @@ class StreamingProgress(msgspec.Struct, frozen=True):
         The node's own former ranges need no check: reads switch only after the new replicas have
         streamed them from this node.
         """
-        return self.handoff.count == 0 and self.strays.is_clean
+        return self.handoff.count == 0 and self.stray_cleanup.is_clean

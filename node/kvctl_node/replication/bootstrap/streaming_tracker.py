@@ -67,7 +67,7 @@ StreamingTrigger = Literal["rebuild", "move", "doubt"]
 """The reason for streaming: data loss, a membership change, or unverified keys."""
 
 
-class BootstrapTracker:
+class StreamingTracker:
     """The partitions that this node must bootstrap or rebuild, and its streaming progress."""
 
     def __init__(

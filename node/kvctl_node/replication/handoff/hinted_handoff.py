@@ -21,7 +21,7 @@ from serving as a local fallback. Anti-entropy recovers dropped hints after the 
 **Ownership changes.** A hint's target may be about to lose the key and drop its record. When such a
 hint comes up for delivery, it is replaced with hints for all the new replicas. A decommissioning
 node hands its records to the reachable replicas and discards its hints (see
-`unowned_record_cleanup`).
+`stray_cleanup`).
 
 Invariants: a hint that counted toward a write quorum is never dropped until its target or W
 replicas have the record, unless the record has been discarded as corrupt. At the byte limit, a node
