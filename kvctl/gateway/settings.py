@@ -14,6 +14,7 @@ import msgspec
 from kvctl.paths import ClusterDirectory, write_private_file
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ConfigError
+from kvctl_node.storage.disk import durable_file
 
 SETTINGS_FILE: Final = "gateway.json"
 HOST: Final = "127.0.0.1"
@@ -63,7 +64,7 @@ def load_settings(path: Path, settings_type: type[StructT]) -> StructT | None:
 def save_settings(path: Path, settings: msgspec.Struct | None) -> None:
     """Write a settings file, or delete it if `settings` is None. Raise `HomeError` on failure."""
     if settings is None:
-        path.unlink(missing_ok=True)
+        durable_file.remove_file(path)
     else:
         write_private_file(path, msgspec.json.encode(settings))
 

@@ -20,6 +20,7 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.config.loader import encode_config, load_config
 from kvctl_node.config.node_layout import DATABASE_FILE, NODES_FOLDER, STDERR_FILE, node_home
 from kvctl_node.errors import ConfigError
+from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.migrations import FORMAT_VERSION
 
 DEFAULT_ENGINE = "builtin"
@@ -240,7 +241,7 @@ class ClusterDirectory:
         self.reject_foreign()
         discarded = self.path.with_name(f".{self.name}{REMOVED_MARK}{os.urandom(4).hex()}")
         try:
-            self.path.rename(discarded)
+            durable_file.rename(self.path, discarded)
             shutil.rmtree(discarded)
         except FileNotFoundError:
             return  # another process deleted it first
@@ -257,7 +258,7 @@ class ClusterDirectory:
 def make_private_directory(path: Path) -> None:
     """Create a directory with mode 0700, and any missing parents. Raises `HomeError`."""
     try:
-        path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        durable_file.make_directory(path)
     except OSError as error:
         raise HomeError(
             f"cannot create directory {path}: {error.strerror}", hint=HOME_HINT
@@ -266,14 +267,7 @@ def make_private_directory(path: Path) -> None:
 
 def write_private_file(path: Path, content: bytes) -> None:
     """Write a file with mode 0600 atomically and durably. Raises `HomeError`."""
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(path)
+        durable_file.write_file(path, content)
     except OSError as error:
-        temporary.unlink(missing_ok=True)
         raise HomeError(f"cannot write {path}: {error.strerror}") from error

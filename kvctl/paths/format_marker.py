@@ -18,12 +18,12 @@ The file is updated in place and never replaced, because its inode identifies th
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 from typing import NamedTuple
 
 from kvctl.errors import HomeError
 from kvctl_node.errors import ConfigError
+from kvctl_node.storage.disk import durable_file
 
 
 class MadeAt(NamedTuple):
@@ -96,6 +96,6 @@ class FormatMarker(NamedTuple):
                 with self.path.open("r+b") as file:
                     file.write(f"{self.current}\n".encode())
                     file.truncate()
-                    os.fsync(file.fileno())
+                durable_file.sync_file(self.path)
             except OSError as error:
                 raise HomeError(f"cannot write {self.path}: {error.strerror}") from error

@@ -19,7 +19,6 @@ from __future__ import annotations
 
 import gzip
 import hashlib
-import os
 import secrets
 import time
 from collections import deque
@@ -50,6 +49,7 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.storage.disk import durable_file
 
 RECORDS_FILE = "records.jsonl.gz"
 MANIFEST_FILE = "backup.json"
@@ -118,12 +118,13 @@ def write_backup(
     """
     began_s = time.monotonic()
     require_no_backup(directory)
-    directory.mkdir(parents=True, exist_ok=True)
+    durable_file.make_directory(directory, mode=0o777)
     draft = directory / f"{RECORDS_FILE}.{secrets.token_hex(4)}"  # Backups may run concurrently.
     try:
         results = client.scan(r=r, complete=complete)
         keys, siblings, format_number = _write_records(draft, results, on_key)
         require_no_backup(directory)
+        durable_file.sync_file(draft)
         manifest = BackupManifest(
             format=format_number,
             cluster=cluster,
@@ -135,7 +136,8 @@ def write_backup(
         with (directory / MANIFEST_FILE).open("xb") as file:
             draft.replace(directory / RECORDS_FILE)
             file.write(msgspec.json.format(msgspec.json.encode(manifest)) + b"\n")
-            _sync(file)
+        durable_file.sync_file(directory / MANIFEST_FILE)
+        durable_file.sync_directory(directory)
     finally:
         draft.unlink(missing_ok=True)
     for leftover in directory.glob(
@@ -156,16 +158,17 @@ def _write_records(
     """
     keys = siblings = 0
     format_number = FORMAT_WITHOUT_EXPIRY
-    with path.open("wb") as file:
-        with gzip.GzipFile(RECORDS_FILE, "wb", _COMPRESSION, file, mtime=0) as compressed:
-            for result in results:
-                if versions := result.siblings:
-                    compressed.write(backup_line(result) + b"\n")
-                    siblings += len(versions) > 1
-                    format_number = max(format_number, _format_for(versions))
-                    keys += 1
-                    on_key()
-        _sync(file)
+    with (
+        path.open("wb") as file,
+        gzip.GzipFile(RECORDS_FILE, "wb", _COMPRESSION, file, mtime=0) as compressed,
+    ):
+        for result in results:
+            if versions := result.siblings:
+                compressed.write(backup_line(result) + b"\n")
+                siblings += len(versions) > 1
+                format_number = max(format_number, _format_for(versions))
+                keys += 1
+                on_key()
     return keys, siblings, format_number
 
 
@@ -176,11 +179,6 @@ def _format_for(versions: Sequence[Version]) -> int:
         return FORMAT if has_groups else FORMAT_WITH_TYPES
     has_expiry = any(version.expires_ms for version in versions)
     return FORMAT_WITH_EXPIRY if has_expiry else FORMAT_WITHOUT_EXPIRY
-
-
-def _sync(file: IO[bytes]) -> None:
-    file.flush()
-    os.fsync(file.fileno())
 
 
 def _checksum(path: Path) -> str:

@@ -45,7 +45,9 @@ PURE_FOR_KVCTL = (
     "kvctl_node.runtime.faults.link_faults",
 )
 """The pure node modules that kvctl may import. `IMPURE_FOR_KVCTL` lists the only others."""
+DURABLE_FILE = "kvctl_node.storage.disk.durable_file"
 IMPURE_FOR_KVCTL = (
+    DURABLE_FILE,  # writes files that survive a power failure, in any process
     "kvctl_node.runtime.curve_keys",  # creates and loads keys
     "kvctl_node.runtime.python_gc",  # runs GC between turns, in any process
     "kvctl_node.runtime.faults.shared_counts",  # counts a fault's messages, in any process
@@ -268,7 +270,8 @@ def test_subpackages_have_no_import_cycles(package: str) -> None:
 
 
 def test_storage_and_runtime_do_not_import_each_other() -> None:
-    assert imports_into(sources("kvctl_node/runtime"), "kvctl_node.storage") == []
+    runtime = sources("kvctl_node/runtime")
+    assert imports_into(runtime, "kvctl_node.storage", allowed=[DURABLE_FILE]) == []
     assert imports_into(sources("kvctl_node/storage"), "kvctl_node.runtime") == []
 
 
@@ -340,6 +343,7 @@ def test_curve_keys_has_minimal_imports() -> None:
         "kvctl_node.config.NAME_PATTERN",
         "kvctl_node.config.parsing.DECODE_ERRORS",
         "kvctl_node.errors.ConfigError",
+        DURABLE_FILE,
     }
 
 

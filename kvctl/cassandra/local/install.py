@@ -22,6 +22,7 @@ from platformdirs import user_cache_path
 from kvctl.errors import NodeStartError
 from kvctl.paths import make_private_directory
 from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.storage.disk import durable_file
 
 RELEASES = {"4.1": "4.1.10", "5.0": "5.0.9"}
 """The release that Maven downloads for each supported series."""
@@ -114,7 +115,10 @@ def ensure_jars(version: str, notify: Callable[[str], None]) -> Path:
         staged = Path(scratch) / "jars"
         _run_maven(maven, release, staged, notify)
         try:
-            staged.rename(jars)  # atomic, so an interrupted download is never used
+            for jar in staged.iterdir():
+                durable_file.sync_file(jar)
+            durable_file.sync_directory(staged)
+            durable_file.rename(staged, jars)  # atomic, so an interrupted download is never used
         except OSError as error:
             if not _release_in(jars):  # otherwise a concurrent download finished first
                 raise NodeStartError(

@@ -60,6 +60,7 @@ from kvctl_node.protocol.link_fault import (
     parse_fault_number,
 )
 from kvctl_node.runtime.faults.shared_counts import SharedCounts
+from kvctl_node.storage.disk import durable_file
 
 
 class Network:
@@ -354,7 +355,7 @@ def _write_faults(path: Path, faults: list[LinkFault]) -> None:
         write_private_file(path, encode_faults(faults))
         return
     try:
-        path.unlink(missing_ok=True)
+        durable_file.remove_file(path)
     except OSError as error:
         raise HomeError(f"cannot remove {path}: {error.strerror}") from error
 

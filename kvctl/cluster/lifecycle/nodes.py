@@ -32,6 +32,7 @@ from kvctl.processes.supervisor import RUNNING, STOPPED, reject_paused, set_paus
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import KEPT_BY_WIPE
 from kvctl_node.runtime.fd_limits import check_hard_limit, node_fd_budget
+from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.offline_identity import read_offline_identity
 
 ACTOR_EPOCH_MARGIN = 1 << 20
@@ -221,7 +222,7 @@ def _delete_data(state: LockedState, name: str) -> None:
     discarded = path.with_name(f".{name}.wiped-{secrets.token_hex(4)}")
     try:
         path.rename(discarded)
-        path.mkdir(mode=0o700)
+        durable_file.make_directory(path)  # This also makes the rename durable.
         for entry in discarded.iterdir():
             if entry.name.startswith(KEPT_BY_WIPE):
                 entry.rename(path / entry.name)

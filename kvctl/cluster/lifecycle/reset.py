@@ -45,6 +45,7 @@ from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import STDERR_FILE
 from kvctl_node.runtime.curve_keys import create_keys
+from kvctl_node.storage.disk import durable_file
 
 _PAUSE_TIMEOUT_S = 2.0
 _POLL_INTERVAL_S = 0.002
@@ -104,7 +105,7 @@ def _stop_membership_changes(state: LockedState) -> None:
     if state.config.members_changed or state.config.autoscale.enabled:
         for flag in ("--autoscale", "--see-members-through"):
             kill_processes(find_background_processes(path, flag))
-    (path / STATE_FILE).unlink(missing_ok=True)
+    durable_file.remove_file(path / STATE_FILE)
 
 
 def _release_directories(state: LockedState) -> None:

@@ -34,6 +34,7 @@ from kvctl.text.node_names import natural_order
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.runtime.curve_keys import create_keys
+from kvctl_node.storage.disk import durable_file
 
 _GRACE_S = 1.0
 
@@ -157,7 +158,7 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
     try:
         if path.exists():
             aside = _unused_path(state.directory.path / REMOVED_FOLDER, name)
-            path.rename(aside)
+            durable_file.rename(path, aside)
             if is_empty:
                 shutil.rmtree(aside)
     except OSError as error:

@@ -7,10 +7,9 @@ After a rebuild, a node that is down counts as stopped, and an ephemeral cluster
 
 The registry uses sqlitedict, but the nodes' storage does not. Per row, the standard library's
 sqlite3 takes 13.9 µs to write in batches of 64 and 4.3 µs to read, against 26.9 µs and 45.8 µs for
-sqlitedict. sqlitedict also sets `synchronous=OFF`, which is unsafe for acknowledged writes, and
-uses pickle by default, which executes code from a tampered file. Speed and durability do not matter
-for a dozen small documents that can be rebuilt, so a file-backed dictionary with a JSON encoder is
-the simplest choice here.
+sqlitedict. Speed does not matter for a dozen small documents, so a file-backed dictionary is the
+simplest choice here. Two of its defaults are overridden: pickle executes code from a tampered file,
+and with `synchronous=OFF` a power failure could lose the actor epoch of a wiped node.
 
 If a commit fails, sqlitedict's worker thread dies and its caller hangs. Each access therefore holds
 a file lock for a few milliseconds to serialize transactions, and the file is checked before
@@ -161,7 +160,10 @@ class Registry:
     def update(self, cluster: str, change: Callable[[ClusterRun], ClusterRun]) -> ClusterRun:
         """Apply `change` to a cluster's run state atomically. Raises `RegistryError`."""
         with self._open() as table:
-            changed = change(table.get(cluster, ClusterRun()))
+            stored = table.get(cluster)
+            changed = change(stored or ClusterRun())
+            if changed == stored:
+                return changed
             table[cluster] = changed
             if table[cluster] != changed:  # also makes the worker thread report a failed write
                 raise RegistryError(
@@ -196,6 +198,7 @@ class Registry:
                     decode=msgspec.json.Decoder(ClusterRun).decode,
                     outer_stack=False,
                 ) as table:
+                    table.conn.execute("PRAGMA synchronous=NORMAL")
                     yield table
             except (sqlite3.Error, OSError, *DECODE_ERRORS) as error:
                 raise self._unusable_error(error) from error

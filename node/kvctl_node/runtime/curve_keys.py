@@ -24,6 +24,7 @@ import shlex
 import stat
 import struct
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -33,6 +34,7 @@ from zmq.utils import z85
 from kvctl_node.config import NAME_PATTERN
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ConfigError
+from kvctl_node.storage.disk import durable_file
 
 CLIENT_KEY_NAME = "client"
 KEY_SUFFIX = ".key"
@@ -73,7 +75,7 @@ def create_keys(keys_dir: Path, names: Iterable[str]) -> None:
                 hint=f"use a lower-case node name other than {CLIENT_KEY_NAME!r}",
             )
     try:
-        keys_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+        durable_file.make_directory(keys_dir)
         keys_dir.chmod(0o700)
         for name in [*node_names, CLIENT_KEY_NAME]:
             _create_key(key_path(keys_dir, name))
@@ -87,20 +89,8 @@ def _create_key(path: Path) -> None:
         return
     public, secret = zmq.curve_keypair()
     document = msgspec.json.encode(CurveKey(public.decode("ascii"), secret.decode("ascii")))
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
-    temporary.unlink(missing_ok=True)
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(document)
-        file.flush()
-        os.fsync(file.fileno())
-    try:
-        # Linking fails if the name exists, so exactly one of two concurrent creators wins.
-        path.hardlink_to(temporary)
-    except FileExistsError:
-        pass
-    finally:
-        temporary.unlink()
+    with suppress(FileExistsError):  # Another process created it first.
+        durable_file.write_file(path, document, overwrite=False)
 
 
 def load_key(path: Path) -> CurveKey:

@@ -59,5 +59,5 @@ a stopped node's identity, and `crash_points` names the steps at which tests kil
 **Why `sqlite3` rather than `sqlitedict`**: node data needs one transaction per turn, configurable
 durability and ordered keys. Per row, sqlitedict takes 26.9 µs to write and 45.8 µs to read,
 compared with 13.9 µs and 4.3 µs here, and by default it pickles values and disables synchronous
-writes. kvctl uses sqlitedict only for its own run state, where none of this matters.
+writes. kvctl uses sqlitedict only for its own run state, where speed does not matter.
 """

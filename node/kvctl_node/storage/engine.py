@@ -26,7 +26,7 @@ from kvctl_node.storage.commit_log import CommitLog
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
 from kvctl_node.storage.disk.commit_marker import MARKER_INODE_KEY, CommitMarker
 from kvctl_node.storage.disk.directory_lock import lock_directory
-from kvctl_node.storage.disk.durable_file import sync_directory, sync_file
+from kvctl_node.storage.disk.durable_file import make_directory, sync_directory, sync_file
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.hint_queues import SqliteHintQueues
 from kvctl_node.storage.maintenance import Maintenance
@@ -134,7 +134,7 @@ class SqliteStorageEngine:
         `StorageError`.
         """
         try:
-            (directory / TABLES_DIRECTORY).mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_directory(directory / TABLES_DIRECTORY)
             directory.chmod(0o700)
         except OSError as error:
             raise DataDirectoryError(

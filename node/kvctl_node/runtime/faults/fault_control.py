@@ -41,6 +41,7 @@ from kvctl_node.protocol.admin_messages import (
 from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault, decode_faults, encode_faults
 from kvctl_node.runtime.faults.host_faults import HostFaults
 from kvctl_node.runtime.faults.link_faults import LinkFaults
+from kvctl_node.storage.disk import durable_file
 
 FILE_POLL_INTERVAL_S = 1.0
 
@@ -187,13 +188,11 @@ class FaultControl:
 
     def _save(self, faults: Sequence[LinkFault], hint: str = "") -> None:
         """Replace the file atomically, or delete it if `faults` is empty. Raises `StorageError`."""
-        temporary = self._path.with_name(f".{self._path.name}.node")
         try:
             if faults:
-                temporary.write_bytes(encode_faults(faults))
-                temporary.replace(self._path)
+                durable_file.write_file(self._path, encode_faults(faults))
             else:
-                self._path.unlink(missing_ok=True)
+                durable_file.remove_file(self._path)
         except OSError as error:
             message = f"cannot write {self._path.name}: {error.strerror}"
             raise StorageError(message, hint) from error

@@ -4,5 +4,5 @@
 * `commit_marker`: detects a disk that is older than the one the node stopped with.
 * `wal_tail`: detects a write-ahead log that lost its tail.
 * `free_space`: reports free disk space.
-* `durable_file`: syncs files and directories so that they survive a power failure.
+* `durable_file`: file and directory operations that survive a power failure.
 """

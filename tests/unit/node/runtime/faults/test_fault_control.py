@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import random
 from pathlib import Path
 from typing import Any
@@ -169,7 +170,7 @@ def test_unwritable_fault_file_blocks_set_but_not_lift(
     rig = Rig(home)
     rig.set(CUT)
     rig.set(SLOW)
-    (home / f".{FAULTS_FILE}.node").mkdir()  # blocks the temporary file that a save writes
+    (home / f".{FAULTS_FILE}.{os.getpid()}").mkdir()  # blocks the temporary file of a save
     with pytest.raises(StorageError, match="cannot write"):
         rig.set({**CUT, "id": "f3"})
     assert rig.ids == ["f1", "f2"]
