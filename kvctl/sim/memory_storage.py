@@ -76,6 +76,10 @@ class MemoryHintQueues:
     def remove(self, target: str, number: int) -> None:
         self.pending[target, number] = None
 
+    def contains(self, target: str, number: int, key: bytes) -> bool:
+        hint = self.pending.get((target, number), self.committed.get((target, number)))
+        return hint is not None and hint.hinted_key.key == key
+
     def page(self, target: str, after: int, limit: int) -> Sequence[HintedKey]:
         numbers = sorted(
             number for name, number in self.committed if name == target and number > after

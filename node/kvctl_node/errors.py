@@ -142,7 +142,13 @@ class StorageFullError(StorageError):
 
 
 class CorruptRecordError(StorageError):
-    """A record failed its checksum, or its file is corrupt. The key may still exist."""
+    """A record failed its checksum, or its file is corrupt. The key may still exist.
+
+    Every handler follows one rule: an unreadable record is *unknown*, never absent. It does not
+    count toward a quorum, confirm a garbage collection, complete a transfer or release a hint, and
+    the work that needed it is retried. Replacing it is a data loss, after which the key counts
+    again only once it has been verified against the other replicas (`Replica.read_for_update`).
+    """
 
     kind = "corrupt"
 

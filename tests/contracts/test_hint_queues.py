@@ -50,3 +50,17 @@ def test_queue_is_paged_in_insertion_order(disk: Disk) -> None:
     first, second = disk.engine.hints.queues()
     assert (first.target, second.target) == ("n1", "n2")
     assert (second.hints, second.bytes, second.oldest_ms) == (3, 3, 4_998)
+
+
+def test_lookup_matches_target_number_and_key_before_and_after_a_commit(disk: Disk) -> None:
+    hints, number = disk.engine.hints, add(disk, "n2", b"a")
+    for _ in range(2):
+        assert hints.contains("n2", number, b"a")
+        assert not hints.contains("n3", number, b"a")
+        assert not hints.contains("n2", number + 1, b"a")
+        assert not hints.contains("n2", number, b"b")
+        disk.engine.commit()
+    hints.remove("n2", number)
+    for _ in range(2):
+        assert not hints.contains("n2", number, b"a")
+        disk.engine.commit()

@@ -90,17 +90,11 @@ class NodeParts:
         rng: random.Random,
     ) -> None:
         limits, timing = config.limits, config.timing
-        self.outbox = outbox = Outbox(
-            EventClock(identity.name, generation=identity.generation),
-            first_id=identity.generation * IDS_PER_GENERATION + 1,
-            write_events_per_s=limits.writes_told_per_s,
-        )
         chain = TopologyLog(storage, initial_topology(config), may_be_stale=identity.forgot_votes)
         self.ring = ring = ActiveRing(
             identity.name, chain.newest.ring, config.centers, config.linearizable
         )
-        outbox.ring_epoch = ring.map.epoch
-        outbox.scale_event_rate(len(ring.map.members))
+        self.outbox = outbox = _build_outbox(config, identity, ring)
         self.addresses = AddressBook(config)
         self.quorum = quorum = QuorumDefaults(config.quorum, config.level)
         liveness = PeerLiveness(ring.name, ring.peers(), dead_after_ms=timing.link_dead_after_ms)
@@ -138,10 +132,22 @@ class NodeParts:
             rng,
             streaming_tracker=self.streaming_tracker,
             quarantine=Quarantine(ring, replica, liveness, outbox, self.streaming_tracker),
+            handoff=handoff,
         )
         tracer = RequestTracer(identity.name, outbox, clock, one_in=config.tracing.one_in)
         here = CoordinatingNode(config, ring, quorum, liveness, replica, handoff, outbox, tracer)
         self.requests = RequestParts(here, self.membership, identity, self.acceptor, rng)
+
+
+def _build_outbox(config: ClusterConfig, identity: NodeIdentity, ring: ActiveRing) -> Outbox:
+    outbox = Outbox(
+        EventClock(identity.name, generation=identity.generation),
+        first_id=identity.generation * IDS_PER_GENERATION + 1,
+        write_events_per_s=config.limits.writes_told_per_s,
+    )
+    outbox.ring_epoch = ring.map.epoch
+    outbox.scale_event_rate(len(ring.map.members))
+    return outbox
 
 
 def _build_replica(

@@ -111,6 +111,9 @@ class HintQueues(Protocol):
     def remove(self, target: str, number: int) -> None:
         """Remove the entry with sequence number `number` from the queue for `target`."""
 
+    def contains(self, target: str, number: int, key: bytes) -> bool:
+        """Return whether `key` is queued under this number, including this turn's changes."""
+
     def page(self, target: str, after: int, limit: int) -> Sequence[HintedKey]:
         """Return up to `limit` entries whose sequence numbers are greater than `after`.
 

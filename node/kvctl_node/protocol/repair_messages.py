@@ -172,6 +172,8 @@ class RepairKeysReply(msgspec.Struct, array_like=True, frozen=True, gc=False, ta
     """The request indices of the keys whose records changed at the replier."""
     unproven: tuple[int, ...] = ()
     """The request indices of the keys for which the replier is not authoritative."""
+    is_read_only: bool = False
+    """Whether the replier returned its own records, although it refused to merge any."""
 
 
 class ScrubQuery(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=95):

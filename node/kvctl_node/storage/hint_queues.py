@@ -22,6 +22,8 @@ class SqliteHintQueues:
         self._last_number: int = self._execute(
             "SELECT ifnull(max(number), 0) FROM hints"
         ).fetchone()[0]
+        self._added: dict[tuple[str, int], bytes] = {}
+        """The key of each hint added in this turn, by (target, number)."""
         self._removed: set[tuple[str, int]] = set()
         """(target, number) of each hint removed in this turn."""
 
@@ -31,12 +33,22 @@ class SqliteHintQueues:
         self._last_number += 1
         row = (target, self._last_number, partition, key, size_bytes, since_ms)
         self._statements.append(("INSERT INTO hints VALUES (?, ?, ?, ?, ?, ?)", row))
+        self._added[target, self._last_number] = key
         return self._last_number
 
     def remove(self, target: str, number: int) -> None:
         hint_id = (target, number)
         self._removed.add(hint_id)
         self._statements.append(("DELETE FROM hints WHERE target = ? AND number = ?", hint_id))
+
+    def contains(self, target: str, number: int, key: bytes) -> bool:
+        hint_id = (target, number)
+        if hint_id in self._removed:
+            return False
+        if hint_id in self._added:
+            return self._added[hint_id] == key
+        query = "SELECT 1 FROM hints WHERE target = ? AND number = ? AND key = ?"
+        return bool(self._execute(query, (*hint_id, key)).fetchall())
 
     def page(self, target: str, after: int, limit: int) -> Sequence[HintedKey]:
         rows = self._execute(
@@ -55,4 +67,5 @@ class SqliteHintQueues:
 
     def on_committed(self) -> None:
         """Reset the per-turn state after the turn's changes have been committed."""
+        self._added.clear()
         self._removed.clear()

@@ -75,7 +75,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             members={member.name: member.uuid for member in newest.members},
             standing={member.name: member.role.name.lower() for member in newest.members},
             lost=tuple(member.name for member in newest.members if member.lost),
-            waits=(*consensus.blockers, *self._decommission_blockers()),
+            waits=(*consensus.blockers, *self._transfer_blockers()),
             gaining=len(gaining),
             gained=len(self.ring.pending),
             owned=len(self.ring.map.partitions_of(self.ring.name)),
@@ -93,15 +93,22 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             shares=newest.shares,
         )
 
-    def _decommission_blockers(self) -> Iterator[str]:
-        """Yield the reasons why the new replicas cannot stream from this node before it leaves."""
+    def _transfer_blockers(self) -> Iterator[str]:
+        """Yield the reasons why this node cannot send or receive the data that a change moves."""
         ring, newest = self.ring, self.consensus.topology_log.newest
-        member = newest.by_name.get(ring.name)
-        if newest.phase != Phase.PENDING or member is None or member.role != MemberRole.LEAVING:
+        if newest.phase == Phase.STABLE or ring.name not in newest.by_name:
             return
-        if any(map(ring.owns, self.replica.merkle.corrupt)):
+        is_leaving = newest.by_name[ring.name].role == MemberRole.LEAVING
+        leavers = [member for member in newest.members if member.role == MemberRole.LEAVING]
+        is_receiver = ring.stream_sources or (leavers and not is_leaving)
+        if is_receiver and not self.replica.storage.accepts_writes():
+            yield f"{ring.name} cannot receive data, because its disk is full or too slow"
+        if newest.phase != Phase.PENDING:
+            return
+        if any(map(ring.owns, self.replica.merkle.corrupt.intersection(ring.moving))):
             yield f"{ring.name} cannot stream the ranges in which it has corrupt records"
-        if cut_off := sorted(newest.incoming_nodes - {ring.name, *self.liveness.reachable}):
+        cut_off = sorted(newest.incoming_nodes - {ring.name, *self.liveness.reachable})
+        if is_leaving and cut_off:
             yield f"{ring.name} cannot reach {', '.join(cut_off)} to stream its data"
 
     def _estimate_owned_data(self) -> tuple[int, int]:

@@ -13,6 +13,9 @@ ends as `interrupted`, and the next exchange starts again from the root.
 
 The pause in a background exchange is longer than any write can take, so keys that differed only
 because of a write in flight are equal by the second comparison.
+
+A node whose disk is full still sends its records. That completes an exchange that streams from it.
+Any other exchange repairs the side that has space, and then ends as `interrupted`.
 """
 
 from __future__ import annotations
@@ -104,6 +107,8 @@ class Exchange:
         self._differing = self._repaired = self._bytes = 0
         self._skipped: set[int] = set()
         """The partitions that the peer left out as corrupt, even if it has repaired them since."""
+        self._unwritable = ""
+        """The node that could not store the other side's records, if any."""
         self._recheck_keys: list[bytes] = []
         self._runner = TaskRunner(context.outbox, context.config.timing.replica_timeout_ms)
         self._runner.start(self._run())
@@ -174,6 +179,8 @@ class Exchange:
             else:
                 yield from self._compare_all()
             yield from self._recheck()
+            if self._unwritable and not self.plan.is_streaming:
+                raise _EndedEarlyError(f"{self._unwritable} is not accepting writes")
             if mode is ExchangeMode.REPAIR:
                 yield from self._close()
         except _EndedEarlyError as interruption:
@@ -304,7 +311,9 @@ class Exchange:
                     break
             message = RepairKeys(self._context.outbox.next_id(), tuple(batch.copies), 0)
             [reply] = yield from self._request([message], RepairKeysReply)
-            if reply.state == MerkleState.REFUSED:
+            if reply.is_read_only:
+                self._unwritable = self.plan.peer
+            elif reply.state == MerkleState.REFUSED:
                 raise _EndedEarlyError(
                     f"{self.plan.peer} is not accepting writes or cannot read a record"
                 )
@@ -320,7 +329,10 @@ class Exchange:
     def _merge(self, copies: Sequence[RepairRecord]) -> set[bytes]:
         """Merge the peer's records, and return the keys whose local record changed."""
         if copies and not self._storage.accepts_writes():
-            raise _EndedEarlyError(f"{self._context.ring.name} is not accepting writes")
+            self._unwritable = self._context.ring.name
+            if self.plan.is_streaming:
+                raise _EndedEarlyError(f"{self._unwritable} is not accepting writes")
+            return set()
         return merge_records(self._context.replica, self._context.ring.map, copies)
 
     def _read_record(self, key: bytes) -> Record | None:

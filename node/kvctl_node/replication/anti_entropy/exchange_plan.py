@@ -70,6 +70,11 @@ class ExchangePlan(msgspec.Struct, frozen=True):
     partition: int | None = None
     """The only partition to compare, or None for all shared partitions."""
 
+    @property
+    def is_streaming(self) -> bool:
+        """Whether the purpose is to fetch the peer's data, rather than to repair both sides."""
+        return self.trigger not in ("background", "command")
+
 
 class ExchangeContext(msgspec.Struct, frozen=True):
     """The node components that all exchanges use."""

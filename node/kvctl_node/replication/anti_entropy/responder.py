@@ -155,12 +155,13 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
         return {key: record for key, record in records if record is not None}
 
     def on_repair_keys(self, sender: str, message: RepairKeys, now: Instant) -> None:
-        """Merge the received records durably, and reply with the versions that the sender lacks."""
-        if not self.replica.storage.accepts_writes():
-            self.outbox.send(sender, RepairKeysReply(message.id, MerkleState.REFUSED))
-            return
-        ring = self.ring.map
-        changed = merge_records(self.replica, ring, [copy for copy in message.copies if copy[1]])
+        """Merge the received records durably, and reply with the versions that the sender lacks.
+
+        A node that is not accepting writes merges nothing, but still returns its records.
+        """
+        ring, received = self.ring.map, [copy for copy in message.copies if copy[1]]
+        is_read_only = bool(received) and not self.replica.storage.accepts_writes()
+        changed = set() if is_read_only else merge_records(self.replica, ring, received)
         batch, deferred = RepairBatch(), []
         for key, content, _ in message.copies:
             try:
@@ -176,10 +177,11 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
         indices = range(len(message.copies))
         reply = RepairKeysReply(
             message.id,
-            MerkleState.READY,
+            MerkleState.REFUSED if is_read_only else MerkleState.READY,
             tuple(batch.copies),
             tuple(deferred),
             tuple(index for index in indices if message.copies[index][0] in changed),
             unproven=tuple(indices),  # makes kvctl 0.2.0 verify these keys with every replica
+            is_read_only=is_read_only,
         )
         self.outbox.send(sender, reply)

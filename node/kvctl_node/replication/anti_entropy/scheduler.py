@@ -43,6 +43,7 @@ from kvctl_node.replication.anti_entropy.merkle_pair import PairTree, shared_par
 from kvctl_node.replication.anti_entropy.responder import AntiEntropyResponder
 from kvctl_node.replication.bootstrap.sstable_quarantine import Quarantine
 from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
+from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -84,6 +85,7 @@ class AntiEntropyScheduler:
         *,
         streaming_tracker: StreamingTracker,
         quarantine: Quarantine,
+        handoff: HintedHandoff,
     ) -> None:
         self._config = config.repair
         self._ring = ring
@@ -94,6 +96,7 @@ class AntiEntropyScheduler:
         self._rng = rng
         self._streaming_tracker = streaming_tracker
         self._quarantine = quarantine
+        self._handoff = handoff
         self._tree = replica.merkle
         rate = RepairRateLimiter(
             keys_per_s=self._config.keys_per_s, bytes_per_s=self._config.bytes_per_s
@@ -181,9 +184,9 @@ class AntiEntropyScheduler:
 
     def _build_slice(self, now: Instant) -> None:
         self._next_slice_s = now.monotonic_s + SLICE_INTERVAL_S
-        self._replica.conflicts.on_scanned(
-            self._tree.build_slice(self._replica.storage, SLICE_KEYS)
-        )
+        entries = self._tree.build_slice(self._replica.storage, SLICE_KEYS)
+        self._replica.conflicts.on_scanned(entries)
+        self._handoff.requeue_orphans(entries, now)
         if self._tree.is_building:
             return
         self._replica.conflicts.on_scan_complete()
@@ -291,10 +294,7 @@ class AntiEntropyScheduler:
         """Record and log the result of an exchange if it has finished."""
         if not exchange.finished:
             return
-        peer, is_streaming = (
-            exchange.plan.peer,
-            exchange.plan.trigger not in ("background", "command"),
-        )
+        peer, is_streaming = exchange.plan.peer, exchange.plan.is_streaming
         del self._running[peer]
         if is_streaming or not exchange.succeeded:
             self._retry_s[peer] = now.monotonic_s + RETRY_DELAY_S

@@ -281,7 +281,7 @@ class StaleDiskScrub:
                 record = self._storage.get(candidate.partition, candidate.key)
                 if record is None or record.digest != candidate.digest:
                     continue
-                self._handoff.release(record)
+                self._handoff.release(candidate.key, record)
             except CorruptRecordError:
                 pass  # It is dropped anyway, because it could become readable again.
             self._replica.drop(candidate.partition, candidate.key)

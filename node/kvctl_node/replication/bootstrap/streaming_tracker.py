@@ -18,7 +18,8 @@ time after it has reported that it is caught up.
 Streaming uses anti-entropy exchanges, with one replica at a time so that the same records are not
 sent repeatedly. A partition has caught up once this node has completed exchanges with enough of its
 replicas since the last event that required streaming. A source reports the partitions for which it
-is not authoritative at the end of the exchange, because listing keys can reveal corruption.
+is not authoritative at the end of the exchange, because listing keys can reveal corruption. It
+cannot list a corrupt partition at all, so such an exchange counts for nothing in that partition.
 
 **How many sources are enough** (`has_enough_sources`). An acknowledged write is on W of the N
 replicas, and fewer than W disks are lost between two repairs. Any N - W + 1 authoritative replicas
@@ -253,8 +254,8 @@ class StreamingTracker:
     ) -> bool:
         """Return whether streaming from these replicas recovers all of a partition's data.
 
-        `sources` holds all the replicas, and `authoritative` those that are not missing data
-        themselves.
+        `sources` holds the replicas that send everything they have, and `authoritative` those that
+        are not missing data themselves.
         """
         ring, owners = self._ring, self._ring.map.owners[partition]
         if ({*owners} - ring.lost - {ring.name}).issubset(sources):
@@ -303,7 +304,7 @@ class StreamingTracker:
         if key.startswith(self._ring.linearizable):
             return not self._missing_vote_sources(partition)
         # Only its coordinator is sure to have a write that this node acknowledged a moment ago.
-        missing = self._missing_vote_sources(partition) - self._sources.keys()
+        missing = self._missing_vote_sources(partition)
         has_all_owners = missing.isdisjoint(self._ring.map.owners[partition])
         return has_all_owners and not self._needs_streaming(partition)
 
@@ -314,7 +315,9 @@ class StreamingTracker:
         if not self._ring.owns(partition):
             return False
         return not self.has_enough_sources(
-            partition, authoritative=self._authoritative_sources(partition), sources=self._sources
+            partition,
+            authoritative=self._authoritative_sources(partition),
+            sources=self._complete_sources(partition),
         )
 
     def _update_rebuilding(self) -> None:
@@ -333,7 +336,7 @@ class StreamingTracker:
         if ring.owns(partition) and partition not in self._authority.rebuilding:
             authoritative.add(ring.name)
         return self.has_enough_sources(
-            partition, authoritative=authoritative, sources=self._sources
+            partition, authoritative=authoritative, sources=self._complete_sources(partition)
         )
 
     def _has_streamed_leaving_replicas(self, partition: int) -> bool:

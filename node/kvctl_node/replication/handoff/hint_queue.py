@@ -36,6 +36,8 @@ class HintDeliveryQueue:
         """The number of the last hint read, or 0 to start from the first hint."""
         self.has_unreadable = False
         """Whether a hint was skipped as unreadable since the last pass that redirected hints."""
+        self.retained: set[int] = set()
+        """The numbers of the delivered hints that cannot be removed while the disk is full."""
         self.count = 0
         self.bytes = 0
         self.oldest_ms = 0
@@ -55,8 +57,9 @@ class HintDeliveryQueue:
         self.delivered += 1
         self._pending_events["hint_delivered"].append(key)
 
-    def on_removed(self, size_bytes: int) -> None:
+    def on_removed(self, number: int, size_bytes: int) -> None:
         """Subtract a removed hint from the queue's totals."""
+        self.retained.discard(number)
         self.count -= 1
         self.bytes -= size_bytes
         if not self.count:

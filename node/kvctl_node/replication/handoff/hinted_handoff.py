@@ -23,6 +23,12 @@ hint comes up for delivery, it is replaced with hints for all the new replicas. 
 node hands its records to the reachable replicas and discards its hints (see
 `stray_cleanup`).
 
+**A full disk.** Removing a hint rewrites its record. A node whose disk is full still delivers its
+hints, but keeps them until it has space or is decommissioned.
+
+**Orphans.** Releases before 0.6.0 could remove a hint from its queue and leave it in its record.
+The scans at startup queue such hints again. An orphan's number may since have gone to another key.
+
 Invariants: a hint that counted toward a write quorum is never dropped until its target or W
 replicas have the record, unless the record has been discarded as corrupt. At the byte limit, a node
 refuses to be a fallback instead. Every hint that is dropped is counted in `dropped`.
@@ -39,7 +45,7 @@ from msgspec import structs
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.peer_health_check import PeerLiveness
-from kvctl_node.ports import Hint, HintedKey, Instant, Record, StorageEngine
+from kvctl_node.ports import Hint, HintedKey, Instant, Record, StorageEngine, StoredEntry
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
@@ -143,7 +149,7 @@ class HintedHandoff:
                 self._count_drop(target, "limit")
                 continue
             if existing is not None:
-                self._dequeue(target, existing)
+                self._dequeue(target, key, existing)
             size_bytes = len(record.content)
             since_ms = now.wall_ms if existing is None else existing.since_ms
             number = self._storage.hints.add(
@@ -154,10 +160,28 @@ class HintedHandoff:
             self._queue(target).on_stored(hints[target], key)
         self._write_hints(partition, key, record, hints.values())
 
-    def _dequeue(self, target: str, hint: Hint | HintedKey) -> None:
-        """Remove a hint from its target's queue."""
-        self._storage.hints.remove(target, hint.number)
-        self._queue(target).on_removed(hint.size_bytes)
+    def _dequeue(self, target: str, key: bytes, hint: Hint | HintedKey) -> None:
+        """Remove a hint from its target's queue, unless it is an orphan."""
+        if self._storage.hints.contains(target, hint.number, key):
+            self._storage.hints.remove(target, hint.number)
+            self._queue(target).on_removed(hint.number, hint.size_bytes)
+
+    def requeue_orphans(self, entries: Iterable[StoredEntry], now: Instant) -> bool:
+        """Queue the orphaned hints of records that were just read.
+
+        Return False if a full disk prevents it.
+        """
+        if self._ring.is_decommissioning:
+            return True  # Stray cleanup hands off the records regardless of their hints.
+        is_queued = self._storage.hints.contains
+        for partition, key, record in (entry for entry in entries if entry.record.hints):
+            queued = [hint for hint in record.hints if is_queued(hint.target, hint.number, key)]
+            if targets := [hint.target for hint in record.hints if hint not in queued]:
+                if not self._storage.accepts_writes():
+                    return False
+                self._write_hints(partition, key, record, queued)
+                self.store_hints(targets, partition, key, now, counted=True)
+        return True
 
     def _write_hints(
         self, partition: int, key: bytes, record: Record, hints: Iterable[Hint]
@@ -194,15 +218,15 @@ class HintedHandoff:
             return None
         remaining = [other for other in record.hints if other is not hint]
         self._write_hints(entry.partition, entry.key, record, remaining)
-        self._dequeue(hint.target, hint)
+        self._dequeue(hint.target, entry.key, hint)
         if not remaining:
             self.on_unhinted(entry.partition, entry.key)
         return hint
 
-    def release(self, record: Record, delivered_to: Iterable[str] = ()) -> None:
+    def release(self, key: bytes, record: Record, delivered_to: Iterable[str] = ()) -> None:
         """Remove all hints of a record that is about to be dropped."""
         for hint in record.hints:
-            self._dequeue(hint.target, hint)
+            self._dequeue(hint.target, key, hint)
             if hint.target not in delivered_to:
                 self._count_drop(hint.target, "copy dropped")
 
@@ -240,14 +264,12 @@ class HintedHandoff:
             }
 
     def _deliver_loop(self, target: str, queue: HintDeliveryQueue) -> Task[None]:
-        """Deliver a target's hints in repeated passes whenever the target is reachable.
-
-        Delivery pauses while the disk is full, because removing a hint rewrites its entire record.
-        """
+        """Deliver a target's hints in repeated passes whenever the target is reachable."""
         node_dcs, runner = self._ring.dc_by_node.items(), queue.runner
         nodes = {node for node, dc in node_dcs if DC_PREFIX + dc == target} or {target}
         has_new_owners, reachable_since_s = True, math.inf
         queue.cursor = 0
+        queue.retained.clear()
         while True:
             reachable = nodes & self._liveness.reachable
             if not reachable:
@@ -265,14 +287,18 @@ class HintedHandoff:
             ):
                 yield reachable_since_s + RECONNECT_GRACE_S
                 continue
-            if reachable and not self._is_paused and self._storage.accepts_writes():
-                yield from self._await_acks(queue, self._send_batch(target, queue, runner.now))
+            if self._storage.accepts_writes():
+                queue.retained.clear()
+            is_delivered = 0 < queue.count == len(queue.retained)
+            if reachable and not self._is_paused and not is_delivered:
+                sent = self._send_batch(target, queue, runner.now)
+                yield from self._await_acks(target, queue, sent)
             elif not reachable and (has_new_owners or self._ring.is_decommissioning):
                 self._redirect_hints(target, queue, runner.now)
                 if not queue.cursor:
                     has_new_owners, queue.has_unreadable = queue.has_unreadable, False
             pause_s = self._timing.handoff_interval_ms / 1000
-            if queue.cursor:
+            if queue.cursor and not is_delivered:
                 pause_s = self._window(target) / self._limits.handoff_per_s
             yield runner.now.monotonic_s + pause_s
 
@@ -328,7 +354,7 @@ class HintedHandoff:
         """
         if self._ring.receives_writes(entry.partition):
             self._count_drop(target, "this node leaves")
-            self.remove_hint(entry)
+            self._dequeue(target, entry.key, entry)
         else:
             self.on_unhinted(entry.partition, entry.key)
 
@@ -340,10 +366,11 @@ class HintedHandoff:
         """Send the next batch of hinted records, and return them by message ID."""
         sent: dict[int, SentHint] = {}
         for entry, record, hint in self._next_hints(target, queue, now):
-            if not hint.counted and now.wall_ms - hint.since_ms > self._timing.hint_ttl_ms:
+            is_expired = now.wall_ms - hint.since_ms > self._timing.hint_ttl_ms
+            if is_expired and not hint.counted and self._storage.accepts_writes():
                 self._count_drop(target, "expired")
                 self.remove_hint(entry)
-            else:
+            elif entry.number not in queue.retained:
                 self._send_hint(target, entry, record, sent, now)
         return sent
 
@@ -365,7 +392,9 @@ class HintedHandoff:
         )
         self._outbox.send(receiver, message)
 
-    def _await_acks(self, queue: HintDeliveryQueue, sent: Mapping[int, SentHint]) -> Task[None]:
+    def _await_acks(
+        self, target: str, queue: HintDeliveryQueue, sent: Mapping[int, SentHint]
+    ) -> Task[None]:
         """Wait for acknowledgments, and remove the hints that were delivered."""
         awaited = {
             (node, message_id)
@@ -374,15 +403,24 @@ class HintedHandoff:
         }
         acks = yield from queue.runner.wait_for(awaited, HandoffAck)
         for message_id, (entry, recipients, unreachable) in sent.items():
-            if all((node, message_id) in acks for node in recipients):
+            if not all((node, message_id) in acks for node in recipients):
+                continue
+            if self._storage.accepts_writes():
                 self._replace_hint(entry, unreachable, queue.runner.now)
-                queue.on_delivered(entry.key)
+            elif self._ring.is_decommissioning:
+                self._dequeue(target, entry.key, entry)
+                self.on_unhinted(entry.partition, entry.key)
+            else:
+                if self._storage.hints.contains(target, entry.number, entry.key):
+                    queue.retained.add(entry.number)
+                continue
+            queue.on_delivered(entry.key)
 
     def _restore_hint(
         self, target: str, entry: HintedKey, record: Record | None, now: Instant
     ) -> None:
         """Restore a hint that was lost to corruption, or drop it if its record was discarded."""
-        self._dequeue(target, entry)
+        self._dequeue(target, entry.key, entry)
         if record is None:
             self._count_drop(target, "damaged")
         elif target not in [hint.target for hint in record.hints]:

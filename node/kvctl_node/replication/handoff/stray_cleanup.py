@@ -148,7 +148,8 @@ class StrayCleanup:
             return
         start = max(cursor, Position(first, b""))
         page = read_page(self._storage, start, stop, keys_max=BATCH_KEYS, bytes_max=BATCH_BYTES_MAX)
-        self._needs_rescan |= page.corrupt
+        is_queued = self._handoff.requeue_orphans(page.entries, self._runner.now)
+        self._needs_rescan |= page.corrupt or not is_queued
         self._cursor = page.next or Position(stop, b"")
         self._candidates = {key: partition for partition, key, _ in page.entries}
 
@@ -239,7 +240,7 @@ class StrayCleanup:
                 and self._can_hand_off(stray.partition, record)
                 and self._is_handed_off(stray)
             ):
-                self._handoff.release(record, stray.held_by)
+                self._handoff.release(key, record, stray.held_by)
                 self._replica.drop(stray.partition, key)
                 dropped += 1
         self._needs_rescan |= dropped < len(self._in_flight)

@@ -140,7 +140,10 @@ class Replica:
             self.merkle.invalidate(partition)
 
     def read_or_none(self, partition: int, key: bytes) -> Record | None:
-        """Return the record, or None if it is missing or corrupt. Repair treats both alike."""
+        """Return the record, or None if it is missing or corrupt.
+
+        Never take None as proof that the key is absent (see `CorruptRecordError`).
+        """
         try:
             return self.storage.get(partition, key)
         except CorruptRecordError:
