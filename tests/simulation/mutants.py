@@ -198,7 +198,7 @@ def cap_evicts_retried_requests(patch: pytest.MonkeyPatch) -> None:
         if len(applied) <= cap:
             return IdempotencyLog(floor_ms, tuple(applied))
         evicted, kept = applied[: -cap // 2], applied[-cap // 2 :]
-        return IdempotencyLog(max(floor_ms, evicted[-1][0]), tuple(kept))
+        return IdempotencyLog(max(floor_ms, evicted[-1].stamp_ms), tuple(kept))
 
     patch.setattr(idempotency, "_apply_hard_cap", newest_half)
 

@@ -21,7 +21,7 @@ from tests.simulation.world.violation import Violation
 
 
 def entry(number: int, attempt: int = 0) -> IdempotencyRecord:
-    return (number, number, 1, "n1#1", number, attempt, 0)
+    return IdempotencyRecord(number, number, 1, "n1#1", number, attempt, 0)
 
 
 def ids(*numbers: int, floor_ms: int = 0) -> IdempotencyLog:

@@ -333,10 +333,10 @@ def _describe_repair_keys(message: Any) -> tuple[str, str]:
 _REQUEST_DESCRIBERS: Final[dict[type, Callable[[Any], tuple[str, str]]]] = {
     peers.ReplicaPut: _describe_put,
     repairs.HandoffPut: _describe_put,
-    peers.ReplicaPuts: lambda message: (_keys_text(put[0] for put in message.puts), ""),
+    peers.ReplicaPuts: lambda message: (_keys_text(put.key for put in message.puts), ""),
     peers.RelayedPut: _describe_relayed_put,
     peers.ReplicaGet: lambda message: (format_bytes(message.key), ""),
-    peers.ReplicaGets: lambda message: (_keys_text(get[0] for get in message.gets), ""),
+    peers.ReplicaGets: lambda message: (_keys_text(get.key for get in message.gets), ""),
     peers.Forward: _describe_forward,
     paxos.KeyRead: lambda message: (format_bytes(message.key), ""),
     paxos.KeyPrepare: lambda message: (format_bytes(message.key), _ballot_text(message)),

@@ -454,10 +454,10 @@ def find_superseded_attempts(
         if not sibling.replaces and (sibling.client or sibling.sequence):
             by_request.setdefault(sibling.request, []).append(sibling)
     removed: set[tuple[str, int]] = set()
-    for _, client, sequence, actor, counter, attempt, basis in requests:
-        for sibling in by_request.get((client, sequence), ()):
-            is_tied = sibling.attempt < attempt or sibling.basis in (0, basis)
-            if is_tied and superseded((actor, counter)):
+    for record in requests:
+        for sibling in by_request.get((record.client, record.sequence), ()):
+            is_tied = sibling.attempt < record.attempt or sibling.basis in (0, record.basis)
+            if is_tied and superseded((record.actor, record.counter)):
                 removed.add((sibling.actor, sibling.counter))
     return removed
 
@@ -469,9 +469,9 @@ def find_linked_requests(
     live = {sibling.request: sibling.dot for sibling in stored.siblings}
     remaining = {*stored.overtaken, *(sibling.dot for sibling in stored.siblings)}
     return {
-        record[1:3]
+        record.request
         for record in requests
-        if record[1:3] in live and record[3:5] in remaining and record[3:5] != live[record[1:3]]
+        if record.request in live and record.dot in remaining and record.dot != live[record.request]
     }
 
 

@@ -38,10 +38,11 @@ record. The coordinator responds to a retry with `indeterminate` in two cases:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from operator import itemgetter
+from operator import attrgetter
 
 import mmh3
 import msgspec
+from msgspec.structs import replace
 
 from kvctl_node.causality.causal_context import Dot, split_actor
 from kvctl_node.errors import ProtocolError
@@ -51,15 +52,34 @@ PER_CLIENT = 3
 
 HARD_CAP_FACTOR = 4
 
-IdempotencyRecord = tuple[int, int, int, str, int, int, int]
-"""An applied request: (wall-clock ms, client, sequence, actor, counter, attempt, basis).
-
-The last four fields match the `Sibling` that the request created, except that `attempt` is also
-used to pin a record. It is 1 for a first attempt with an indeterminate outcome (see `pin`), and
-`BEFORE_RESTART` for one that its coordinator may not have answered before restarting.
-"""
-
 BEFORE_RESTART = -1
+
+
+class IdempotencyRecord(msgspec.Struct, array_like=True, frozen=True, order=True, gc=False):
+    """An applied request. All fields but the first match the `Sibling` that it created."""
+
+    stamp_ms: int
+    client: int
+    sequence: int
+    actor: str
+    counter: int
+    attempt: int
+    """The client's attempt number. Any value other than 0 pins the record.
+
+    It is also 1 for a first attempt with an indeterminate outcome (see `IdempotencyLog.pin`), and
+    `BEFORE_RESTART` for one that its coordinator may not have answered before restarting.
+    """
+    basis: int
+
+    @property
+    def request(self) -> tuple[int, int]:
+        """The request ID, (client, sequence)."""
+        return self.client, self.sequence
+
+    @property
+    def dot(self) -> Dot:
+        """The dot under which the request was applied."""
+        return Dot(self.actor, self.counter)
 
 
 class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
@@ -70,17 +90,16 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
     def find(self, client: int, sequence: int) -> Dot | None:
         """Return the latest dot under which a request was applied, or None if it is not logged."""
-        for _, known_client, known_sequence, actor, counter, *_ in reversed(self.applied):
-            if known_client == client and known_sequence == sequence:
-                return Dot(actor, counter)
+        for record in reversed(self.applied):
+            if record.client == client and record.sequence == sequence:
+                return record.dot
         return None
 
     def find_other_dot(self, client: int, sequence: int, dot: Dot) -> Dot | None:
         """Return a dot other than `dot` under which the request was applied, or None."""
-        for _, known_client, known_sequence, actor, counter, *_ in self.applied:
-            matches = known_client == client and known_sequence == sequence
-            if matches and (actor, counter) != dot:
-                return Dot(actor, counter)
+        for record in self.applied:
+            if record.client == client and record.sequence == sequence and record.dot != dot:
+                return record.dot
         return None
 
     def proves_not_applied(self, client: int, sequence: int, started_ms: int, skew_ms: int) -> bool:
@@ -88,14 +107,15 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
         `started_ms` is the time of the request's first attempt.
         """
-        latest = sorted(record[2] for record in self.applied if record[1] == client)[-PER_CLIENT:]
+        sequences = sorted(record.sequence for record in self.applied if record.client == client)
+        latest = sequences[-PER_CLIENT:]
         if len(latest) == PER_CLIENT and sequence < latest[0]:
             return False
         return started_ms - skew_ms > self.floor_ms
 
     def has_room(self, *, entries_max: int) -> bool:
         """Return whether another record can be pinned without exceeding the hard cap."""
-        return sum(record[5] > 0 for record in self.applied) < HARD_CAP_FACTOR * entries_max
+        return sum(record.attempt > 0 for record in self.applied) < HARD_CAP_FACTOR * entries_max
 
     def pin(self, client: int, sequence: int, *, entries_max: int) -> IdempotencyLog:
         """Return a copy in which the request's records are kept until they are stable.
@@ -106,8 +126,8 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
         if not self.has_room(entries_max=entries_max):
             return self
         applied = [
-            (*record[:5], max(1, record[5]), record[6])
-            if record[1:3] == (client, sequence)
+            replace(record, attempt=max(1, record.attempt))
+            if record.request == (client, sequence)
             else record
             for record in self.applied
         ]
@@ -119,15 +139,15 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
         The node may have crashed before responding to them. At most `entries_max` records are
         pinned for this reason.
         """
-        room = entries_max - sum(record[5] == BEFORE_RESTART for record in self.applied)
+        room = entries_max - sum(record.attempt == BEFORE_RESTART for record in self.applied)
         earlier = [
             record
             for record in self.applied
-            if record[0] < started_ms and split_actor(record[3])[0] == node
+            if record.stamp_ms < started_ms and split_actor(record.actor)[0] == node
         ]
-        last = {record for record in earlier[-room:] if not record[5]} if room > 0 else set()
+        last = {record for record in earlier[-room:] if not record.attempt} if room > 0 else set()
         applied = [
-            (*record[:5], BEFORE_RESTART, record[6]) if record in last else record
+            replace(record, attempt=BEFORE_RESTART) if record in last else record
             for record in self.applied
         ]
         return IdempotencyLog(self.floor_ms, tuple(applied))
@@ -136,7 +156,8 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
         """Return the union of both logs, subject to the hard cap."""
         if self == other:
             return self
-        applied = sorted({*self.applied, *other.applied})
+        # Unlike a set, a dict keeps the two sorted runs, which makes the sort a merge.
+        applied = sorted(dict.fromkeys(self.applied + other.applied))
         return _apply_hard_cap(max(self.floor_ms, other.floor_ms), applied, entries_max)
 
     def with_request(
@@ -159,17 +180,19 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
             if before[-1] < applied and len(before) < entries_max:  # This is the common case.
                 return IdempotencyLog(self.floor_ms, (*before, applied))
             return _apply_hard_cap(self.floor_ms, sorted([*before, applied]), entries_max)
-        oldest_ms = applied[0] - retry_window_ms
+        oldest_ms = applied.stamp_ms - retry_window_ms
         if (
             stable is before
             and len(before) == PER_CLIENT < entries_max
-            and before[0][0] >= oldest_ms
+            and before[0].stamp_ms >= oldest_ms
             and before[-1] < applied
             and _are_in_sequence(before, applied)
         ):
             return IdempotencyLog(self.floor_ms, (*before[1:], applied))
-        recent = [record for record in before if record[0] >= oldest_ms]
-        floor_ms = max((record[0] for record in before if record[0] < oldest_ms), default=0)
+        recent = [record for record in before if record.stamp_ms >= oldest_ms]
+        floor_ms = max(
+            (record.stamp_ms for record in before if record.stamp_ms < oldest_ms), default=0
+        )
         recent.append(applied)
         bounded = _apply_soft_limits(max(self.floor_ms, floor_ms), sorted(recent), entries_max)
         kept = {*bounded.applied, *(record for record in before if record not in stable)}
@@ -178,11 +201,11 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 def _are_in_sequence(before: tuple[IdempotencyRecord, ...], applied: IdempotencyRecord) -> bool:
     """Return whether all records come from one client and were applied in sequence order."""
-    client, sequence = applied[1], applied[2]
+    client, sequence = applied.client, applied.sequence
     for record in reversed(before):
-        if record[1] != client or record[2] >= sequence:
+        if record.client != client or record.sequence >= sequence:
             return False
-        sequence = record[2]
+        sequence = record.sequence
     return True
 
 
@@ -195,11 +218,11 @@ def _apply_hard_cap(
     """
     cap = HARD_CAP_FACTOR * entries_max
     if len(applied) > cap:
-        pinned = {record[1:3] for record in applied if record[5]}
-        unpinned = [record for record in applied if record[1:3] not in pinned]
+        pinned = {record.request for record in applied if record.attempt}
+        unpinned = [record for record in applied if record.request not in pinned]
         if len(unpinned) > cap:
             evicted = unpinned[: len(unpinned) - cap // 2]
-            floor_ms = max(floor_ms, evicted[-1][0])
+            floor_ms = max(floor_ms, evicted[-1].stamp_ms)
             applied = sorted({*applied}.difference(evicted))
     return IdempotencyLog(floor_ms, tuple(applied))
 
@@ -211,7 +234,7 @@ def _apply_soft_limits(
         floor_ms, applied = _trim_per_client(floor_ms, applied)
     excess = len(applied) - entries_max
     if excess > 0:
-        floor_ms = max(floor_ms, applied[excess - 1][0])
+        floor_ms = max(floor_ms, applied[excess - 1].stamp_ms)
         applied = applied[excess:]
     return IdempotencyLog(floor_ms, tuple(applied))
 
@@ -227,16 +250,16 @@ def _trim_per_client(
     """
     by_client: dict[int, list[IdempotencyRecord]] = {}
     for record in applied:
-        by_client.setdefault(record[1], []).append(record)
+        by_client.setdefault(record.client, []).append(record)
     evicted: set[IdempotencyRecord] = set()
     for requests in by_client.values():
         if len(requests) > PER_CLIENT:
-            requests.sort(key=itemgetter(2))
-            oldest_kept_ms = min(record[0] for record in requests[-PER_CLIENT:])
+            requests.sort(key=attrgetter("sequence"))
+            oldest_kept_ms = min(record.stamp_ms for record in requests[-PER_CLIENT:])
             for record in requests[:-PER_CLIENT]:
                 evicted.add(record)
-                if record[0] > oldest_kept_ms:
-                    floor_ms = max(floor_ms, record[0])
+                if record.stamp_ms > oldest_kept_ms:
+                    floor_ms = max(floor_ms, record.stamp_ms)
     return floor_ms, [record for record in applied if record not in evicted] if evicted else applied
 
 

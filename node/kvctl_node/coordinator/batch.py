@@ -20,6 +20,8 @@ from abc import abstractmethod
 from collections.abc import Hashable, Iterator, Sequence
 from typing import ClassVar, Final, Generic, TypeVar
 
+import msgspec
+
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.coordinator.base import (
@@ -74,8 +76,14 @@ def min_batch_deadline_ms(here: CoordinatingNode, now: Instant) -> int:
     return now.wall_ms + int(MIN_TIMEOUT_FRACTION * here.timing.replica_timeout_ms)
 
 
-BatchEntry = tuple[Request, int, LocalResult, int]
-"""A batched request: (request, partition, result of the local read or write, bytes to send)."""
+class BatchEntry(msgspec.Struct, Generic[Request, LocalResult], frozen=True, gc=False):
+    """A batched request, with the result of its local read or write."""
+
+    request: Request
+    partition: int
+    local_result: LocalResult
+    size_bytes: int
+    """The request's share of the message to each replica."""
 
 
 class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
@@ -103,10 +111,9 @@ class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
         self._defaults, self._default_mode = here.quorum.config, int(here.quorum.mode)
         """The defaults when the batch started. Later quorum changes do not affect the batch."""
         self.plan = plan
-        requests, partitions, local_results, _ = zip(*entries, strict=True)
-        self._requests: Sequence[Request] = requests
-        self._partitions: Sequence[int] = partitions
-        self._local_results: Sequence[LocalResult] = local_results
+        self._requests: Sequence[Request] = [entry.request for entry in entries]
+        self._partitions: Sequence[int] = [entry.partition for entry in entries]
+        self._local_results: Sequence[LocalResult] = [entry.local_result for entry in entries]
         self._detached: dict[int, RequestCoordinator] = {}
         """The coordinators of detached requests, by batch index."""
         self._detached_ids: dict[int, int] = {}
@@ -266,10 +273,10 @@ class ReplicaBucket(Generic[Request, LocalResult]):
         chunk: list[BatchEntry[Request, LocalResult]] = []
         remaining_bytes = bytes_max
         for entry in self.entries:
-            remaining_bytes -= entry[3]
+            remaining_bytes -= entry.size_bytes
             if chunk and (remaining_bytes < 0 or len(chunk) == BATCH_MAX):
                 yield chunk
-                chunk, remaining_bytes = [], bytes_max - entry[3]
+                chunk, remaining_bytes = [], bytes_max - entry.size_bytes
             chunk.append(entry)
         if chunk:
             yield chunk

@@ -265,7 +265,7 @@ class GetCoordinator(RequestCoordinator):
                 if self._local is None
                 else decode_idempotency_log(self._local.recent)
             )
-        return [(actor, counter, at_ms) for at_ms, _, _, actor, counter, *_ in recent.applied]
+        return [(record.actor, record.counter, record.stamp_ms) for record in recent.applied]
 
     def _explain(self) -> dict[str, Any]:
         """Return the `--explain` data: each replica's vector clock and whether it is current."""

@@ -11,6 +11,7 @@ from kvctl_node.causality.dvvset import EXPIRY_TAG
 from kvctl_node.causality.expiry import hide_expired
 from kvctl_node.coordinator.base import CoordinatingNode, Origin
 from kvctl_node.coordinator.batch import (
+    BatchEntry,
     BatchGrouper,
     RequestBatch,
     extract_level,
@@ -23,7 +24,7 @@ from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Instant, Record
 from kvctl_node.protocol.client_messages import ClientGet, GetDone
-from kvctl_node.protocol.peer_messages import ReplicaGets, ReplicaSame
+from kvctl_node.protocol.peer_messages import ObjectGet, ReplicaGets, ReplicaSame
 
 OVERHEAD_BYTES = 32
 """Message overhead per get, excluding the key."""
@@ -40,7 +41,7 @@ class GetBatch(RequestBatch[ClientGet, Record]):
         message = ReplicaGets(
             self.id,
             [
-                (request.key, record.digest)
+                ObjectGet(request.key, record.digest)
                 for request, record in zip(self._requests, self._local_results, strict=True)
             ],
             self._last_deadline_ms,
@@ -123,7 +124,7 @@ class GetBatcher(NamedTuple):
                         record = None
                     if record is not None:
                         size_bytes = len(key) + OVERHEAD_BYTES
-                        bucket.entries.append((request, partition, record, size_bytes))
+                        bucket.entries.append(BatchEntry(request, partition, record, size_bytes))
                         continue
             unbatched.append(request)
         parts = grouper.batches()

@@ -12,6 +12,7 @@ from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.causality.idempotency import fingerprint_log
 from kvctl_node.coordinator.base import CoordinatingNode, Origin
 from kvctl_node.coordinator.batch import (
+    BatchEntry,
     BatchGrouper,
     ReplicaBucket,
     RequestBatch,
@@ -28,7 +29,7 @@ from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.errors import OverloadedError
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut, PutDone, PutKind, PutsDone, ReplyMessage
-from kvctl_node.protocol.peer_messages import ReplicaPutAck, ReplicaPuts
+from kvctl_node.protocol.peer_messages import ObjectPut, ReplicaPutAck, ReplicaPuts
 from kvctl_node.replication.replica.bulk_insert import find_maybe_existing, mint_new
 from kvctl_node.replication.replica.local_replica import MintedVersion
 from kvctl_node.ring.partitioner import PlacedKeys
@@ -62,7 +63,9 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
         for request, minted in zip(self._requests, self._local_results, strict=True):
             record, base = minted.record, minted.base
             base_recent = fingerprint_log(base.recent)
-            puts.append((request.key, record.content, record.recent, base.digest, base_recent))
+            puts.append(
+                ObjectPut(request.key, record.content, record.recent, base.digest, base_recent)
+            )
         message = ReplicaPuts(self.id, puts, self._last_deadline_ms, self.overwrites)
         fan_out(self.here, self.plan, message)
         if self.here.tracer.active:
@@ -227,7 +230,9 @@ class PutBatcher(NamedTuple):
                 continue
             record = minted.record
             size_bytes = len(request.key) + len(record.content) + len(record.recent)
-            bucket.entries.append((request, partition, minted, size_bytes + OVERHEAD_BYTES))
+            bucket.entries.append(
+                BatchEntry(request, partition, minted, size_bytes + OVERHEAD_BYTES)
+            )
         return unstored
 
     def _store_new(

@@ -52,9 +52,7 @@ from kvctl_node.replication.replica.overwrite_fixups import reissue_version
 def find_older_dots(resolver: ReadResolver, began_ms: int) -> frozenset[Dot]:
     """Return the dots of the replicas' versions, excluding those created since `began_ms`."""
     newer = {
-        Dot(actor, counter)
-        for stamp_ms, _, _, actor, counter, *_ in resolver.idempotency_log.applied
-        if stamp_ms >= began_ms
+        record.dot for record in resolver.idempotency_log.applied if record.stamp_ms >= began_ms
     }
     return frozenset(sibling.dot for sibling in resolver.merged.siblings) - newer
 
@@ -73,7 +71,7 @@ def find_dots_missed_by_attempt(
     ):
         return frozenset()
     first_ms = min(
-        sibling[0] for sibling in resolver.idempotency_log.applied if sibling[1:3] == request
+        record.stamp_ms for record in resolver.idempotency_log.applied if record.request == request
     )
     return filter_live_dots(find_older_dots(resolver, first_ms), stored)
 

@@ -302,10 +302,10 @@ class ScanCoordinator(RequestCoordinator):
         """Return up to `limit` merged keys before the horizon, and the start of the next page."""
         records: dict[Position, set[_EncodedRecord]] = {}
         for response in self._all_pages():
-            for partition, key, content, recent in response.entries:
-                position = Position(partition, key)
+            for entry in response.entries:
+                position = Position(entry.partition, entry.key)
                 if horizon is None or position < horizon:
-                    records.setdefault(position, set()).add((content, recent))
+                    records.setdefault(position, set()).add((entry.content, entry.recent))
         page: list[tuple[bytes, bytes]] = []
         for position in sorted(records):
             if len(page) == self._limit:

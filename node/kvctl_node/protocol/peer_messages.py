@@ -68,8 +68,14 @@ class ReplicaPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=65)
     """
 
 
-ObjectPut = tuple[bytes, bytes, bytes, bytes, int]
-"""The (key, content, recent, base, base_recent) fields of a `ReplicaPut`."""
+class ObjectPut(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """One put in a batch. The fields are those of `ReplicaPut`."""
+
+    key: bytes
+    content: bytes
+    recent: bytes
+    base: bytes = b""
+    base_recent: int = 0
 
 
 class ReplicaPuts(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=82):
@@ -148,12 +154,18 @@ class ReplicaGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=68)
     deadline_ms: int
 
 
+class ObjectGet(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """One get in a batch. The fields are those of `ReplicaGet`."""
+
+    key: bytes
+    known: bytes
+
+
 class ReplicaGets(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=81):
     """A batch of `ReplicaGet` requests."""
 
     id: int
-    gets: list[tuple[bytes, bytes]]
-    """The (key, known digest) of each get."""
+    gets: list[ObjectGet]
     deadline_ms: int
 
 
@@ -197,15 +209,23 @@ class ReplicaScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=70
     """Whether the receiver may omit the ranges that it owns."""
 
 
+class ScanEntry(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """One record in a page: its position, encoded object and encoded idempotency log."""
+
+    partition: int
+    key: bytes
+    content: bytes
+    recent: bytes
+
+
 class ReplicaScanReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=71):
     """One page of a replica's records, complete up to (`next_partition`, `next_key`).
 
-    Entries are sorted (partition, key, encoded object, encoded idempotency log) tuples.
-    `next_partition` is -1 after the last page.
+    Entries are sorted by position. `next_partition` is -1 after the last page.
     """
 
     id: int
-    entries: tuple[tuple[int, bytes, bytes, bytes], ...]
+    entries: tuple[ScanEntry, ...]
     next_partition: int
     next_key: bytes
     unproven: tuple[int, ...] = ()

@@ -3,7 +3,13 @@
 from msgspec.structs import replace
 
 from kvctl_node.protocol.consensus_messages import MapAccept
-from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPut, ReplicaPutAck, ReplicaPuts
+from kvctl_node.protocol.peer_messages import (
+    ObjectPut,
+    PeerFrame,
+    ReplicaPut,
+    ReplicaPutAck,
+    ReplicaPuts,
+)
 from kvctl_node.protocol.register_messages import KeyAccept
 from kvctl_node.protocol.repair_messages import MerkleKeysReply
 from tests.scenarios.linearizable.helpers import PaxosCluster
@@ -45,8 +51,8 @@ def test_malformed_event_clock_does_not_affect_the_messages_in_its_frame():
 def test_malformed_record_in_one_of_several_batches():
     cluster = PaxosCluster()
     acks = watch(cluster, ReplicaPutAck)
-    bad = ReplicaPuts(1, [(b"bad", GARBAGE, b"", b"", 0)], cluster.wall_ms + 1000)
-    good = replace(bad, id=2, puts=[(b"good", version(b"v"), b"", b"", 0)])
+    bad = ReplicaPuts(1, [ObjectPut(b"bad", GARBAGE, b"")], cluster.wall_ms + 1000)
+    good = replace(bad, id=2, puts=[ObjectPut(b"good", version(b"v"), b"")])
     inject(cluster, "n2", "n1", bad, good)
     assert cluster.node("n1").rejected_messages == 1
     assert not acks and cluster.primary_records("bad")["n1"] is None

@@ -27,7 +27,13 @@ from kvctl_node.protocol.client_messages import (
     ReplyMessage,
 )
 from kvctl_node.protocol.codec import decode_expanded_replies, decode_replies
-from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaGet, ReplicaPut, ReplicaPuts
+from kvctl_node.protocol.peer_messages import (
+    ObjectPut,
+    PeerFrame,
+    ReplicaGet,
+    ReplicaPut,
+    ReplicaPuts,
+)
 from kvctl_node.replication.replica import bulk_insert
 from kvctl_node.replication.replica import peer_request_handlers as replica_service
 from kvctl_node.replication.replica.reap_watermark import pruned_through_ms
@@ -243,7 +249,7 @@ def test_rejected_put_does_not_affect_rest_of_batch() -> None:
 def test_message_with_invalid_idempotency_log_is_dropped(cluster: SimulatedCluster) -> None:
     node = cluster.node("n1")
     content = version(b"v", "n2#1")
-    good, bad = (b"good", content, b"", b"", 0), (b"bad", content, b"\xc1", b"", 0)
+    good, bad = ObjectPut(b"good", content, b""), ObjectPut(b"bad", content, b"\xc1")
     for key_exists in (False, True):
         message = ReplicaPuts(7, [good, bad], cluster.now.wall_ms + 1000)
         node.outbox.clear()

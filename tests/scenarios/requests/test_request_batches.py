@@ -200,7 +200,9 @@ def test_batch_never_exceeds_frame_limit() -> None:
     batches = watch(cluster, ReplicaPuts)
     done = send_batch(cluster, *puts(cluster, *KEYS, value="x" * 3_000))
     assert all(isinstance(message, PutDone) for message in done)
-    sizes = [sum(len(put[0]) + len(put[1]) for put in message.puts) for _, _, message in batches]
+    sizes = [
+        sum(len(put.key) + len(put.content) for put in message.puts) for _, _, message in batches
+    ]
     assert len(sizes) == 2 * 4
     assert max(sizes) <= 8_000
 

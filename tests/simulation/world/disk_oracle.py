@@ -71,7 +71,7 @@ class DiskOracle:
         """Return True if the key's record links `dot` to its request."""
         record = self.storage.committed(self._world.partition_of(key), key)
         entries = () if record is None else decode_log_cached(record.recent).applied
-        return any(entry[3:5] == dot for entry in entries)
+        return any(entry.dot == dot for entry in entries)
 
     # ------------------------------------------------------------ Turns
 

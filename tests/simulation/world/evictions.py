@@ -27,17 +27,17 @@ def evicted_by_cap(
     cap = HARD_CAP_FACTOR * entries_max
     if versions <= cap or len(kept := _evictable(after)) != cap // 2:
         return set()
-    remaining = {entry[3:5] for entry in after.applied}
+    remaining = {entry.dot for entry in after.applied}
     return {
-        Dot(*entry[3:5])
+        entry.dot
         for entry in _evictable(before)
-        if entry[3:5] not in remaining and entry < min(kept) and entry[0] <= after.floor_ms
+        if entry.dot not in remaining and entry < min(kept) and entry.stamp_ms <= after.floor_ms
     }
 
 
 def _evictable(recent: IdempotencyLog) -> list[IdempotencyRecord]:
-    protected = {entry[1:3] for entry in recent.applied if entry[5]}
-    return [entry for entry in recent.applied if entry[1:3] not in protected]
+    protected = {entry.request for entry in recent.applied if entry.attempt}
+    return [entry for entry in recent.applied if entry.request not in protected]
 
 
 def is_retry_of_evicted(retry: Version, first: Version) -> bool:

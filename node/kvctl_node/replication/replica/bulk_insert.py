@@ -24,6 +24,7 @@ from kvctl_node.causality.dvvset import (
 )
 from kvctl_node.causality.idempotency import (
     IdempotencyLog,
+    IdempotencyRecord,
     encode_idempotency_log,
     validate_idempotency_logs,
 )
@@ -66,7 +67,9 @@ def mint_new(
     digests = map(compute_digest, contents)
     recents = [
         encode_idempotency_log(
-            IdempotencyLog(0, ((stamp_ms, put.client, put.sequence, actor, 1, 0, 0),))
+            IdempotencyLog(
+                0, (IdempotencyRecord(stamp_ms, put.client, put.sequence, actor, 1, 0, 0),)
+            )
         )
         for put in requests
     ]

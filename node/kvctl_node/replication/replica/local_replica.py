@@ -155,7 +155,7 @@ class Replica:
         Raise `ProtocolError` if the object is malformed.
         """
         local = self.read_for_update(partition, key)
-        return self.merge_into(local, partition, (key, content, recent, b"", 0))
+        return self.merge_into(local, partition, ObjectPut(key, content, recent))
 
     def merge_into(self, local: Record | None, partition: int, put: ObjectPut) -> Record:
         """Merge a put into `local`, a record that the caller has just read. HOT PATH.
@@ -164,7 +164,7 @@ class Replica:
         the put's object is stored without a merge. Likewise, its idempotency records are stored
         unchanged if the local ones match `base_recent`.
         """
-        key, content, recent, base, base_recent = put
+        content, recent = put.content, put.recent
         if local is None:
             decode_idempotency_log(recent)
             merged, record = (
@@ -173,11 +173,11 @@ class Replica:
             )
         else:
             merged = decode_object(content)
-            if local.digest != base and local.content != content:
+            if local.digest != put.base and local.content != content:
                 requests = self._union_requests(local.recent, recent)
                 merged = merge_objects(decode_object(local.content), merged, requests.applied)
                 content = encode_object(merged)
-            if base_recent and fingerprint_log(local.recent) == base_recent:
+            if put.base_recent and fingerprint_log(local.recent) == put.base_recent:
                 decode_idempotency_log(recent)
             else:
                 recent = self._merge_recent(local.recent, recent)
@@ -185,7 +185,7 @@ class Replica:
                 return local
             my_actor = local.my_actor and self._actor_after_merge(local, merged)
             record = Record(content, compute_digest(content), recent, my_actor, local.hints)
-        self.store(partition, key, local, record, merged)
+        self.store(partition, put.key, local, record, merged)
         return record
 
     def _actor_after_merge(self, local: Record, merged: StoredObject) -> str:
@@ -303,7 +303,7 @@ class Replica:
     ) -> MintedVersion:
         """Merge the versions from a backup into the local record."""
         local = self.read_for_update(partition, key)
-        record = self.merge_into(local, partition, (key, encode_object(restored), b"", b"", 0))
+        record = self.merge_into(local, partition, ObjectPut(key, encode_object(restored), b""))
         record = self.prune(partition, key, record)
         stored = decode_object(record.content)
         dropped = {actor for actor, _, _ in stored.context.missing(restored.context)}
@@ -368,7 +368,7 @@ class Replica:
             before = before.pin_after_restart(
                 self._ring.name, started_ms=self._first_stamp_ms, entries_max=entries_max
             )
-        applied = (
+        applied = IdempotencyRecord(
             stamp_ms,
             write.client,
             write.sequence,
@@ -382,7 +382,7 @@ class Replica:
             stable = self.stability.stable_requests(key, recent, before)
             if stable and len(minted.siblings) > 1:
                 linked = find_linked_requests(minted, before.applied)
-                stable = {record for record in stable if record[1:3] not in linked}
+                stable = {record for record in stable if record.request not in linked}
         updated = before.with_request(
             applied,
             entries_max=entries_max,

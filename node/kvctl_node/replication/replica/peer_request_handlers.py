@@ -93,7 +93,7 @@ class ReplicaService:
             self.reject(sender, message.id, FailureKind.OVERLOADED, "hint storage is full")
             return
         partition = self._ring.map.partition_of(key)
-        put = (key, message.content, message.recent, message.base, message.base_recent)
+        put = ObjectPut(key, message.content, message.recent, message.base, message.base_recent)
         report = self._merge(partition, put)
         if report is None or not message.report:
             self._outbox.send(sender, ReplicaPutAck(message.id))
@@ -119,7 +119,7 @@ class ReplicaService:
             batch for batch in messages if not self._reject_if_unwritable(sender, batch, now)
         ]
         puts = [put for message in messages for put in message.puts]
-        placed = self._ring.map.placed([put[0] for put in puts])
+        placed = self._ring.map.placed([put.key for put in puts])
         new = self._store_new(puts, placed)
         end = 0
         for message in messages:
@@ -137,16 +137,15 @@ class ReplicaService:
 
         Return their indices. These puts need no report.
         """
-        replica, new = (
-            self._replica,
-            [index for index, (_, _, _, base, _) in enumerate(puts) if not base],
-        )
+        replica = self._replica
+        new = [index for index, put in enumerate(puts) if not put.base]
         if not new or not replica.authority.all_authoritative or self._ring.moving:
             return set()
         existing = find_maybe_existing(replica, placed.at(new))
         new = [index for position, index in enumerate(new) if position not in existing]
         if new:
-            _, contents, recents, _, _ = zip(*[puts[index] for index in new], strict=True)
+            contents = [puts[index].content for index in new]
+            recents = [puts[index].recent for index in new]
             apply_new(replica, placed.at(new), contents, recents)
         return set(new)
 
@@ -184,13 +183,13 @@ class ReplicaService:
 
         No report is returned if that record was authoritative and equal to the put's base.
         """
-        replica, (key, content, recent, base, _) = self._replica, put
+        replica, key = self._replica, put.key
         record, is_authoritative = replica.read_for_quorum(partition, key)
         if record is None and not is_authoritative:  # the record may be corrupt
-            replica.apply(partition, key, content, recent)
+            replica.apply(partition, key, put.content, put.recent)
         else:
             replica.merge_into(record, partition, put)
-        if is_authoritative and (record or NO_RECORD).digest == base:
+        if is_authoritative and (record or NO_RECORD).digest == put.base:
             return None
         return make_replica_report(record, is_authoritative=is_authoritative)
 
@@ -249,7 +248,8 @@ class ReplicaService:
         read, partition_of = self._storage.get, self._ring.map.partition_of
         authoritative = self._replica.authority.all_authoritative
         except_indices: list[int] = []
-        for index, (key, known) in enumerate(message.gets):
+        for index, get in enumerate(message.gets):
+            key, known = get.key, get.known
             if authoritative:
                 try:
                     record = read(partition_of(key), key)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvctl_node.ports import Position
-from kvctl_node.protocol.peer_messages import ReplicaScan, ReplicaScanReply
+from kvctl_node.protocol.peer_messages import ReplicaScan, ReplicaScanReply, ScanEntry
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.topology.active_ring import ActiveRing
@@ -14,9 +14,6 @@ CONFLICTS_SORTED_MAX = 20_000
 """Above this many conflicted keys, scanning all keys is cheaper than sorting them per page."""
 END_OF_SCAN = Position(-1, b"")
 """The position that a reply carries after the last page."""
-
-Entry = tuple[int, bytes, bytes, bytes]
-"""A scan result: (partition, key, encoded object, encoded idempotency records)."""
 
 
 def read_range(ring: ActiveRing, replica: Replica, scan: ReplicaScan) -> ReplicaScanReply:
@@ -49,20 +46,21 @@ def _may_hold_strays(ring: ActiveRing, replica: Replica, first: int) -> bool:
 
 def _read_all(
     replica: Replica, start: Position, prefix: bytes, limit: int
-) -> tuple[list[Entry], Position | None]:
+) -> tuple[list[ScanEntry], Position | None]:
     """Return a page of records and the position of the next page."""
     page = replica.storage.scan(
         start, replica.merkle.partitions, prefix=prefix, limit=limit, bytes_max=PAGE_BYTES_MAX
     )
     entries = [
-        (partition, key, record.content, record.recent) for partition, key, record in page.entries
+        ScanEntry(partition, key, record.content, record.recent)
+        for partition, key, record in page.entries
     ]
     return entries, page.next
 
 
 def _read_conflicts(
     replica: Replica, start: Position, prefix: bytes, limit: int
-) -> tuple[list[Entry], Position | None]:
+) -> tuple[list[ScanEntry], Position | None]:
     """Return a page and the next position, reading only the keys known to have siblings."""
     positions = sorted(
         position
@@ -70,13 +68,13 @@ def _read_conflicts(
         if key.startswith(prefix)
         and (position := Position(partition_of(key, replica.merkle.partitions), key)) >= start
     )
-    entries: list[Entry] = []
+    entries: list[ScanEntry] = []
     total_bytes = 0
     for position in positions:
         if len(entries) == limit or total_bytes >= PAGE_BYTES_MAX:
             return entries, position
         record = replica.storage.get(*position)
         if record is not None:
-            entries.append((*position, record.content, record.recent))
+            entries.append(ScanEntry(*position, record.content, record.recent))
             total_bytes += len(record.content) + len(record.recent)
     return entries, None

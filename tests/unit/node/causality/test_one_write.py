@@ -81,7 +81,7 @@ def put(
     )
     stored = drop_superseded_attempts(stored, record.recent.applied)
     minted = Minted(write.dot, request, attempt, compute_basis(seen))
-    applied = (stamp_ms, 1, request.sequence, *write.dot, attempt, minted.basis)
+    applied = IdempotencyRecord(stamp_ms, 1, request.sequence, *write.dot, attempt, minted.basis)
     return record.with_write(stored, applied), minted, seen
 
 
@@ -148,7 +148,7 @@ class RetryingClients(RuleBasedStateMachine):
         stored, write = replace_version(record.stored, own[-1].dot, reported, stamp_ms=self.now_ms)
         stored.check_invariants()
         dot = write.dot
-        applied = (self.now_ms, *write.request, *dot, write.attempt, write.basis)
+        applied = IdempotencyRecord(self.now_ms, *write.request, *dot, write.attempt, write.basis)
         self.records[node] = record.with_write(stored, applied)
         original = next(version for version in self.minted if version.dot == own[-1].dot)
         superseding_dots = self.superseded_by.get(original.dot, set())

@@ -1,5 +1,6 @@
 """Tests for context tokens, clock folding, clock pruning and the idempotency log."""
 
+import msgspec
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
@@ -16,6 +17,7 @@ from kvctl_node.causality.idempotency import (
     EMPTY_IDEMPOTENCY_LOG,
     HARD_CAP_FACTOR,
     IdempotencyLog,
+    IdempotencyRecord,
     decode_idempotency_log,
     encode_idempotency_log,
 )
@@ -95,7 +97,7 @@ def make_log(count: int, *, entries_max: int = 4, clients: int = 100) -> Idempot
     recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, count + 1):
         recent = recent.with_request(
-            (number * 10, number % clients, number, "n1#1", number, 0, 0),
+            IdempotencyRecord(number * 10, number % clients, number, "n1#1", number, 0, 0),
             entries_max=entries_max,
             retry_window_ms=1000,
             stable=recent.applied,
@@ -120,7 +122,7 @@ def test_request_evicted_by_other_clients_is_undecidable():
 
 def test_only_latest_requests_per_client_are_kept():
     recent = make_log(50, clients=1, entries_max=32)
-    assert [entry[2] for entry in recent.applied] == [48, 49, 50]
+    assert [entry.sequence for entry in recent.applied] == [48, 49, 50]
     assert recent.floor_ms == 0, "another client's retries stay decidable"
     assert not recent.proves_not_applied(0, 47, 10_000, 0)
     assert recent.proves_not_applied(0, 51, 10_000, 0)
@@ -133,7 +135,7 @@ def test_applied_request_is_never_proved_unapplied(history):
     recent = EMPTY_IDEMPOTENCY_LOG
     for number, (client, sequence) in enumerate(history, start=1):
         recent = recent.with_request(
-            (number, client, sequence, "n1#1", number, 0, 0),
+            IdempotencyRecord(number, client, sequence, "n1#1", number, 0, 0),
             entries_max=6,
             retry_window_ms=1000,
             stable=recent.applied if number % 3 else (),
@@ -143,7 +145,8 @@ def test_applied_request_is_never_proved_unapplied(history):
             assert not recent.proves_not_applied(client, sequence, number, 0)
 
 
-APPLIED = st.tuples(
+APPLIED = st.builds(
+    IdempotencyRecord,
     st.integers(1, 40),
     st.integers(0, 1),
     st.integers(1, 12),
@@ -179,7 +182,7 @@ def test_log_union_is_commutative_idempotent_and_associative(a, b, c, clients):
 def test_unstable_records_are_kept_up_to_hard_cap():
     recent, largest = EMPTY_IDEMPOTENCY_LOG, 0
     for number in range(1, 100):
-        applied = (number * 10, 7, number, "n1#1", number, 0, 0)
+        applied = IdempotencyRecord(number * 10, 7, number, "n1#1", number, 0, 0)
         recent = recent.with_request(applied, entries_max=4, retry_window_ms=1)
         largest = max(largest, len(recent.applied))
         assert recent.applied[-1] == applied
@@ -189,26 +192,32 @@ def test_unstable_records_are_kept_up_to_hard_cap():
 
 def test_retried_and_pinned_records_are_kept_until_stable():
     bound = {"entries_max": 4, "retry_window_ms": 1}
-    retried = (10, 7, 1, "n2#1", 1, 1, 0)
-    recent = EMPTY_IDEMPOTENCY_LOG.with_request((5, 7, 1, "n1#1", 1, 0, 0), **bound)
+    retried = IdempotencyRecord(10, 7, 1, "n2#1", 1, 1, 0)
+    recent = EMPTY_IDEMPOTENCY_LOG.with_request(
+        IdempotencyRecord(5, 7, 1, "n1#1", 1, 0, 0), **bound
+    )
     recent = recent.with_request(retried, **bound).with_request(
-        (11, 8, 1, "n1#1", 2, 0, 0), **bound
+        IdempotencyRecord(11, 8, 1, "n1#1", 2, 0, 0), **bound
     )
     recent = recent.pin(8, 1, entries_max=4)
-    kept = {Dot(*entry[3:5]) for entry in recent.applied}
+    kept = {entry.dot for entry in recent.applied}
     for number in range(3, 100):
-        recent = recent.with_request((number * 10, 9, number, "n1#1", number, 0, 0), **bound)
-    assert kept <= {Dot(*entry[3:5]) for entry in recent.applied}
+        recent = recent.with_request(
+            IdempotencyRecord(number * 10, 9, number, "n1#1", number, 0, 0), **bound
+        )
+    assert kept <= {entry.dot for entry in recent.applied}
     assert len(recent.applied) <= 4 * HARD_CAP_FACTOR + len(kept)
-    trimmed = recent.with_request((5000, 9, 100, "n1#1", 100, 0, 0), **bound, stable=recent.applied)
-    assert [entry[2] for entry in trimmed.applied] == [100]
+    trimmed = recent.with_request(
+        IdempotencyRecord(5000, 9, 100, "n1#1", 100, 0, 0), **bound, stable=recent.applied
+    )
+    assert [entry.sequence for entry in trimmed.applied] == [100]
 
 
 def test_log_has_no_room_for_retries_at_hard_cap():
     recent, entries_max = EMPTY_IDEMPOTENCY_LOG, 4
     for number in range(1, 4 * HARD_CAP_FACTOR + 1):
         assert recent.has_room(entries_max=entries_max)
-        applied = (number * 10, 7, number, "n1#1", number, 1, 0)
+        applied = IdempotencyRecord(number * 10, 7, number, "n1#1", number, 1, 0)
         recent = recent.with_request(applied, entries_max=entries_max, retry_window_ms=1)
     assert len(recent.applied) == 4 * HARD_CAP_FACTOR
     assert not recent.has_room(entries_max=entries_max)
@@ -219,7 +228,7 @@ def test_restart_pins_are_bounded_and_leave_room_for_retries():
     recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, 200):
         recent = recent.pin_after_restart("n1", started_ms=number * 10, entries_max=4)
-        applied = (number * 10, 7, number, "n1#1", number, 0, 0)
+        applied = IdempotencyRecord(number * 10, 7, number, "n1#1", number, 0, 0)
         recent = recent.with_request(applied, entries_max=4, retry_window_ms=1)
     assert len(recent.applied) <= 4 * HARD_CAP_FACTOR + 4
     assert recent.has_room(entries_max=4)
@@ -228,11 +237,19 @@ def test_restart_pins_are_bounded_and_leave_room_for_retries():
 def test_stable_records_are_kept_only_while_retryable():
     recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, 9):
-        stable = [entry for entry in recent.applied if entry[2] != 2]
+        stable = [entry for entry in recent.applied if entry.sequence != 2]
         recent = recent.with_request(
-            (number * 10, 7, number, "n1#1", number, 0, 0),
+            IdempotencyRecord(number * 10, 7, number, "n1#1", number, 0, 0),
             entries_max=32,
             retry_window_ms=1000,
             stable=stable,
         )
-    assert [entry[2] for entry in recent.applied] == [2, 6, 7, 8]
+    assert [entry.sequence for entry in recent.applied] == [2, 6, 7, 8]
+
+
+def test_a_record_keeps_the_encoding_of_earlier_releases():
+    record = IdempotencyRecord(
+        stamp_ms=1, client=2, sequence=3, actor="a", counter=4, attempt=5, basis=6
+    )
+    encoded = encode_idempotency_log(IdempotencyLog(9, (record,)))
+    assert encoded == msgspec.msgpack.encode([9, [[1, 2, 3, "a", 4, 5, 6]]])

@@ -8,6 +8,8 @@ from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, compute_digest, encode_object, put_version
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.peer_messages import (
+    ObjectGet,
+    ObjectPut,
     PeerFrame,
     PeerMessage,
     ReplicaGet,
@@ -139,7 +141,7 @@ def test_batched_gets_share_one_reply_except_for_mismatches(
     content = make_content(b"v")
     send_frame(cluster, put(cluster, 1, b"a", content), put(cluster, 2, b"b", content))
     digest = compute_digest(content)
-    gets = [(b"a", digest), (b"b", b"another digest"), (b"none", digest)]
+    gets = [ObjectGet(b"a", digest), ObjectGet(b"b", b"another digest"), ObjectGet(b"none", digest)]
     deadline_ms = cluster.now.wall_ms + 1000
     assert send_frame(cluster, ReplicaGets(3, gets[:1], deadline_ms)) == [ReplicaSame(3)]
     assert send_frame(cluster, ReplicaGets(4, gets, deadline_ms)) == [
@@ -152,7 +154,9 @@ def test_batched_gets_share_one_reply_except_for_mismatches(
 def test_every_expired_get_in_batch_is_counted(cluster: SimulatedCluster) -> None:
     node = cluster.node("n1")
     expired_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
-    assert not send_frame(cluster, ReplicaGets(1, [(b"a", b""), (b"b", b"")], expired_ms))
+    assert not send_frame(
+        cluster, ReplicaGets(1, [ObjectGet(b"a", b""), ObjectGet(b"b", b"")], expired_ms)
+    )
     assert node.parts.replica_service.stale_requests == 2
 
 
@@ -161,9 +165,9 @@ def test_batched_puts_are_stored_in_order_with_one_ack(
 ) -> None:
     first, second = make_content(b"v"), make_content(b"w", counter=2)
     puts = [
-        (b"k", first, b"", b"", 0),
-        (b"other", first, b"", b"", 0),
-        (b"k", second, b"", compute_digest(first), 0),
+        ObjectPut(b"k", first, b""),
+        ObjectPut(b"other", first, b""),
+        ObjectPut(b"k", second, b"", compute_digest(first), 0),
     ]
     message = ReplicaPuts(1, puts, cluster.now.wall_ms + 1000)
     assert send_frame(cluster, message) == [ReplicaPutAck(1)]
@@ -175,7 +179,7 @@ def test_batched_puts_report_divergent_records(
 ) -> None:
     older, newer = make_content(b"v"), make_content(b"w", counter=2)
     send_frame(cluster, put(cluster, 1, b"b", older))
-    puts = [(b"a", newer, b"", b"", 0), (b"b", newer, b"", b"", 0), (b"c", newer, b"", b"", 0)]
+    puts = [ObjectPut(b"a", newer, b""), ObjectPut(b"b", newer, b""), ObjectPut(b"c", newer, b"")]
     message = ReplicaPuts(2, puts, cluster.now.wall_ms + 1000, report=True)
     assert send_frame(cluster, message) == [
         ReplicaPutReport(2, ReplicaState.DIFFERENT, older, b"", 1),
@@ -187,7 +191,7 @@ def test_batch_with_invalid_put_is_not_acknowledged(
     cluster: SimulatedCluster,
 ) -> None:
     good = make_content(b"v")
-    puts = [(b"a", good, b"", b"", 0), (b"b", b"no object", b"", b"", 0)]
+    puts = [ObjectPut(b"a", good, b""), ObjectPut(b"b", b"no object", b"")]
     message = ReplicaPuts(1, puts, cluster.now.wall_ms + 1000)
     assert send_frame(cluster, message) == []
     assert cluster.node("n1").rejected_messages == 1
@@ -197,7 +201,7 @@ def test_batched_puts_are_rejected_together(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = cluster.node("n1")
-    put_a = (b"a", make_content(b"v"), b"", b"", 0)
+    put_a = ObjectPut(b"a", make_content(b"v"), b"")
     expired_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
     (late,) = send_frame(cluster, ReplicaPuts(1, [put_a, put_a], expired_ms))
     monkeypatch.setattr(node.parts.replica.storage, "accepts_writes", lambda: False)
