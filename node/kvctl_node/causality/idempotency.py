@@ -28,6 +28,10 @@ records that it applied to a key before it evicts any (`pin_after_restart`). Thi
 late: another node may reach the cap first, or this node may have reached it before responding. The
 record is then already evicted, and a retry that was applied elsewhere can reappear as a sibling.
 
+A replica learns of an eviction only from a put whose coordinator started from the same log as its
+own. Otherwise it keeps the union of both, and its pinned records would stay forever. It therefore
+reports such a log, and the coordinator merges it, so that a later put evicts them everywhere.
+
 Below the cap, merging two logs is a set union. `floor_ms` is the timestamp of the newest evicted
 record. The coordinator responds to a retry with `indeterminate` in two cases:
 
@@ -116,6 +120,11 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
     def has_room(self, *, entries_max: int) -> bool:
         """Return whether another record can be pinned without exceeding the hard cap."""
         return sum(record.attempt > 0 for record in self.applied) < HARD_CAP_FACTOR * entries_max
+
+    @property
+    def has_pins(self) -> bool:
+        """Whether any record is pinned."""
+        return any(map(attrgetter("attempt"), self.applied))
 
     def pin(self, client: int, sequence: int, *, entries_max: int) -> IdempotencyLog:
         """Return a copy in which the request's records are kept until they are stable.

@@ -72,6 +72,7 @@ from kvctl_node.protocol.peer_messages import (
 from kvctl_node.protocol.trace_messages import NEXT_ROUND, ROUND_BITS
 from kvctl_node.replication.replica.local_replica import MintedVersion
 from kvctl_node.replication.replica.overwrite_fixups import (
+    merge_idempotency_log,
     pin_idempotency_record,
     reissue_version,
     retract_version,
@@ -229,6 +230,9 @@ class PutCoordinator(RequestCoordinator):
             # An ack from a replica whose previous record differed from the local one.
             self._has_report = True
             if self._state is not _READING and self._quorum.is_waiting_for(sender):
+                if message.content and message.content == self._minted.base.content:
+                    target = (self.here.replica, self._partition, self._request.key)
+                    merge_idempotency_log(*target, message.content, message.recent)
                 if self._state is _OVERWRITING:
                     reports = self._ensure_reports()
                     reports.add(sender, message.state, message.content, message.recent)

@@ -112,9 +112,10 @@ class ReplicaPutAck(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=
 class ReplicaPutReport(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=80):
     """An acknowledgment of a put that also reports what the replica held before.
 
-    It is sent only if the put set `report` and the replica's previous record differed from the
-    put's base. `state` is a `ReplicaState`, and the previous record is included for `DIFFERENT` and
-    `UNPROVEN`. `index` is the put's position in its batch.
+    It is sent if the put set `report` and the replica's previous record differed from the put's
+    base, or if only its idempotency log differs and has pinned records. `state` is a
+    `ReplicaState`, and the previous record is included for `DIFFERENT` and `UNPROVEN`. `index` is
+    the put's position in its batch.
     """
 
     id: int

@@ -18,6 +18,7 @@ from kvctl_node.causality.dvvset import (
 from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, PER_CLIENT, decode_idempotency_log
 from kvctl_node.config import LimitsConfig
 from kvctl_node.protocol.client_messages import PutDone, PutKind
+from kvctl_node.protocol.peer_messages import ReplicaPutAck, ReplicaPutReport
 from tests.scenarios.frames import send_batch
 from tests.scenarios.repair.helpers import position_of, store, version
 from tests.scenarios.requests.test_clock_pruning import token
@@ -74,3 +75,25 @@ def test_a_request_with_two_dots_stays_one_write_after_it_is_stable(is_overtaken
         "n1", "k", "new", kind=PutKind.CONTEXT, context=token(decode_context(done.context)), w=3
     )
     assert set(values(cluster.get("n1", "k", r=3))) == {"other", "new"}
+
+
+@pytest.mark.parametrize("kind", ["overwrite", "batch", "context"])
+def test_every_replica_evicts_its_pinned_records_after_a_fault(kind):
+    cluster = SimulatedCluster(3, partitions=8, limits=LimitsConfig(recent_requests_max=4))
+    acks = (ReplicaPutAck, ReplicaPutReport)
+    cluster.tap = lambda sender, _, message: sender != "n3" or not isinstance(message, acks)
+    for _ in range(6 * HARD_CAP_FACTOR):
+        send_batch(cluster, cluster.put_request("k", "v", w=3, timeout_s=0.05))
+    cluster.tap = None
+    cluster.run_for(8)
+    for _ in range(5):
+        puts = [cluster.put_request(key, "v") for key in ["k", "other"][: 1 + (kind == "batch")]]
+        if kind == "context":
+            seen = token(decode_object(cluster.primary_records("k")["n1"]).context)
+            puts = [cluster.put_request("k", "v", kind=PutKind.CONTEXT, context=seen)]
+        send_batch(cluster, *puts)
+        cluster.run_for(0.3)
+    for host in cluster.hosts.values():
+        log = decode_idempotency_log(host.storage.get(*position_of(cluster, "k")).recent)
+        assert len(log.applied) <= 8
+    assert isinstance(send_batch(cluster, cluster.put_request("k", "v", attempt=1))[0], PutDone)

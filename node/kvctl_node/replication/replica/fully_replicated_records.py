@@ -49,6 +49,10 @@ class StabilityTracker:
         if len(stable) > TRACKED_KEYS_MAX:
             stable.popitem(last=False)
 
+    def mark_unstable(self, key: bytes) -> None:
+        """Suspend evictions from the key's log until a put finds it stable again."""
+        self._stable.pop(key, None)
+
     def clear(self) -> None:
         """Clear the cache, because the primaries have changed."""
         self._stable.clear()

@@ -4,7 +4,8 @@ An overwrite is stored before the other replicas report what they held. If their
 it must supersede more versions, it gets a second dot (`reissue_version`). If they show that the
 request had already been applied, the new version is retracted (`retract_version`). If too few
 replicas respond, the client may retry on nodes that have not seen the request, so its idempotency
-record is kept longer (`pin_idempotency_record`).
+record is kept longer (`pin_idempotency_record`). Such a record can be evicted from the replicas
+only after their logs match the coordinator's again (`merge_idempotency_log`).
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from kvctl_node.causality.dvvset import (
 from kvctl_node.causality.expiry import count_versions
 from kvctl_node.causality.idempotency import decode_idempotency_log, encode_idempotency_log
 from kvctl_node.ports import Instant, Record
+from kvctl_node.protocol.peer_messages import ObjectPut
 from kvctl_node.replication.replica.local_replica import MintedVersion, Replica
 
 
@@ -110,3 +112,18 @@ def pin_idempotency_record(
         replica.storage.put(
             partition, key, structs.replace(local, recent=encode_idempotency_log(after))
         )
+
+
+def merge_idempotency_log(
+    replica: Replica, partition: int, key: bytes, content: bytes, recent: bytes
+) -> None:
+    """Merge the idempotency log of a replica's record, if the local record has seen its versions.
+
+    Otherwise the log would name dots that are unknown here, which pass for superseded ones.
+    """
+    local = replica.read_or_none(partition, key)
+    if local is None or not replica.storage.accepts_writes():
+        return
+    if decode_object(local.content).context.includes(decode_object(content).context):
+        replica.merge_into(local, partition, ObjectPut(key, local.content, recent))
+        replica.stability.mark_unstable(key)

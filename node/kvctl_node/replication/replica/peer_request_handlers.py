@@ -11,6 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from kvctl_node.causality.idempotency import decode_idempotency_log
 from kvctl_node.errors import CorruptRecordError, FailureKind
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Instant, Record
@@ -94,8 +95,8 @@ class ReplicaService:
             return
         partition = self._ring.map.partition_of(key)
         put = ObjectPut(key, message.content, message.recent, message.base, message.base_recent)
-        report = self._merge(partition, put)
-        if report is None or not message.report:
+        report = self._merge(partition, put, message.report)
+        if report is None:
             self._outbox.send(sender, ReplicaPutAck(message.id))
         else:
             self._outbox.send(sender, ReplicaPutReport(message.id, *report))
@@ -126,8 +127,8 @@ class ReplicaService:
             first, end = end, end + len(message.puts)
             reported: list[int] = []
             for index in filterfalse(new.__contains__, range(first, end)):
-                report = self._merge(placed.partitions[index], puts[index])
-                if report is not None and message.report:
+                report = self._merge(placed.partitions[index], puts[index], message.report)
+                if report is not None:
                     reported.append(index - first)
                     self._outbox.send(sender, ReplicaPutReport(message.id, *report, index - first))
             self._outbox.send(sender, ReplicaPutAck(message.id, reported))
@@ -178,18 +179,23 @@ class ReplicaService:
             return True
         return False
 
-    def _merge(self, partition: int, put: ObjectPut) -> ReplicaReport | None:
-        """Merge a put, and return a report of the previous record. HOT PATH.
+    def _merge(self, partition: int, put: ObjectPut, wants_report: bool) -> ReplicaReport | None:
+        """Merge a put, and return a report of the previous record if one is due. HOT PATH.
 
-        No report is returned if that record was authoritative and equal to the put's base.
+        With `wants_report`, a record is reported unless it was authoritative and equal to the put's
+        base. In that case, it is reported only if its idempotency log has pins and differs from the
+        coordinator's (see `causality.idempotency`).
         """
-        replica, key = self._replica, put.key
-        record, is_authoritative = replica.read_for_quorum(partition, key)
+        replica = self._replica
+        record, is_authoritative = replica.read_for_quorum(partition, put.key)
         if record is None and not is_authoritative:  # the record may be corrupt
-            replica.apply(partition, key, put.content, put.recent)
+            merged = replica.apply(partition, put.key, put.content, put.recent)
         else:
-            replica.merge_into(record, partition, put)
+            merged = replica.merge_into(record, partition, put)
         if is_authoritative and (record or NO_RECORD).digest == put.base:
+            if merged.recent == put.recent or not decode_idempotency_log(merged.recent).has_pins:
+                return None
+        elif not wants_report:
             return None
         return make_replica_report(record, is_authoritative=is_authoritative)
 
