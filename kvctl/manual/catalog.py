@@ -10,6 +10,16 @@ from typing import NamedTuple
 from kvctl.manual.pages import exit_code_meaning, find_section, page_files, page_text
 from kvctl_node.errors import InvalidRequestError
 
+PAGE_GROUPS = {
+    "Getting started": "install failures dashboard coming-from",
+    "Concepts": "architecture keys data-types expiry guarantees glossary",
+    "Learning and teaching": "learn lab assignments",
+    "Operations": "commands settings membership data-centers upgrade performance troubleshooting",
+    "Observability and testing": "testing simulate check scenarios monitoring",
+    "Integration": "python scripts json records redis http cassandra protocol",
+}
+"""The sections of the `index` page and of the site's sidebar, with their pages in reading order."""
+
 PAGE_ALIASES = {
     "api": "python",
     "habits": "coming-from",

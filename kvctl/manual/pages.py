@@ -11,6 +11,8 @@ from pathlib import Path
 _TOPICS = Path(__file__).parent / "topics"
 _COMMENT = re.compile(r"^<!-- .+ -->\n+", re.MULTILINE)
 """Matches the HTML comments that delimit a generated table."""
+_PICTURE = re.compile(r"^!\[[^]]*\]\(.+\)\n+", re.MULTILINE)
+"""Matches a picture. Pictures are not installed, so only the repository and the site show them."""
 _CODE_OR_HEADING = re.compile(r"^```.*?^```|^##+ ([^\n]+)", re.MULTILINE | re.DOTALL)
 CROSS_REFERENCE = re.compile(
     r"\[(?P<text>[^][]+)\]\((?!\))(?:(?P<page>[\w-]+)\.md)?(?:#(?P<anchor>[\w-]+))?\)"
@@ -24,8 +26,9 @@ def page_files() -> dict[str, Path]:
 
 
 def page_source(name: str) -> str:
-    """Return the Markdown of a page, without the markers around generated tables."""
-    return _COMMENT.sub("", (_TOPICS / f"{name}.md").read_text(encoding="utf-8"))
+    """Return the Markdown of a page, without pictures or the markers around generated tables."""
+    source = (_TOPICS / f"{name}.md").read_text(encoding="utf-8")
+    return _PICTURE.sub("", _COMMENT.sub("", source))
 
 
 def page_text(name: str) -> str:

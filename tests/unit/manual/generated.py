@@ -25,6 +25,7 @@ from kvctl.cli.commands.schema import SCHEMAS, find_structs
 from kvctl.cli.equivalents import TOOLS
 from kvctl.cli.registry import COMMANDS
 from kvctl.cluster.config.explain import explain, explain_levels
+from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl.demos.assertions import Check
 from kvctl.demos.scenario import Lines, Scenario, ScenarioCluster, Step
 from kvctl.engine.config_diff import APPLIED_AT_START
@@ -37,7 +38,7 @@ from kvctl.harness.workloads import WORKLOADS
 from kvctl.lab.assertions.metrics import METRICS
 from kvctl.lab.examples import EXAMPLES, example_summary
 from kvctl.lab.steps.grammar import STEPS
-from kvctl.manual.catalog import topics
+from kvctl.manual.catalog import PAGE_GROUPS, topics
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl.schemas.base import class_definition, documented_fields
 from kvctl_node import config
@@ -51,15 +52,6 @@ from tests.unit.manual.json_reference import Field, JsonObject, describe
 from tests.unit.manual.links import with_links
 
 ROOT = Path(__file__).parents[3]
-PAGE_GROUPS = {
-    "Concepts": "architecture keys data-types expiry failures guarantees learn lab "
-    "assignments glossary",
-    "Operations": "install commands dashboard settings membership data-centers upgrade "
-    "performance troubleshooting coming-from",
-    "Observability and testing": "testing simulate check scenarios monitoring",
-    "Integration": "python scripts json records redis http cassandra protocol",
-}
-"""The sections of the `index` page."""
 _SCHEMA_NAMES = {struct: name for name, structs in reversed(SCHEMAS.items()) for struct in structs}
 _TUNING_SECTIONS = ("storage", "limits", "timing", "repair", "tracing")
 _GENERATED_SECTION = re.compile(
@@ -371,6 +363,9 @@ SECTIONS: dict[str, Callable[[], str]] = {
         "Command",
         "Description",
         ((f"kvctl {item}", value.summary) for item, value in COMMANDS.items()),
+    ),
+    "dashboard keys": lambda: _name_table(
+        "Key", "Action", ((key.name, key.about) for key in GLOBAL_KEYS)
     ),
     "lab steps": lab_steps,
     "lab examples": lambda: _table(

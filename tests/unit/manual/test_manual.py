@@ -11,7 +11,6 @@ from rich.markdown import Markdown
 
 import kvctl
 from kvctl.cli.registry import COMMANDS
-from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl.manual.catalog import (
     PAGE_ALIASES,
     definition_text,
@@ -108,8 +107,8 @@ def test_a_table_becomes_a_list_only_if_it_does_not_fit() -> None:
     assert fit_tables(table, 20) == "* **`a_rather_long_name`**\\\n  *Kind:* gauge\n"
 
 
-def test_pages_are_shown_without_their_comments() -> None:
-    assert [name for name in topics() if "<!--" in topic_text(name)] == []
+def test_pages_are_shown_without_their_comments_and_pictures() -> None:
+    assert [name for name in topics() if re.search(r"<!--|!\[", topic_text(name))] == []
 
 
 @pytest.mark.parametrize("name", ["api", "habits", "members", "speed", "trouble", "words"])
@@ -177,12 +176,6 @@ def test_every_glossary_entry_is_reachable_and_names_a_page() -> None:
     for term in terms:
         assert find_page(term.page) or section_text(term.page), term
         assert find_term(term.name) == term
-
-
-def test_every_global_dashboard_key_is_documented() -> None:
-    """Only dashboard keys need this test, since the manual's other lists are generated."""
-    text = topic_text("dashboard")
-    assert [key.name for key in GLOBAL_KEYS if f"`{key.name}`" not in text] == []
 
 
 def test_every_command_that_is_named_exists() -> None:
