@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Sequence
+from contextvars import ContextVar
 from functools import partial, update_wrapper
 from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar
@@ -30,6 +31,11 @@ Options = ParamSpec("Options")
 PendingT = TypeVar("PendingT", bound=Pending)
 T = TypeVar("T")
 
+simulated_connect_async: ContextVar[Callable[..., AsyncClient] | None] = ContextVar(
+    "connect_async", default=None
+)
+"""The counterpart of `simulated_connect` for `connect_async`."""
+
 
 def connect_async(
     cluster: str | None = None,
@@ -41,8 +47,10 @@ def connect_async(
     remember: int = 0,
 ) -> AsyncClient:
     """Create an asyncio client for the built-in engine. See `kvctl.connect_async`."""
-    directory, config = open_cluster(cluster, home)
-    client = AsyncClient(config, directory.keys, timeout_s=timeout_s, dc=dc, level=level)
+    if (create := simulated_connect_async.get()) is None:
+        directory, config = open_cluster(cluster, home)
+        create = partial(AsyncClient, config, directory.keys)
+    client = create(timeout_s=timeout_s, dc=dc, level=level)
     client.remember(remember)
     return client
 

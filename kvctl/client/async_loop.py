@@ -18,7 +18,7 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 from threading import RLock
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from kvctl.client.batch import default_in_flight
 from kvctl.client.connection import ConnectionState
@@ -40,6 +40,14 @@ class _TopologyNeeded(Exception):
     """A request cannot be validated until the topology has been refreshed."""
 
 
+class Watcher(Protocol):
+    """The link that makes an event loop run a turn when the transport has input."""
+
+    @property
+    def needs_recheck(self) -> bool: ...
+    def mirror_to(self, attachment: LoopAttachment | None) -> None: ...
+
+
 class AsyncRequestLoop(RequestLoop):
     """A request loop that never blocks. Use it only through `call`, `validate` and `close`."""
 
@@ -48,16 +56,18 @@ class AsyncRequestLoop(RequestLoop):
     def __init__(
         self, config: ClusterConfig, environment: Environment, *, dc: str | None = None
     ) -> None:
-        if not isinstance(environment.transport, ZmqTransport):
-            raise InvalidRequestError("the asyncio client cannot use a simulated network")
         super().__init__(config, environment, dc=dc)
-        self._zmq = environment.transport
         self._has_refreshed = False
         self._reset_attachment()
 
+    def _watch_transport(self) -> Watcher:
+        assert isinstance(self._transport, ZmqTransport)
+        poll = self._transport.poll = MirroredPoll()
+        return poll
+
     def _reset_attachment(self) -> None:
         self._lock = RLock()
-        self._zmq.poll = self._poll = MirroredPoll()
+        self._poll = self._watch_transport()
         self._attachment: LoopAttachment | None = None
         self._waiters: dict[int, list[asyncio.Future[None]]] = {}
         """The futures of the waiting tasks, by request ID."""
@@ -110,7 +120,7 @@ class AsyncRequestLoop(RequestLoop):
             self._attachment.forget()
         self._reset_attachment()
         super().reset_after_fork()
-        self._zmq.poll = self._poll
+        self._poll = self._watch_transport()  # The transport has replaced its poller.
 
     def close(self) -> None:
         """Close the loop and wake the waiting tasks, each of which raises its request's error.

@@ -68,10 +68,15 @@ def _selected_url(cluster: str | None) -> str | None:
     return selected if is_url and scheme in ENGINES and ENGINES[scheme].url else None
 
 
-def _is_simulated() -> bool:
+def _is_simulated(cluster: str | None) -> bool:
+    """Return whether the caller is a simulated test. Raises `SimulationError` for a URL."""
     from kvctl.client.client import simulated_connect  # noqa: PLC0415 - most commands need no client
 
-    return simulated_connect.get() is not None
+    if simulated_connect.get() is None:
+        return False
+    if _selected_url(cluster):
+        raise SimulationError("Cassandra cannot be simulated", hint="connect without a URL")
+    return True
 
 
 def connect(
@@ -111,9 +116,7 @@ def connect(
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
     home = check_selection(cluster, home)
-    if _is_simulated():
-        if _selected_url(cluster):
-            raise SimulationError("Cassandra cannot be simulated", hint="connect without a URL")
+    if _is_simulated(cluster):
         from kvctl.client import client  # noqa: PLC0415 - most commands need no client
 
         return client.connect(timeout_s=timeout_s, dc=dc, level=level, remember=remember)
@@ -137,8 +140,10 @@ def connect_async(
     event loop, and awaiting it is optional. Close the client, or use `async with`.
     """
     home = check_selection(cluster, home)
-    if _is_simulated():
-        raise SimulationError("asyncio cannot be simulated", hint="use `kvctl.connect()`")
+    if _is_simulated(cluster):
+        from kvctl.client.async_client import connect_async  # noqa: PLC0415 - loads asyncio
+
+        return connect_async(timeout_s=timeout_s, dc=dc, level=level, remember=remember)
     engine = open_engine(EngineOptions(cluster, home=home, remember=remember))
     return engine.connect_async(timeout_s=timeout_s, dc=dc, level=level)
 

@@ -70,6 +70,8 @@ class SimulatedTransport:
         self._descriptors = count(step=2)
         self._ready: dict[int, None] = {}
         self._signal = Signal(links.hosts.time)
+        self.on_ready: Callable[[], None] = self._signal.notify
+        """Called when a descriptor becomes ready. A client that never blocks replaces it."""
 
     def open(self, node: str, endpoint: str) -> SimulatedChannel:
         return SimulatedChannel(self, node, next(self._descriptors))
@@ -77,7 +79,7 @@ class SimulatedTransport:
     def mark_ready(self, descriptor: int) -> None:
         """Make `wait` return a descriptor."""
         self._ready[descriptor] = None
-        self._signal.notify()
+        self.on_ready()
 
     def wait(self, timeout_ms: int) -> dict[int, None]:
         if timeout_ms and not self._ready:

@@ -9,6 +9,9 @@ draws the faults while a run executes, and shrinks a failure by replaying it wit
 * `schedule`: the choice of faults, and the text that replays them.
 * `cluster`: node crashes, network partitions, and the wait for convergence.
 * `traced_client`: the real client, with each request reported to the run.
+* `traced_async_client`: the same for the asyncio client.
+* `event_loop`: asyncio on simulated time.
+* `network_guard`: detection of real network I/O.
 * `timeline`: the report of a failed run.
 * `patches`: simulated time and randomness for application code.
 """

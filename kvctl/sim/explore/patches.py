@@ -7,6 +7,7 @@ import time, as in `from time import sleep` or `def retry(sleep=time.sleep)`, ar
 
 from __future__ import annotations
 
+import asyncio
 import ctypes
 import gc
 import os
@@ -15,13 +16,16 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from datetime import UTC, datetime
 from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any
+from unittest import mock
 
 from kvctl.client.request_loop import RequestLoop
 from kvctl.errors import SimulationError
+from kvctl.sim.client_links import SimulatedTransport
+from kvctl.sim.explore.event_loop import SimulatedEventLoop, as_completed
 from kvctl.sim.explore.run import Actor, current_actor
 from kvctl.sim.explore.timeline import is_application
 
@@ -58,15 +62,39 @@ _FUNCTIONS: dict[tuple[ModuleType, str], Function] = {
     (os, "urandom"): lambda actor, size: actor.rng.randbytes(size),  # used by `uuid`
     (random, "_urandom"): lambda actor, size: actor.rng.randbytes(size),  # used by `secrets`
 }
-_METHODS: dict[tuple[type, str], Function] = {
+_METHODS: dict[tuple[object, str], Function] = {
     (threading.Thread, "start"): _refuse(
         "simulated code cannot start a thread", "pass each concurrent function to `sim.run`"
     ),
-    (RequestLoop, "catch_up"): _refuse(
-        "simulated code used a client of a real cluster",
-        "call `kvctl.connect()` inside the test, not in a fixture or at import time",
-    ),
+    (asyncio, "new_event_loop"): SimulatedEventLoop,
+    (asyncio.events, "new_event_loop"): SimulatedEventLoop,
+    (asyncio, "as_completed"): as_completed,
 }
+
+
+def _check_client(actor: Actor, loop: RequestLoop, **_: object) -> None:
+    transport = loop.environment.transport
+    if not (
+        isinstance(transport, SimulatedTransport) and transport.links is actor.run.driver.links
+    ):
+        hint = "call `kvctl.connect()` inside the test, not in a fixture or at import time"
+        actor.abort(SimulationError("simulated code used a client of a real cluster", hint=hint))
+
+
+def redirect(owner: object, name: str, simulated: Function) -> AbstractContextManager[object]:
+    """Make simulated code call `simulated(actor, ...)` in place of a function or method."""
+    return mock.patch.object(owner, name, _redirect(getattr(owner, name), simulated))
+
+
+def observe(owner: object, name: str, observer: Function) -> AbstractContextManager[object]:
+    """Make simulated code call `observer(actor, ...)` before a function or method."""
+    original = getattr(owner, name)
+
+    def call(actor: Actor, /, *arguments: Any, **options: Any) -> Any:
+        observer(actor, *arguments, **options)
+        return original(*arguments, **options)
+
+    return redirect(owner, name, call)
 
 
 def _redirect(original: Function, simulated: Function) -> Function:
@@ -111,7 +139,8 @@ def simulated_stdlib() -> Iterator[None]:
             patcher.replacements[id(original)] = replacement
             patcher.set(module, name, replacement)
         for (owner, name), simulated in _METHODS.items():
-            patcher.set(owner, name, _redirect(getattr(owner, name), simulated))
+            patcher.enter_context(redirect(owner, name, simulated))
+        patcher.enter_context(observe(RequestLoop, "catch_up", _check_client))
         for name, method in _DATETIME_METHODS.items():
             patcher.callback(_set_datetime_method, name, vars(datetime)[name])
             _set_datetime_method(name, method)

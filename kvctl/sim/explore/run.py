@@ -18,7 +18,15 @@ from kvctl.sim.client_links import StreamFault
 from kvctl.sim.driver import Driver
 from kvctl.sim.explore.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S, FaultyCluster
 from kvctl.sim.explore.schedule import AT_SLEEP, AT_START, Fault, Kind, Schedule, Weights
-from kvctl.sim.explore.timeline import FAULT, Event, locate, locate_caller, locate_error
+from kvctl.sim.explore.timeline import (
+    FAULT,
+    Event,
+    Line,
+    find_caller,
+    locate,
+    locate_caller,
+    locate_error,
+)
 from kvctl.sim.tasks import Task, TaskKilled, TaskStalled
 from kvctl_node.config import ClusterConfig
 
@@ -46,6 +54,14 @@ class Failure(NamedTuple):
     location: str
 
 
+class Escape(NamedTuple):
+    """The application's use of something that the simulator does not control."""
+
+    message: str
+    hint: str
+    line: Line
+
+
 class Run:
     """The state of one run. Call `execute` once."""
 
@@ -56,6 +72,9 @@ class Run:
         self.clients: list[object] = []
         """Kept alive, or the garbage collector would end their open steps at arbitrary times."""
         self.failure: Failure | None = None
+        self.escapes: dict[str, Escape] = {}
+        """The first escape of each kind."""
+        self.has_requests = False
         self.cluster = FaultyCluster(config, schedule.seed, self.record_fault)
         self.driver = Driver(self.cluster, schedule.seed, stall_s=limits.stall_s)
         rng = random.Random(f"timing {schedule.seed}")
@@ -103,13 +122,13 @@ class Run:
             return function()
 
         def finish(task: Task) -> None:
-            if task.error is not None and not isinstance(task.error, tolerated):
+            if task.error is not None and not actor.tolerates(task.error):
                 self.fail(actor, task.error, locate_error(task.error))
             on_done()
 
         number = len(self.actors)
         rng = random.Random(f"actor {self.schedule.seed} {number}")
-        actor = Actor(self, number, self.driver.spawn(name, main, on_done=finish), rng)
+        actor = Actor(self, number, self.driver.spawn(name, main, on_done=finish), rng, tolerated)
         self.actors.append(actor)
         return actor
 
@@ -145,11 +164,22 @@ class Actor:
     number: int
     task: Task
     rng: random.Random
+    tolerated: tuple[type[Exception], ...]
     steps: int = 0
     location: str = ""
     """The application's line that took the latest step."""
     lease_s: float = 0.0
     """The TTL of the latest successful conditional write that had one."""
+
+    def tolerates(self, error: BaseException) -> bool:
+        """Return whether `error` is an outcome of the function, and not a failure of the test."""
+        if isinstance(error, BaseExceptionGroup):
+            return all(map(self.tolerates, error.exceptions))
+        return isinstance(error, self.tolerated)
+
+    def report_escape(self, kind: str, message: str, hint: str) -> None:
+        """Have the search warn about the calling line, once for each `kind`."""
+        self.run.escapes.setdefault(kind, Escape(message, hint, find_caller()))
 
     def abort(self, error: SimulationError) -> NoReturn:
         """Fail the run in a way that the application's error handling cannot hide."""
@@ -160,15 +190,20 @@ class Actor:
 
     def unfinished_error(self, limit: str, argument: str) -> SimulationError:
         """Return the error for exceeding one of the `Limits`."""
+        last_step = f"; it was last at {self.location}" if self.location else ""
         return SimulationError(
-            f"{self.task.name} did not finish within {limit}; it was last at {self.location}",
+            f"{self.task.name} did not finish within {limit}{last_step}",
             hint=f"look for a loop that waits forever, or increase `{argument}`",
         )
 
     def think(self) -> None:
         """Give the other functions a chance to overtake this one."""
         if self.number:
-            self.run.driver.sleep(self.rng.expovariate(1 / self.run.think_s))
+            self.run.driver.sleep(self.draw_think_s())
+
+    def draw_think_s(self) -> float:
+        """Draw the delay before a request."""
+        return self.rng.expovariate(1 / self.run.think_s)
 
     def sleep(self, seconds: float) -> None:
         """Implement `time.sleep`."""
@@ -182,7 +217,8 @@ class Actor:
         """Surround a sleep, or a request of `client`, with the fault that is scheduled for it."""
         self.task.raise_if_crashed()
         self.steps += 1
-        self.location = locate_caller()
+        self.location = locate_caller() or self.location
+        self.run.has_requests |= bool(client)
         if self.steps > (steps_max := self.run.limits.steps_max):
             self.abort(self.unfinished_error(f"{steps_max} requests and sleeps", "steps_max"))
         position, site = (self.number, self.steps), (self.location, key)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import inspect
 import random
+import warnings
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial, wraps
 from itertools import zip_longest
 from typing import Any
@@ -14,11 +15,13 @@ from typing import Any
 from msgspec.structs import replace
 
 from kvctl.check.shrink import minimize
+from kvctl.client.async_client import simulated_connect_async
 from kvctl.client.client import simulated_connect
 from kvctl.cluster.argument_types import with_checked_arguments
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import SimulationError
+from kvctl.sim.explore.network_guard import NetworkPolicy, guard_network, reject_network_only
 from kvctl.sim.explore.patches import simulated_stdlib
 from kvctl.sim.explore.run import Limits, Run, current_actor
 from kvctl.sim.explore.schedule import (
@@ -29,8 +32,9 @@ from kvctl.sim.explore.schedule import (
     parse_kinds,
     parse_schedule,
 )
-from kvctl.sim.explore.simulation import Simulation, reject_suspended
+from kvctl.sim.explore.simulation import Simulation, complete
 from kvctl.sim.explore.timeline import is_application, render
+from kvctl.sim.explore.traced_async_client import TracedAsyncClient
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
@@ -56,6 +60,7 @@ def simulate(
     mode: str | None = None,
     linearizable: Sequence[str] = (),
     faults: Sequence[str] | None = None,
+    network: NetworkPolicy | None = None,
     runs: int = 200,
     seed: int = 0,
     replay: str | None = None,
@@ -73,6 +78,8 @@ def simulate(
         test: The test, if the decorator is used without parentheses.
         faults: The kinds of fault to inject, out of `"lost-request"`, `"lost-reply"`,
             `"node-crash"`, `"partition"`, `"app-pause"` and `"app-crash"`. The default is all.
+        network: What to do about real network I/O: `"deny"` it, `"allow"` it, or by default,
+            `"warn"` once, and fail if the test makes no simulated request.
         runs: The number of runs.
         seed: The seed from which all runs are derived.
         replay: A run to execute before the search, from the last line of a report.
@@ -99,7 +106,7 @@ def simulate(
     def search(test: Callable[[Simulation], object]) -> None:
         if current_actor.get() is not None:
             raise SimulationError("a simulated test cannot call another one")
-        with simulated_stdlib():
+        with simulated_stdlib(), guard_network(network or "warn"):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
             Search(test, config, limits).explore(kinds, pinned, **budget)
 
@@ -135,13 +142,15 @@ def _wrap(
     return wrapper
 
 
-@dataclass(frozen=True)
+@dataclass
 class Search:
     """The runs of one test."""
 
     test: Callable[[Simulation], object]
     config: ClusterConfig
     limits: Limits
+    _has_requests: bool = field(default=False, init=False)
+    _reported_escapes: set[str] = field(default_factory=set, init=False)
 
     def explore(
         self, kinds: Sequence[Kind], pinned: Schedule | None, *, runs: int, seed: int
@@ -177,12 +186,24 @@ class Search:
         def test() -> None:
             sim = Simulation(run)
             simulated_connect.set(sim.client)
-            reject_suspended(self.test(sim))
+            simulated_connect_async.set(partial(TracedAsyncClient, run))
+            complete(run.actors[0], self.test(sim))
 
         run.execute(test)
         if run.failure and type(run.failure.error).__name__ in _NOT_FAILURES:
             raise run.failure.error
+        self._report_escapes(run)
         return run
+
+    def _report_escapes(self, run: Run) -> None:
+        """Warn outside the run, where the application cannot catch a warning that is an error."""
+        self._has_requests |= run.has_requests
+        if not self._has_requests:
+            reject_network_only(run)
+        for kind, (message, hint, line) in run.escapes.items():
+            if kind not in self._reported_escapes:
+                self._reported_escapes.add(kind)
+                warnings.warn_explicit(f"{message}\nhint: {hint}", RuntimeWarning, *line)
 
     def _check_replay(self, run: Run) -> None:
         """Raise `SimulationError` unless a second execution has the same timeline."""

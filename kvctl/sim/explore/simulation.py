@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -11,8 +13,10 @@ from typing import Any
 from kvctl.client.client import DEFAULT_TIMEOUT_S, Client
 from kvctl.errors import ClusterUnreachableError, SimulationError
 from kvctl.sim.explore.cluster import CONVERGENCE_TIMEOUT_S
-from kvctl.sim.explore.run import Run, actor_of
+from kvctl.sim.explore.event_loop import SimulatedEventLoop
+from kvctl.sim.explore.run import Actor, Run, actor_of
 from kvctl.sim.explore.timeline import short_repr
+from kvctl.sim.explore.traced_async_client import TracedAsyncClient
 from kvctl.sim.explore.traced_client import TracedClient
 from kvctl.sim.tasks import Signal
 from kvctl_node.errors import IndeterminateError, UnavailableError
@@ -64,8 +68,9 @@ class Simulation:
         An exception other than those of `RunOutcome.error` fails the test.
 
         Args:
-            functions: Blocking functions. Each is passed its own client, unless it takes no
-                positional arguments.
+            functions: Ordinary or `async def` functions. Each is passed its own `Client` or
+                `AsyncClient` if its first parameter is required, defaults to None, or is named
+                `client`.
 
         Returns:
             The outcome of each function, in the same order.
@@ -87,15 +92,24 @@ class Simulation:
                 for name, function in zip(_names(functions), functions, strict=True)
             ]
             while not all(task.done for task in tasks):
-                ended.wait(run.limits.timeout_s)
+                ended.wait(math.inf)
             self._converge()
-        return [RunOutcome(task.result, task.error, task.crashed) for task in tasks]
+        return [RunOutcome(task.result, _ungroup(task.error), task.crashed) for task in tasks]
 
     def _call(self, function: Callable[..., object]) -> object:
         actor = actor_of(self._run)
         actor.think()
-        result = function(self.client()) if _takes_client(function) else function()
-        reject_suspended(result)
+        if not _takes_client(function):
+            result = function()
+        elif _is_async(function):
+            result = function(TracedAsyncClient(self._run))
+        elif inspect.iscoroutine(result := function(self.client())):
+            result.close()
+            raise SimulationError(
+                f"{actor.task.name} was passed a blocking client, but returned a coroutine",
+                hint="define it with `async def`, or bind its arguments with `functools.partial`",
+            )
+        result = complete(actor, result)
         if result is not None and not actor.task.crashed:
             self._run.record(actor.task.name, f"returns {short_repr(result)}")
         return result
@@ -110,24 +124,40 @@ class Simulation:
         run.deadline_s = run.cluster.time_s + left_s
 
 
-def reject_suspended(result: object) -> None:
-    """Raise `SimulationError` if a call returned a coroutine or generator instead of running."""
-    if inspect.iscoroutine(result) or inspect.isgenerator(result):
-        result.close()
-    elif not inspect.isasyncgen(result):
-        return
-    raise SimulationError(
-        "asyncio and generator functions cannot be simulated",
-        hint="use ordinary functions and the blocking client",
-    )
+def complete(actor: Actor, result: object) -> object:
+    """Return a call's result, after running it if it is a coroutine. Reject a generator."""
+    if inspect.iscoroutine(result):
+        with asyncio.Runner(loop_factory=partial(SimulatedEventLoop, actor)) as runner:
+            result = runner.run(result)
+        return complete(actor, result)
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise SimulationError(
+            "generator functions cannot be simulated",
+            hint="pass a function that iterates over the generator",
+        )
+    return result
+
+
+def _ungroup(error: BaseException | None) -> BaseException | None:
+    """Return the first exception of a group, such as `asyncio.TaskGroup` raises."""
+    return _ungroup(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
+
+
+def _is_async(function: Callable[..., object]) -> bool:
+    if isinstance(function, partial):
+        return _is_async(function.func)
+    candidates = function, inspect.unwrap(function), type(function).__call__
+    return any(map(inspect.iscoroutinefunction, candidates))
 
 
 def _takes_client(function: Callable[..., object]) -> bool:
     try:
-        inspect.signature(function).bind_partial(None)
+        signature = inspect.signature(function)
+        (name,) = signature.bind_partial(None).arguments
     except (TypeError, ValueError):
         return False
-    return True
+    default = signature.parameters[name].default
+    return default is inspect.Parameter.empty or default is None or name == "client"
 
 
 def _names(functions: Sequence[Callable[..., object]]) -> list[str]:

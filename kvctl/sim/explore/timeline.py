@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import reprlib
 import sys
 import traceback
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from types import FrameType
 
 from kvctl.client.request import Page
 from kvctl.client.results import GetResult, IncrementResult, PutResult
 from kvctl.text.plural import pluralize
 
+Line = tuple[str, int]
+"""A path and a line number."""
+NO_LINE: Line = ("", 0)
 ROWS_MAX = 16
 FAULT = "FAULT"
 _LIBRARIES = sys.stdlib_module_names - {"test"} | {"kvctl", "kvctl_node", "_pytest", "pluggy"}
+_RUN_CALLBACK = asyncio.Handle._run.__code__
 
 
 @dataclass
@@ -54,17 +60,40 @@ def is_application(module: str) -> bool:
     return module.partition(".")[0] not in _LIBRARIES
 
 
-def locate(frames: Iterable[tuple[FrameType, int]]) -> str:
-    """Return the file and line of the first frame that belongs to the application."""
+def find_line(frames: Iterable[tuple[FrameType, int]], default: Line = NO_LINE) -> Line:
+    """Return the first line in the user's code, or else `default` or the first in a dependency."""
     for frame, line in frames:
         if is_application(frame.f_globals.get("__name__", "")):
-            return f"{os.path.basename(frame.f_code.co_filename)}:{line}"  # noqa: PTH119 - faster
-    return ""
+            path = frame.f_code.co_filename
+            if "site-packages" not in path and "dist-packages" not in path:
+                return path, line
+            if default == NO_LINE:
+                default = path, line
+    return default
+
+
+def find_caller() -> Line:
+    """Return the path and line that the application is executing."""
+    frames = traceback.walk_stack(sys._getframe())
+    if (loop := asyncio._get_running_loop()) is not None:
+        # A task such as `gather(client.get(key))` runs none of the user's code.
+        in_task = takewhile(lambda entry: entry[0].f_code is not _RUN_CALLBACK, frames)
+        return find_line(in_task, getattr(asyncio.current_task(loop), "created_at", NO_LINE))
+    return find_line(frames)
+
+
+def _format_line(path: str, line: int) -> str:
+    return f"{os.path.basename(path)}:{line}" if path else ""  # noqa: PTH119 - faster
+
+
+def locate(frames: Iterable[tuple[FrameType, int]]) -> str:
+    """Return the result of `find_line` as a timeline shows it."""
+    return _format_line(*find_line(frames))
 
 
 def locate_caller() -> str:
-    """Return the application's line that is executing."""
-    return locate(traceback.walk_stack(sys._getframe()))
+    """Return the result of `find_caller` as a timeline shows it."""
+    return _format_line(*find_caller())
 
 
 def locate_error(error: BaseException) -> str:

@@ -24,17 +24,7 @@ from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
 from kvctl.sim.hosts import WALL_START_MS
 from tests.support.buggy_programs import PROGRAMS, search
-
-
-def write(client):
-    client.put("k", "v")
-
-
-def simulate(*functions, runs=1, **options):
-    """Run the functions, and return the outcomes of every execution."""
-    outcomes = []
-    kvctl.simulate(runs=runs, **options)(lambda sim: outcomes.extend(sim.run(*functions)))()
-    return outcomes
+from tests.support.simulated import simulate, write
 
 
 @pytest.mark.slow
@@ -149,8 +139,8 @@ def spin():
         pass
 
 
-async def coroutine():
-    pass
+def generator():
+    yield
 
 
 def unavailable():
@@ -168,8 +158,7 @@ numbers = itertools.count()
         (poll_forever, {"steps_max": 3}, "within 3 requests"),
         pytest.param(spin, {"stall_s": 1}, "simulator at test_simulate.py", marks=pytest.mark.slow),
         (lambda: threading.Thread().start(), {}, "cannot start a thread"),
-        (coroutine, {}, "asyncio"),
-        (lambda: write(kvctl.connect_async()), {}, "asyncio"),
+        (generator, {}, "generator functions"),
         (unavailable, {}, "no function completed"),
         (lambda: write(cached_client()), {}, "outside the run that created it"),
         (lambda client: client.get(str(next(numbers))), {}, "differently on replay"),
@@ -179,6 +168,14 @@ numbers = itertools.count()
 def test_code_that_cannot_be_simulated_gets_an_error(function, options, message) -> None:
     with pytest.raises(kvctl.SimulationError, match=message):
         simulate(function, **options)
+
+
+def test_client_is_passed_only_to_a_parameter_that_expects_it() -> None:
+    expecting = lambda kv: kv, lambda kv=None: kv, lambda client=0: client, lambda *all: all[0]
+    assert all(isinstance(outcome.value, kvctl.Client) for outcome in simulate(*expecting))
+    bound = functools.partial(lambda client: client, client="own")
+    outcomes = simulate(lambda dry_run=False: dry_run, lambda n=3: n, bound)
+    assert [outcome.value for outcome in outcomes[:3]] == [False, 3, "own"]
 
 
 def test_client_of_another_cluster_is_refused() -> None:

@@ -1,0 +1,157 @@
+"""An asyncio event loop that waits in simulated time.
+
+Each function has its own event loop, as it would in its own process, so a pause or a crash affects
+all of its asyncio tasks. Where a real event loop would block in its selector, this one gives
+control back to the simulator.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import selectors
+import socket
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from contextvars import Context, copy_context
+from typing import Any, NoReturn
+
+from kvctl.errors import SimulationError
+from kvctl.sim.explore.run import Actor
+from kvctl.sim.explore.schedule import AT_SLEEP
+from kvctl.sim.explore.timeline import find_caller, locate_error
+from kvctl.sim.tasks import KILL_ATTEMPTS_MAX, Signal, TaskKilled
+
+__tracebackhide__ = True
+
+BUSY_ITERATIONS_MAX = 50
+"""Time passes after this many iterations without a wait, as in a loop around `sleep(0)`."""
+REAL_WAIT_S = 0.25
+"""A real socket that becomes ready within this real time costs no simulated time."""
+_END_SLEEP = vars(asyncio.futures)["_set_result_unless_cancelled"]
+"""The callback that `asyncio.sleep` schedules."""
+
+
+class _Task(asyncio.Task[Any]):
+    """A task whose position in a set, as in `asyncio.wait`, is the same on replay."""
+
+    def __init__(self, loop: Any, coroutine: Any, **options: Any) -> None:
+        self._number = len(loop.tasks)
+        self.created_at = find_caller()
+        super().__init__(coroutine, loop=loop, **options)
+        loop.tasks.append(self)
+
+    def __hash__(self) -> int:
+        return self._number
+
+
+class _Selector(selectors.PollSelector):
+    def __init__(self, wait: Callable[[float], None]) -> None:
+        super().__init__()
+        self._wait = wait
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        ready, timeout_s = [], math.inf if timeout is None else timeout
+        if self.get_map():
+            timeout_s = min(timeout_s, REAL_WAIT_S)
+            ready = super().select(timeout_s)
+        self._wait(0 if ready else timeout_s)
+        return ready
+
+
+class SimulatedEventLoop(asyncio.SelectorEventLoop):
+    """The event loop of one actor. Any task or action of the simulator may use `call_soon`."""
+
+    def __init__(self, actor: Actor) -> None:
+        self.tasks: list[_Task] = []
+        self._actor, self._context = actor, copy_context()
+        self._signal = Signal(actor.run.cluster.time)
+        self._busy_iterations = 0
+        super().__init__(_Selector(self._wait))
+        self._clock_resolution = 1e-6  # A float cannot resolve nanoseconds after a few months.
+        self.set_task_factory(_Task)
+
+    def time(self) -> float:
+        return self._actor.run.driver.monotonic()
+
+    def call_soon(  # type: ignore[override]
+        self, callback: Callable[..., object], *arguments: Any, context: Context | None = None
+    ) -> asyncio.Handle:
+        if context is None and asyncio._get_running_loop() is not self:
+            context = self._context.copy()
+        self._signal.notify()
+        return super().call_soon(callback, *arguments, context=context)
+
+    call_soon_threadsafe = call_soon  # type: ignore[assignment]
+
+    def call_later(  # type: ignore[override]
+        self, delay: float, callback: Callable[..., object], *arguments: Any, **options: Any
+    ) -> asyncio.TimerHandle:
+        if callback is not _END_SLEEP:
+            return super().call_later(delay, callback, *arguments, **options)
+        with self._actor.step(AT_SLEEP):
+            return super().call_later(delay, callback, *arguments, **options)
+
+    def run_in_executor(self, *_: Any) -> NoReturn:  # type: ignore[override]
+        hint = "call the function directly, or pass it to `sim.run`"
+        self._actor.abort(SimulationError("simulated code cannot use an executor", hint=hint))
+
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
+        return socket.getaddrinfo(host, port, **options)
+
+    def default_exception_handler(self, context: dict[str, Any]) -> None:
+        """Fail the run with an exception that asyncio would only log."""
+        actor, error = self._actor, context.get("exception")
+        if actor.task.crashed:
+            return
+        if error is None or self.is_closed():
+            super().default_exception_handler(context)
+        elif not actor.tolerates(error):
+            actor.run.fail(actor, error, locate_error(error))
+
+    def close(self) -> None:
+        for task in self.tasks:
+            if task._log_traceback:
+                message = "Task exception was never retrieved"
+                self.call_exception_handler({"message": message, "exception": task.exception()})
+        super().close()
+
+    def _wait(self, timeout_s: float) -> None:
+        try:
+            self._actor.task.raise_if_crashed()
+            self._busy_iterations = 0 if timeout_s else self._busy_iterations + 1
+            if timeout_s:
+                self._signal.wait(timeout_s)
+            elif self._busy_iterations % BUSY_ITERATIONS_MAX == 0:
+                self._actor.sleep(0)
+        except TaskKilled:
+            self._unwind_tasks()
+            raise
+
+    def _unwind_tasks(self) -> None:
+        """Run the tasks' cleanup code now, or the garbage collector would run it in a later run."""
+        for task in self.tasks:
+            coroutine: Any = task.get_coro()
+            with suppress(BaseException):  # As in `Task`, a crashed function has no outcome.
+                for _ in range(KILL_ATTEMPTS_MAX):
+                    coroutine.throw(TaskKilled())
+
+    def _do_nothing(self) -> None:
+        """Replace asyncio's support for threads, of which only one runs at a time."""
+
+    _make_self_pipe = _close_self_pipe = _write_to_self = _check_thread = _do_nothing
+
+
+async def think(actor: Actor) -> None:
+    """Give other functions, and the actor's other asyncio tasks, a chance to overtake this task."""
+    if actor.number:
+        loop = asyncio.get_running_loop()
+        elapsed = loop.create_future()
+        loop.call_at(loop.time() + actor.draw_think_s(), _END_SLEEP, elapsed, None)
+        await elapsed
+
+
+def as_completed(actor: Actor, fs: Iterable[Awaitable[Any]], **options: Any) -> object:
+    """Implement `asyncio.as_completed`, which starts coroutines in the order of their addresses."""
+    tasks = [asyncio.ensure_future(awaitable) for awaitable in dict.fromkeys(fs)]
+    return asyncio.tasks.as_completed(tasks, **options)
