@@ -34,7 +34,12 @@ from kvctl.cluster.membership.finalize import removable_nodes, resume_change
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.membership.lost_nodes import lost_member_hint
 from kvctl.cluster.membership.progress import newest_response
-from kvctl.cluster.membership.restore_votes import Responses, admission_coordinator, force_admission
+from kvctl.cluster.membership.restore_votes import (
+    Responses,
+    admission_coordinator,
+    force_admission,
+    is_change_stalled,
+)
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.cluster.monitoring.status import write_rejection_warnings
@@ -393,7 +398,7 @@ def _stop_all(state: LockedState) -> None:
 
 
 def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:
-    """Report nodes left behind by a command that was killed during a membership change."""
+    """Report what an interrupted membership change has left behind."""
     if not (
         state.config.members_changed or any(node.given_up for node in state.run.nodes.values())
     ):
@@ -403,6 +408,8 @@ def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diag
             responses = nodes.broadcast(CHANGES, running_nodes(processes))
     except StoreError:
         return  # a missing key or a version mismatch, which is reported separately
+    if is_change_stalled(responses):
+        yield _stalled_change_diagnosis(state, responses)
     for name in removable_nodes(state.config.names, responses, state.run):
         yield Diagnosis(
             "no_member",
@@ -416,6 +423,19 @@ def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diag
             message = f"{name} is marked as lost, and counts toward no quorum"
             fix = _lost_member_fix(state, name, responses)
             yield Diagnosis("lost_member", name, message, *fix)
+
+
+def _stalled_change_diagnosis(state: LockedState, responses: Responses) -> Diagnosis:
+    name, is_complete = state.config.name, responses.keys() >= set(state.config.names)
+    return Diagnosis(
+        "stalled_change",
+        name,
+        "a membership change cannot continue, because too few nodes have their original disks",
+        "register the new disks without a vote"
+        if is_complete
+        else f"run `kvctl -c {name} up`, which starts all nodes and registers their disks",
+        partial(resume_change, LockedLocalDeployment(state)) if is_complete else None,
+    )
 
 
 def _lost_member_fix(

@@ -21,6 +21,7 @@ import msgspec
 
 from kvctl.cluster.membership.deployment import LockedDeployment
 from kvctl.cluster.membership.progress import are_voting, is_partway, newest_response
+from kvctl.cluster.membership.restore_votes import force_admission, is_change_stalled
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S
 from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.engine.config_diff import with_capacities, with_quorum
@@ -50,7 +51,7 @@ def resume_change(cluster: LockedDeployment) -> None:
 
     The change is finalized now if possible, and otherwise by a background process. This is needed
     if the cluster was stopped during the change, or if the command that began the change was
-    killed.
+    killed. If the change cannot continue because too many disks are stale, they are admitted.
     """
     finalize_change(cluster)
     with cluster.admin() as nodes:
@@ -58,6 +59,8 @@ def resume_change(cluster: LockedDeployment) -> None:
     newest = newest_response(responses)
     if newest is None:
         return
+    if is_change_stalled(responses):
+        force_admission(cluster)
     if (
         newest.pending
         or are_voting(responses)

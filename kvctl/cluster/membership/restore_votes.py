@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
-from kvctl.cluster.membership.progress import best_informed
+from kvctl.cluster.membership.progress import are_voting, best_informed
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
@@ -104,6 +104,12 @@ def admission_coordinator(responses: Responses) -> str:
     newest = responses[name]
     can_vote = newest.members.keys() - new_disks(responses, newest).keys()
     return "" if newest.in_doubt or can_decide(voters(newest), can_vote) else name
+
+
+def is_change_stalled(responses: Responses) -> bool:
+    """Return True if a change or a vote is open, but too few disks can vote to continue it."""
+    is_open = are_voting(responses) or any(response.pending for response in responses.values())
+    return is_open and bool(admission_coordinator(responses))
 
 
 def stranded_nodes(responses: Responses) -> list[str]:

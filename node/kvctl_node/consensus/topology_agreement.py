@@ -150,7 +150,15 @@ class ConsensusCoordinator:
     @property
     def is_voting(self) -> bool:
         """Whether this node has requested or accepted a topology that is still undecided."""
-        return self.requested is not None or bool(self.acceptor.vote.document)
+        return self.requested is not None or self._has_accepted
+
+    @property
+    def _has_accepted(self) -> bool:
+        """Whether this disk holds an accepted proposal that a later round can still recover.
+
+        A stale disk has a new UUID, so the vote that it stored under its old one is void.
+        """
+        return bool(self.acceptor.vote.document) and self.is_member
 
     @property
     def _has_work(self) -> bool:
@@ -238,7 +246,7 @@ class ConsensusCoordinator:
             self.topology_log.epoch,
             newest.hash,
             self.topology_log.may_be_stale,
-            bool(self.acceptor.vote.document),
+            self._has_accepted,
             is_active and self._progress.is_caught_up,
             is_active and self._progress.is_drained,
             asks,

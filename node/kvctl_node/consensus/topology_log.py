@@ -110,16 +110,21 @@ class TopologyLog:
 
         If the other voters are too few for a quorum, all of them must respond, and voters with
         possibly stale disks count too. Only `unlisted_nodes` could then know more, so they must
-        respond as well.
+        respond as well. Catch-up does not wait for a vote that the remaining disks are too few to
+        finish. The operator ends such a vote by admitting the new disks without consensus.
         """
-        newest, disks, responded = self.newest, set(), set()
+        newest, responded = self.newest, set()
+        intact: set[str] = set()
+        undecided: set[str] = set()
         for name, status in responses.items():
-            if status.undecided:
-                continue
             if status.in_doubt and status.epoch <= self.epoch:
                 responded.add(name)
             elif not status.in_doubt and status.hash == newest.hash:
                 responded.add(name)
-                disks.add(status.uuid)
+                intact.add(status.uuid)
+                if status.undecided:
+                    undecided.add(status.uuid)
+        if is_quorum(newest, intact):
+            return is_quorum(newest, intact - undecided)
         others = {*(voter.name for voter in newest.voters), *self.unlisted_nodes} - {own_name}
-        return is_quorum(newest, disks) or responded >= others
+        return responded >= others
