@@ -228,6 +228,7 @@ def _open_identity(
         known_generation=options.known_generation,
         known_actor_epoch=options.known_actor_epoch,
         disk_doubt=storage.stale_disk_reason,
+        fits_power_failure=storage.fits_power_failure,
         members_changed=config.members_changed,
         nonce=options.nonce,
         pid=os.getpid(),

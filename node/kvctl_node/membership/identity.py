@@ -31,6 +31,10 @@ process, so it does not matter that peers forget what they saw when they restart
 checks detect a restored file system snapshot. A node with a stale disk starts a new actor epoch and
 rebuilds from its peers.
 
+**A power failure** is an ordinary restart under `fsync` durability. Under `os` durability it is the
+third case, even if it also looks like one of the others. The disk keeps its UUID, because votes and
+generations are always synced.
+
 **Why a restart after kill -9 keeps the epoch.** A new epoch would prevent reused dots on a restored
 disk that escaped all these checks. That disk would still lack acknowledged writes and still count
 toward reads, however, so a stale disk must be *detected* in any case. Each kill would also add an
@@ -69,6 +73,7 @@ PRUNING_SAFE_GENERATION = "pruning_safe_generation"
 IS_NEW = "its disk is new"
 IS_COPY = "its disk is an old copy"
 LOST_COMMITS = "its machine went down, and its last commits may be missing"
+INTERRUPTED_REBUILD = "its machine went down during a rebuild"
 
 
 class NodeIdentity(msgspec.Struct):
@@ -135,6 +140,7 @@ class NodeIdentity(msgspec.Struct):
         self.generation = max(self.generation, above) + 1
         storage.set_metadata("generation", str(self.generation).encode())
         storage.set_metadata(PRUNING_SAFE_GENERATION, str(self.generation).encode())
+        storage.sync()
 
 
 def open_identity(
@@ -153,12 +159,14 @@ def open_identity(
     founding_uuid: str = "",
     members_changed: bool = False,
     former_clusters: Sequence[str] = (),
+    fits_power_failure: bool = False,
 ) -> NodeIdentity:
     """Load or create the node's identity, and commit it before the node sends any message.
 
     * `boot_id` changes whenever the host boots.
     * `known_generation` and `known_actor_epoch` are the last values in kvctl's registry, or 0.
     * `disk_doubt` is the reason why the disk may not be the one last used here, or "".
+    * `fits_power_failure` says whether a power failure would explain `disk_doubt`.
     * `founding_uuid` is this member's UUID in the initial topology, if it has one. Any later disk
       gets `fresh_uuid`.
     * `members_changed` says whether the membership has ever changed. If it has, an empty disk
@@ -172,6 +180,9 @@ def open_identity(
     identity = _load_identity(storage, name, fresh_uuid, nonce, pid)
     is_inherited = _is_inherited(storage, cluster_id, name, former_clusters)
     is_other_boot = storage.metadata("boot_id") != boot_id.encode()
+    has_lost_commits = is_other_boot and _may_have_unsynced_commits(storage, durability)
+    if is_other_boot and fits_power_failure and (has_lost_commits or disk_doubt == IS_COPY):
+        disk_doubt = ""
     reason = ""
     if is_new:
         if known_generation or disk_doubt:
@@ -180,13 +191,14 @@ def open_identity(
             reason = IS_NEW
     elif disk_doubt and not (is_inherited and disk_doubt == IS_COPY):
         reason = disk_doubt
-    elif known_generation > identity.generation or known_actor_epoch > identity.actor_epoch:
+    elif known_generation > identity.generation:
         reason = IS_COPY
-    elif durability == "os" and is_other_boot and storage.metadata("clean_stop") != b"1":
+    elif has_lost_commits:
         reason = LOST_COMMITS
+    elif known_actor_epoch > identity.actor_epoch:
+        reason = IS_COPY
     if reason:
-        storage.set_metadata(REBUILDING, reason.encode())
-        storage.set_metadata(REBUILDING_PARTITIONS, b"")
+        _require_rebuild(storage, reason)
     if is_inherited:
         storage.set_metadata(VOTES_SUSPENDED, b"1")
     _choose_uuid(storage, identity, reason, fresh_uuid, founding_uuid)
@@ -199,9 +211,24 @@ def open_identity(
     identity.raise_generation(storage, above=known_generation)
     storage.set_metadata(OWNER, f"{cluster_id} {name}".encode())
     storage.set_metadata("boot_id", boot_id.encode())
+    storage.set_metadata("durability", durability.encode())
     storage.set_metadata("clean_stop", b"0")
     storage.commit()
     return identity
+
+
+def _may_have_unsynced_commits(storage: StorageEngine, durability: str) -> bool:
+    """Return whether the last process used `os` durability and did not stop cleanly."""
+    last_durability = storage.metadata("durability") or durability.encode()
+    return last_durability == b"os" and storage.metadata("clean_stop") != b"1"
+
+
+def _require_rebuild(storage: StorageEngine, reason: str) -> None:
+    """Record a full rebuild. `LOST_COMMITS` must not hide a greater loss that is still open."""
+    if reason == LOST_COMMITS and storage.metadata(REBUILDING) not in (None, b"", reason.encode()):
+        reason = INTERRUPTED_REBUILD
+    storage.set_metadata(REBUILDING, reason.encode())
+    storage.set_metadata(REBUILDING_PARTITIONS, b"")
 
 
 def _was_last_used_by_older_release(storage: StorageEngine) -> bool:

@@ -103,15 +103,24 @@ class SqliteStorageEngine:
         self._reclaimer = SpaceReclaimer(self.tables, self.maintenance, metadata, self._spare_bytes)
         self._has_space = self._check_space()
         """Whether the disk and the commit log had space at the last check."""
+        self._check_marker()
+
+    def _check_marker(self) -> None:
+        """Compare the commit marker with the replayed log."""
+        marker = self.commit_marker
         self.stale_disk_reason = marker.stale_reason(
             self.metadata(MARKER_INODE_KEY),
             self._log.last_sequence,
-            has_lost_wal_tail=database.has_lost_wal_tail,
+            has_lost_wal_tail=self.database.has_lost_wal_tail,
         )
         """Why the disk may be stale (`commit_marker`), or "" if it is current. The next commit
         marks the disk as current, so the caller must record any consequences, such as a rebuild, in
         that commit.
         """
+        self.fits_power_failure = marker.fits_power_failure(
+            self.metadata(MARKER_INODE_KEY), self._log.last_sequence
+        )
+        """Whether a power failure would explain `stale_disk_reason`."""
         self.set_metadata(MARKER_INODE_KEY, marker.inode)
 
     @classmethod
@@ -286,13 +295,16 @@ class SqliteStorageEngine:
                 self._log.write(self._active.segment)
             if self._needs_sync:
                 sync_file(self.database.wal_path)
-                self._needs_sync = False
         except (sqlite3.Error, OSError) as error:
             self._failed = True
             raise translate_error(error, "writing to the commit log") from error
         if on_step is not None:
             on_step(CrashPoint.COMMITTED)
-        self.commit_marker.write(self._log.last_sequence)
+        if self._needs_sync:
+            self._needs_sync = False
+            self.commit_marker.write_synced(self._log.last_sequence)
+        else:
+            self.commit_marker.write(self._log.last_sequence)
         if on_step is not None:
             on_step(CrashPoint.COMMIT_NOTED)
         limit = self._config.memtable_bytes

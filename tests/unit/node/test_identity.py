@@ -10,6 +10,7 @@ from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.membership.identity import (
     ACTOR_EPOCH_GAP,
+    INTERRUPTED_REBUILD,
     IS_COPY,
     LOST_COMMITS,
     REBUILDING,
@@ -32,6 +33,7 @@ DEFAULTS: dict[str, Any] = {
     "pid": 1,
     "founding_uuid": "founder",
 }
+POWER_FAILURE = {"boot_id": "boot2", "disk_doubt": IS_COPY, "fits_power_failure": True}
 
 
 def start(storage: MemoryStorageEngine, **overrides: Any) -> NodeIdentity:
@@ -57,6 +59,13 @@ def test_new_storage_starts_at_generation_and_epoch_one(storage: MemoryStorageEn
         ({}, "founder", ""),
         ({"boot_id": "boot2"}, "founder", LOST_COMMITS),
         ({"boot_id": "boot2", "durability": "fsync"}, "founder", ""),
+        (POWER_FAILURE | {"durability": "fsync"}, "founder", ""),
+        (POWER_FAILURE | {"durability": "fsync", "disk_doubt": "short"}, "fresh", "short"),
+        (POWER_FAILURE | {"disk_doubt": "short"}, "founder", LOST_COMMITS),
+        (POWER_FAILURE | {"known_actor_epoch": 3}, "founder", LOST_COMMITS),
+        (POWER_FAILURE | {"known_generation": 2}, "fresh", IS_COPY),
+        (POWER_FAILURE | {"fits_power_failure": False}, "fresh", IS_COPY),
+        (POWER_FAILURE | {"boot_id": "boot1"}, "fresh", IS_COPY),
         ({"disk_doubt": IS_COPY, "known_generation": 1}, "fresh", IS_COPY),
         ({"known_generation": 9, "known_actor_epoch": 1}, "fresh", IS_COPY),
         ({"known_generation": 1, "known_actor_epoch": 3}, "fresh", IS_COPY),
@@ -66,6 +75,13 @@ def test_new_storage_starts_at_generation_and_epoch_one(storage: MemoryStorageEn
         "restart",
         "host crash",
         "host crash with fsync",
+        "outdated marker with fsync",
+        "truncated log with fsync",
+        "unsynced log tail",
+        "unsynced actor epoch",
+        "earlier generation after a reboot",
+        "restored copy after a reboot",
+        "outdated marker without a reboot",
         "restored copy",
         "later generation is known",
         "later epoch is known",
@@ -76,7 +92,7 @@ def test_restart_detects_stale_disk(
     storage: MemoryStorageEngine, then: dict[str, Any], uuid: str, rebuilds: str
 ) -> None:
     """A node with a stale disk skips the epochs it may have used and retires its old actors."""
-    first = start(storage)
+    first = start(storage, durability=then.get("durability", "os"))
     storage.set_metadata(REBUILDING_PARTITIONS, b"\x91\x01")
     restarted = start(storage, **then)
     assert restarted.generation > max(first.generation, then.get("known_generation", 0))
@@ -90,6 +106,18 @@ def test_restart_detects_stale_disk(
         assert later.actor_for(first.actor) == later.actor, "also after the next restart"
     else:
         assert restarted.actor_epoch == first.actor_epoch
+
+
+def test_host_crash_is_judged_by_the_durability_that_was_in_use(storage) -> None:
+    start(storage, durability="os")
+    start(storage, durability="fsync", boot_id="boot2")
+    assert storage.metadata(REBUILDING) == LOST_COMMITS.encode()
+
+
+def test_host_crash_does_not_hide_an_unfinished_rebuild(storage) -> None:
+    start(storage, known_generation=1)
+    start(storage, boot_id="boot2")
+    assert storage.metadata(REBUILDING) == INTERRUPTED_REBUILD.encode()
 
 
 def test_reboot_after_clean_stop_keeps_actor_epoch(storage: MemoryStorageEngine) -> None:

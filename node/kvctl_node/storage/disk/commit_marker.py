@@ -6,7 +6,7 @@ its write-ahead log up to the first bad frame, and a recent backup looks like a 
 The last commit is therefore also recorded in a small separate file, which is overwritten after
 every commit and before any of that turn's messages are sent:
 
-    disk.mark, 32 bytes:   magic (8)  sequence (8)  wall-clock ns (8)  unused (4)  CRC-32 (4)
+    disk.mark, 32 bytes:   magic (8)  sequence (8)  wall-clock ns (8)  unsynced (4)  CRC-32 (4)
 
 `sequence` is the number of the last batch in the commit log. At startup, `stale_reason` checks for
 three conditions:
@@ -19,14 +19,24 @@ three conditions:
   marker that was overwritten in place has a ctime later than the timestamp it contains. If a
   restore tool skips the marker because it looks unchanged, the marker stays ahead of the older log.
 
-Renaming or moving the directory within its file system has no effect. A false alarm costs an
-anti-entropy exchange with the other replicas, but loses no data. Causes include `chmod` or
-`chown -R` on the directory while the node is down, a hard link to the marker, and a power failure
-that preserves the marker's ctime but not its content.
+Renaming or moving the directory within its file system has no effect. A false alarm, such as
+`chmod -R` on the directory while the node is down, costs a rebuild from the other replicas.
 
-Two cases are not detected. One is a rollback of the entire file system, for example to a snapshot.
-The other is a power failure that removes the same commits from both the log and the marker, but the
-unclean reboot already triggers a rebuild (`kvctl_node.membership.identity`).
+**A power failure can meet the first and the last condition**, because the marker is synced only
+with the rare commits that request it (`StorageEngine.sync`). Its content may then be older than its
+ctime, or newer than the log. `fits_power_failure` tells this apart from a restore:
+
+* The log must reach the last synced commit, which is `sequence` minus `unsynced`.
+* `disk.seal`, a file that is written only once, must be older than the marker's content. A tool
+  that copies every file changes the seal's ctime.
+* The marker's mtime must equal its ctime, as after any write. A tool that skips unchanged files
+  restores the mtime of the others.
+
+Three cases are not detected. One is a rollback of the entire file system, for example to a
+snapshot. Another is a backup of the current generation that is written back in place, without its
+seal and its mtimes, if the host has rebooted. The third is a power failure that removes the same
+commits from both the log and the marker, but the unclean reboot already triggers a rebuild
+(`kvctl_node.membership.identity`).
 
 While the node runs, the marker also detects that the directory has been deleted. Commits to deleted
 files are lost when the process exits, so after each commit, and before anything is sent, the node
@@ -39,13 +49,15 @@ import os
 import struct
 import time
 from pathlib import Path
+from typing import NamedTuple
 from zlib import crc32
 
 from kvctl_node.errors import DataDirectoryError, DirectoryGoneError, StorageError
 from kvctl_node.membership.identity import IS_COPY
-from kvctl_node.storage.disk.durable_file import sync_directory
+from kvctl_node.storage.disk.durable_file import sync_file, write_file
 
 MARKER_FILE = "disk.mark"
+SEAL_FILE = "disk.seal"
 MARKER_INODE_KEY = "disk_mark"
 """Metadata key under which the database records the marker's inode."""
 REASON_LOG_TRUNCATED = "the end of its commit log is missing"
@@ -55,10 +67,17 @@ _MAGIC = b"kvctl-mk"
 _BODY = struct.Struct("<8sQQI")
 _CHECKSUM = struct.Struct("<I")
 _BYTES = _BODY.size + _CHECKSUM.size
+_UNSYNCED_MAX = (1 << 32) - 1
 _TOLERANCE_NS = 250_000_000
 """How much later a file's ctime may be than the clock reading taken just before the write."""
 _NEVER_WRITTEN_NS = 1 << 63
 """Later than any clock reading, so the first write is handled as if the clock had been set back."""
+
+
+class _Content(NamedTuple):
+    sequence: int
+    written_ns: int
+    unsynced: int
 
 
 class CommitMarker:
@@ -70,6 +89,9 @@ class CommitMarker:
         self._descriptor = descriptor
         self.inode = str(status.st_ino).encode()
         self._changed_ns = status.st_ctime_ns
+        self._modified_ns = status.st_mtime_ns
+        self._sealed_ns = path.with_name(SEAL_FILE).stat().st_ctime_ns
+        self._synced_sequence = 0
         self._clock_ahead_ns = 0
         """How far the file system's clock is ahead of ours, as it can be on a network mount."""
         self._written_ns = _NEVER_WRITTEN_NS
@@ -81,13 +103,11 @@ class CommitMarker:
         """Open the marker, or create an empty one. Raises `DataDirectoryError`."""
         path = directory / MARKER_FILE
         try:
-            is_new = not path.exists()
-            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            for new, content in ((directory / SEAL_FILE, _MAGIC), (path, bytes(_BYTES))):
+                if not new.exists():
+                    write_file(new, content)
+            descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
             try:
-                if is_new:
-                    os.pwrite(descriptor, bytes(_BYTES), 0)
-                    os.fsync(descriptor)
-                    sync_directory(directory)
                 return cls(path, descriptor)
             except OSError:
                 os.close(descriptor)
@@ -111,12 +131,39 @@ class CommitMarker:
             return recorded_inode.decode()  # A migration stored the reason in place of the inode.
         if self._initial_content is None:
             return REASON_MARKER_MISSING
-        sequence, written_ns = self._initial_content
+        sequence, written_ns, _ = self._initial_content
         if has_lost_wal_tail or last_sequence < sequence:
             return REASON_LOG_TRUNCATED
         if recorded_inode != self.inode or self._changed_ns > written_ns + _TOLERANCE_NS:
             return IS_COPY
         return ""
+
+    def fits_power_failure(self, recorded_inode: bytes | None, last_sequence: int) -> bool:
+        """Return whether the files are the originals and have lost only unsynced writes."""
+        content = self._initial_content
+        return (
+            content is not None
+            and recorded_inode == self.inode
+            and last_sequence >= content.sequence - content.unsynced
+            and self._sealed_ns <= content.written_ns + _TOLERANCE_NS
+            and self._modified_ns == self._changed_ns
+        )
+
+    @property
+    def last_used_ms(self) -> int:
+        """The wall-clock time of the previous process's last commit, or the present if unknown."""
+        content = self._initial_content
+        return (time.time_ns() if content is None else content.written_ns) // 1_000_000
+
+    def write_synced(self, sequence: int) -> None:
+        """Durably record that every batch up to `sequence` is synced. Raises as `write` does."""
+        self._synced_sequence = sequence
+        self.write(sequence)
+        try:
+            sync_file(self._path)
+        except OSError as error:
+            self.check_in_place()
+            raise StorageError(f"cannot write {self._path}: {error.strerror}") from error
 
     def write(self, sequence: int) -> None:
         """Record that every batch up to `sequence` is committed. HOT PATH.
@@ -127,7 +174,8 @@ class CommitMarker:
             raise self._directory_gone_error("removed")
         now_ns = time.time_ns()
         is_later, self._written_ns = now_ns >= self._written_ns, now_ns
-        body = _BODY.pack(_MAGIC, sequence, now_ns + self._clock_ahead_ns, 0)
+        unsynced = min(sequence - self._synced_sequence, _UNSYNCED_MAX)
+        body = _BODY.pack(_MAGIC, sequence, now_ns + self._clock_ahead_ns, unsynced)
         try:
             os.pwrite(self._descriptor, body + _CHECKSUM.pack(crc32(body)), 0)
         except OSError as error:
@@ -166,10 +214,10 @@ class CommitMarker:
         os.close(self._descriptor)
 
 
-def _parse(data: bytes) -> tuple[int, int] | None:
-    """Return (sequence, wall-clock ns), or None if `data` is not a valid marker."""
+def _parse(data: bytes) -> _Content | None:
+    """Return the marker's fields, or None if `data` is not a valid marker."""
     if len(data) != _BYTES:
         return None
     body, checksum = data[: _BODY.size], _CHECKSUM.unpack(data[_BODY.size :])[0]
-    magic, sequence, written_ns, _ = _BODY.unpack(body)
-    return (sequence, written_ns) if magic == _MAGIC and crc32(body) == checksum else None
+    magic, *fields = _BODY.unpack(body)
+    return _Content(*fields) if magic == _MAGIC and crc32(body) == checksum else None

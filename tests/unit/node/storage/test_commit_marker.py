@@ -54,6 +54,12 @@ def stale_reason(directory: Path, *, commits: bool = True) -> str:
         return engine.stale_disk_reason
 
 
+def fits_power_failure(directory: Path) -> bool:
+    with closing(open_engine(directory)) as engine:
+        assert engine.stale_disk_reason
+        return engine.fits_power_failure
+
+
 def simulate_kill(directory: Path, *, checkpointed: bool = False) -> Path:
     """Commit ten turns, leave the directory as `kill -9` would, and return it."""
     engine = open_engine(directory)
@@ -143,6 +149,28 @@ def test_lost_metadata_only_commit_is_detected(tmp_path: Path) -> None:
     assert stale_reason(directory) == REASON_LOG_TRUNCATED
 
 
+def test_marker_that_is_older_than_its_ctime_fits_a_power_failure(tmp_path: Path) -> None:
+    stale_reason(tmp_path)
+    content = (tmp_path / MARKER_FILE).read_bytes()
+    wait_past_tolerance(tmp_path)
+    stale_reason(tmp_path)
+    (tmp_path / MARKER_FILE).write_bytes(content)
+    assert fits_power_failure(tmp_path)
+
+
+@pytest.mark.parametrize("is_synced", [False, True])
+def test_power_failure_explains_only_the_loss_of_unsynced_commits(tmp_path, is_synced) -> None:
+    directory = tmp_path / "n1"
+    stale_reason(directory)
+    shutil.copy2(directory / DATABASE_FILE, tmp_path)
+    with closing(open_engine(directory)) as engine:
+        if is_synced:
+            engine.sync()
+        fill(engine, range(3))
+    (tmp_path / DATABASE_FILE).replace(directory / DATABASE_FILE)
+    assert fits_power_failure(directory) is not is_synced
+
+
 def copy_back(node: Path, backup: Path) -> None:
     shutil.copytree(node, backup, copy_function=shutil.copy2)
     shutil.rmtree(node)
@@ -155,13 +183,18 @@ def move_into_place(node: Path, backup: Path) -> None:
     backup.rename(node)
 
 
+def overwrite(node: Path, backup: Path) -> None:
+    shutil.copytree(node, backup)
+    shutil.copytree(backup, node, copy_function=shutil.copyfile, dirs_exist_ok=True)
+
+
 def unpack(node: Path, backup: Path) -> None:
     archive = shutil.make_archive(str(backup), "tar", node.parent, node.name)
     shutil.rmtree(node)
     shutil.unpack_archive(archive, node.parent)
 
 
-@pytest.mark.parametrize("put_back", [copy_back, move_into_place, unpack])
+@pytest.mark.parametrize("put_back", [copy_back, move_into_place, overwrite, unpack])
 def test_restored_backup_is_reported_as_copy_until_next_commit(
     tmp_path: Path, put_back: Callable[[Path, Path], None]
 ) -> None:
@@ -169,6 +202,7 @@ def test_restored_backup_is_reported_as_copy_until_next_commit(
     stale_reason(node)
     wait_past_tolerance(tmp_path)
     put_back(node, tmp_path / "backup")
+    assert not fits_power_failure(node)
     assert stale_reason(node, commits=False) == IS_COPY
     assert stale_reason(node) == IS_COPY
     assert stale_reason(node) == ""
@@ -194,6 +228,7 @@ def test_backup_restored_without_unchanged_files_is_detected_as_copy(
             if not in_place:
                 target.unlink()
             shutil.copy2(path, target)
+    assert not fits_power_failure(node)
     assert stale_reason(node) == IS_COPY
 
 
