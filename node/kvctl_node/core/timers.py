@@ -59,6 +59,7 @@ class Timers:
             parts.stray_cleanup,
             parts.handoff,
         )
+        self._replica = parts.replica
         self._stability, self._authority = parts.replica.stability, parts.authority
 
     def on_tick(self, now: Instant, *, woken: bool = False) -> None:
@@ -71,6 +72,8 @@ class Timers:
         if not self.has_polled:
             return
         self.poll_requested, self.next_poll_s = False, now.monotonic_s + INTERVAL_S
+        clock = self._membership.clock  # This turn may have corrected it since `now` was read.
+        self._replica.check_clock(clock.wall_ms + clock.correction_ms)
         for part in self.runtime_timers:
             part.on_tick(now)
         if now.monotonic_s >= self._consensus.next_s:

@@ -137,6 +137,9 @@ EVENT_KINDS: Final = {
     "rebuild_finished": "finished rebuilding its ranges",
     "screening_started": "started checking its stale disk for keys that its peers have deleted",
     "screening_finished": "finished checking its stale disk and dropped {dropped} records",
+    "scrub_records_kept": (
+        "kept {count} records that may have been deleted, because the cluster clock was set back"
+    ),
     "forgotten_copies_dropped": "dropped {count} records: {reason}",
     "table_quarantined": "found corruption in {tables}",
     "table_given_up": "is rebuilding the unreadable parts of {tables} from its peers",

@@ -197,6 +197,8 @@ class ScrubReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=96)
     forgotten: tuple[bool, ...] = ()
     shortened_through_ms: int = 0
     """The pruning watermark: no newer clock entry has been pruned here. 0 if none was."""
+    untrusted_through_ms: int | None = None
+    """The time up to which timestamps are unreliable, or None from releases before 0.7.0."""
 
 
 class ReapQuestion(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=91):
@@ -205,6 +207,8 @@ class ReapQuestion(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=9
     id: int
     keys: tuple[tuple[bytes, bytes], ...]
     deadline_ms: int
+    through_ms: int = 0
+    """The reap watermark that covers these tombstones."""
 
 
 class ReapAnswer(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=92):

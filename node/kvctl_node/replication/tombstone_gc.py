@@ -15,13 +15,14 @@ therefore dropped only after every member has confirmed that no older copy remai
   or replica write sent before the first responses has either arrived by the second query or is
   rejected as expired. Otherwise, a duplicate of a delivered hint could arrive after the drop and
   resurrect the value.
+* A member syncs its disk before it confirms, so that a power failure cannot undo the delete.
 * Each drop is a compare-and-delete, so a primary keeps a record that changed in the meantime.
 * Before dropping records that it minted dots for, a primary raises its actor epoch, once per batch,
   so that a recreated key never reuses a dot.
 * The initiator drops last, and drops only what all other primaries have dropped. If a response is
   lost, the initiator keeps its tombstone, anti-entropy restores it on the others, and a later sweep
   retries.
-* Each primary records a watermark for the newest tombstone that it may have reaped. The stale-disk
+* Each primary records a watermark for the newest tombstone that it has reaped. The stale-disk
   scrub checks restored disks against it (`bootstrap.stale_disk_scrub`).
 
 Expired versions count as tombstones. The grace period then runs from the later of the last write
@@ -44,6 +45,8 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
 from kvctl_node.causality.dvvset import StoredObject, decode_object, is_deleted
 from kvctl_node.causality.expiry import last_expiry_ms, may_expire
 from kvctl_node.config import ClusterConfig
@@ -55,7 +58,11 @@ from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.repair_messages import ReapAnswer, ReapDone, ReapOrder, ReapQuestion
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.replication.replica.reap_watermark import advance_reap_watermark, newest_stamp_ms
+from kvctl_node.replication.replica.reap_watermark import (
+    advance_reap_watermark,
+    newest_stamp_ms,
+    record_reap_consent,
+)
 from kvctl_node.replication.replica.record_iterator import read_page
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -248,6 +255,11 @@ class TombstoneGC:
             return []
         deadline_ms = self._runner.now.wall_ms + self._timing.replica_timeout_ms
         request = kind(self._outbox.next_id(), tuple(tombstones), deadline_ms)
+        if isinstance(request, ReapQuestion):
+            records = filter(None, (self._examine(tombstone)[1] for tombstone in tombstones))
+            through_ms = max(map(self._watermark_for, records), default=0)
+            record_reap_consent(self._storage, through_ms)
+            request = replace(request, through_ms=through_ms)
         expected: type[ReapAnswer | ReapDone] = ReapAnswer if kind is ReapQuestion else ReapDone
         responses = yield from self._runner.request(
             dict.fromkeys(self._ring.peers(), request), expected
@@ -265,6 +277,11 @@ class TombstoneGC:
             )
         return [tombstone for index, tombstone in enumerate(tombstones) if index not in unconfirmed]
 
+    def _watermark_for(self, record: Record) -> int:
+        """Return a time that bounds all writes in the history of a tombstone."""
+        last_write_ms = newest_stamp_ms(decode_object(record.content).context)
+        return last_write_ms + min(2 * self._timing.clock_skew_ms, self._config.reap_grace_ms // 2)
+
     def _must_confirm(self, node: str, kind: type[ReapQuestion | ReapOrder], key: bytes) -> bool:
         """Return whether a round needs the node: queries need all members, orders the replicas."""
         return kind is ReapQuestion or node in self._replicas_for(key)
@@ -274,6 +291,8 @@ class TombstoneGC:
     def on_reap_question(self, sender: str, message: ReapQuestion, now: Instant) -> None:
         """Report which of the tombstones this node confirms as safe to reap."""
         clear = tuple(self._is_safe_to_reap(Tombstone(*entry)) for entry in message.keys)
+        if any(clear):
+            record_reap_consent(self._storage, message.through_ms)
         self._outbox.send(sender, ReapAnswer(message.id, clear))
 
     def on_reap_order(self, sender: str, message: ReapOrder, now: Instant) -> None:
@@ -316,7 +335,7 @@ class TombstoneGC:
     def _drop(self, tombstones: list[Tombstone], now: Instant) -> list[bool]:
         """Drop the tombstones by compare-and-delete, and return whether each one was dropped."""
         grace_ms = self._config.reap_grace_ms - 2 * self._timing.clock_skew_ms
-        dropped = []
+        dropped, through_ms = [], 0
         for tombstone in tombstones:
             is_safe, record = self._examine(tombstone)
             # Check the age as well, so that no order can drop anything but an old tombstone.
@@ -325,7 +344,8 @@ class TombstoneGC:
                 and record is not None
                 and is_reapable(decode_object(record.content), now, grace_ms)
             )
-            if was_dropped:
+            if was_dropped and record is not None:
+                through_ms = max(through_ms, self._watermark_for(record))
                 self._replica.drop(self._ring.map.partition_of(tombstone.key), tombstone.key)
             dropped.append(was_dropped)
         if any(dropped):
@@ -335,7 +355,7 @@ class TombstoneGC:
                 if was_dropped
             ]
             self._outbox.record("tombstone_reaped", count=len(keys), keys=format_event_keys(keys))
-            advance_reap_watermark(self._storage, now.wall_ms - grace_ms)
+            advance_reap_watermark(self._storage, through_ms)
         return dropped
 
     def _replicas_for(self, key: bytes) -> tuple[str, ...]:

@@ -36,6 +36,10 @@ Nothing is reaped while a member is down. A write that only this node acknowledg
 is therefore newer than the watermark, however old it is. The scrub keeps that write, and the
 subsequent rebuild merges it.
 
+That argument fails if the cluster clock was set back behind a watermark. The scrub therefore keeps
+every record that has a version with an untrusted timestamp (see `replica.reap_watermark`), at the
+risk of bringing back a deleted key.
+
 During the scrub, the node serves no data and ignores probes, so its peers treat it as unreachable
 and store hints for it. Otherwise a read could return a deleted value, or a put could be merged with
 one.
@@ -63,7 +67,7 @@ from kvctl_node.causality.dvvset import decode_context, decode_object, encode_co
 from kvctl_node.causality.register import ACTOR, is_proposal
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.ports import Instant, Position
+from kvctl_node.ports import Instant, Position, StoredEntry
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import ScrubQuery, ScrubReply
 from kvctl_node.protocol.status import NodeSnapshot
@@ -71,10 +75,12 @@ from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.reap_watermark import (
+    distrust_timestamps,
     newest_stamp_ms,
     oldest_stamp_ms,
     pruned_through_ms,
     reaped_through_ms,
+    untrusted_through_ms,
 )
 from kvctl_node.replication.replica.record_iterator import read_page
 from kvctl_node.topology.active_ring import ActiveRing
@@ -91,6 +97,16 @@ class _Candidate(msgspec.Struct, frozen=True):
     key: bytes
     digest: bytes
     context: CausalContext
+    written_ms: int
+    """The oldest timestamp among the actors of the record's versions."""
+
+    @classmethod
+    def from_entry(cls, entry: StoredEntry) -> _Candidate:
+        stored = decode_object(entry.record.content)
+        context, actors = stored.context, {sibling.actor for sibling in stored.siblings}
+        entries = (*context.vector, *context.detached)
+        written_ms = min((stamp for actor, _, stamp in entries if actor in actors), default=0)
+        return cls(entry.partition, entry.key, entry.record.digest, context, written_ms)
 
 
 class StaleDiskScrub:
@@ -185,6 +201,10 @@ class StaleDiskScrub:
             through_ms = max(message.reaped_through_ms, message.shortened_through_ms)
             self._witnesses[sender] = through_ms if message.can_tell else -1
             self._pruned_through_ms = max(self._pruned_through_ms, message.shortened_through_ms)
+            if message.untrusted_through_ms is not None:
+                distrust_timestamps(self._storage, message.untrusted_through_ms)
+            elif through_ms > now.wall_ms:
+                distrust_timestamps(self._storage, through_ms)
             if self._has_enough_witnesses() and not was_enough:
                 self._runner.next_s = 0.0  # continue without waiting for the other members
         self._runner.on_response(sender, message, now)
@@ -222,11 +242,7 @@ class StaleDiskScrub:
                 break
         if page.corrupt and self._is_salvaging:
             return [], cursor
-        candidates = [
-            _Candidate(partition, key, record.digest, decode_object(record.content).context)
-            for partition, key, record in page.entries
-        ]
-        return candidates, page.next
+        return list(map(_Candidate.from_entry, page.entries)), page.next
 
     def _check_candidates(self, candidates: Sequence[_Candidate]) -> Task[list[_Candidate]]:
         """Ask a witness about each record that is old enough, and drop the obsolete ones.
@@ -274,9 +290,13 @@ class StaleDiskScrub:
         return next((owner for owner in owners if self._witnesses.get(owner, -1) >= 0), "")
 
     def _drop(self, candidates: Sequence[_Candidate]) -> None:
-        """Drop these records, except any that an in-flight request has changed in the meantime."""
-        dropped = 0
+        """Drop these records, except those that have an untrusted timestamp or have changed."""
+        dropped = kept = 0
+        untrusted_ms = untrusted_through_ms(self._storage)
         for candidate in candidates:
+            if untrusted_ms and candidate.written_ms <= untrusted_ms:
+                kept += 1
+                continue
             try:
                 record = self._storage.get(candidate.partition, candidate.key)
                 if record is None or record.digest != candidate.digest:
@@ -286,6 +306,8 @@ class StaleDiskScrub:
                 pass  # It is dropped anyway, because it could become readable again.
             self._replica.drop(candidate.partition, candidate.key)
             dropped += 1
+        if kept:
+            self._outbox.record("scrub_records_kept", count=kept)
         if dropped:
             self.dropped += dropped
             self._outbox.record(
@@ -313,7 +335,14 @@ class StaleDiskScrub:
         except CorruptRecordError:
             return  # The sender repeats its query.
         pruned_ms = pruned_through_ms(self._storage)
-        response = ScrubReply(message.id, is_witness, reaped_ms, tuple(obsolete), pruned_ms)
+        response = ScrubReply(
+            message.id,
+            is_witness,
+            reaped_ms,
+            tuple(obsolete),
+            pruned_ms,
+            untrusted_through_ms(self._storage),
+        )
         self._outbox.send(sender, response)
 
     def _is_obsolete(self, key: bytes, context: CausalContext, reaped_ms: int) -> bool:

@@ -56,6 +56,8 @@ from kvctl_node.replication.replica.promises import Promises
 from kvctl_node.replication.replica.reap_watermark import (
     advance_obsolete_watermark,
     advance_prune_watermark,
+    distrust_timestamps,
+    future_watermark_ms,
     newest_stamp_ms,
     obsolete_through_ms,
     oldest_stamp_ms,
@@ -117,6 +119,12 @@ class Replica:
         self.conflicted = self.conflicts.keys
         self._first_stamp_ms = 0
         """When this process first minted a version. Older ones may predate the restart."""
+        self._future_watermark_ms = 0
+        """The highest GC watermark while the clock is behind it, and otherwise 0."""
+
+    def check_clock(self, now_ms: int) -> None:
+        """Compare the cluster time with the GC watermarks (see `reap_watermark`)."""
+        self._future_watermark_ms = future_watermark_ms(self.storage, now_ms, self._timing)
 
     def read_for_quorum(self, partition: int, key: bytes) -> tuple[Record | None, bool]:
         """Return the record or None, and whether that result counts toward R. HOT PATH.
@@ -408,6 +416,8 @@ class Replica:
             self._on_full_clock(key, stored)
         if len(stored.siblings) > 1 or self.conflicted:
             self.conflicts.update(key, stored)
+        if self._future_watermark_ms:
+            distrust_timestamps(self.storage, self._future_watermark_ms)
         self.storage.put(partition, key, record)
         self.merkle.on_change(partition, key, local, record)
 
@@ -421,6 +431,8 @@ class Replica:
                 self._on_full_clock(key, stored)
             if len(stored.siblings) > 1 or conflicted:
                 self.conflicts.update(key, stored)
+        if self._future_watermark_ms:
+            distrust_timestamps(self.storage, self._future_watermark_ms)
         self.storage.put_new(placed, records)
         self.merkle.on_new(placed, records)
 

@@ -6,17 +6,35 @@
 A record that only the discarded history superseded would reappear as a new version. The stale-disk
 scrub (`bootstrap.stale_disk_scrub`) uses these watermarks to remove such records from a restored
 disk.
+
+A watermark is a timestamp, so it assumes that later writes get later timestamps. Setting the
+cluster clock back breaks this, and the scrub would take a new write for a deleted one. Every member
+takes part in each GC round, so it knows a bound on all watermarks. If it stores a record while its
+clock is behind that bound, it durably marks all timestamps up to the bound as *untrusted*. The
+scrub never drops a record with such a timestamp.
 """
 
 from __future__ import annotations
 
 from kvctl_node.causality.causal_context import CausalContext
+from kvctl_node.config import TimingConfig
 from kvctl_node.ports import StorageEngine
 
 _REAPED_THROUGH = "reaped_through"
 _PRUNED_THROUGH = "shortened_through"
 _OBSOLETE_THROUGH = "obsolete_through"
 _PRUNED_LENGTH = "pruned_length"
+_CONSENTED_THROUGH = "reap_consented_through"
+_UNTRUSTED_THROUGH = "untrusted_through"
+
+
+def _read(storage: StorageEngine, name: str) -> int:
+    return int(storage.metadata(name) or b"0")
+
+
+def _advance(storage: StorageEngine, name: str, through_ms: int) -> None:
+    if through_ms > _read(storage, name):
+        storage.set_metadata(name, str(through_ms).encode())
 
 
 def reaped_through_ms(storage: StorageEngine) -> int:
@@ -25,13 +43,21 @@ def reaped_through_ms(storage: StorageEngine) -> int:
     The value is 0 if nothing has been reaped. A node advances the watermark when it reaps, and a
     new replica adopts it from its streaming sources.
     """
-    return int(storage.metadata(_REAPED_THROUGH) or b"0")
+    return _read(storage, _REAPED_THROUGH)
 
 
 def advance_reap_watermark(storage: StorageEngine, through_ms: int) -> None:
     """Record that keys last written up to `through_ms` may be reaped, durably with this turn."""
-    if through_ms > reaped_through_ms(storage):
-        storage.set_metadata(_REAPED_THROUGH, str(through_ms).encode())
+    _advance(storage, _REAPED_THROUGH, through_ms)
+
+
+def record_reap_consent(storage: StorageEngine, through_ms: int) -> None:
+    """Record that other nodes may advance their reap watermarks to `through_ms`.
+
+    The turn is synced, so that a power failure cannot bring back what a tombstone replaced.
+    """
+    _advance(storage, _CONSENTED_THROUGH, through_ms)
+    storage.sync()
 
 
 def pruned_through_ms(storage: StorageEngine) -> int:
@@ -39,7 +65,7 @@ def pruned_through_ms(storage: StorageEngine) -> int:
 
     This includes the estimate of `advance_prune_watermark`.
     """
-    return max(obsolete_through_ms(storage), int(storage.metadata(_PRUNED_THROUGH) or b"0"))
+    return max(obsolete_through_ms(storage), _read(storage, _PRUNED_THROUGH))
 
 
 def obsolete_through_ms(storage: StorageEngine) -> int:
@@ -47,7 +73,7 @@ def obsolete_through_ms(storage: StorageEngine) -> int:
 
     A new replica adopts this watermark from its streaming sources.
     """
-    return int(storage.metadata(_OBSOLETE_THROUGH) or b"0")
+    return _read(storage, _OBSOLETE_THROUGH)
 
 
 def pruned_length(storage: StorageEngine) -> int:
@@ -55,7 +81,7 @@ def pruned_length(storage: StorageEngine) -> int:
 
     Unlike `limits.clock_entries`, this still identifies such clocks after the limit is raised.
     """
-    return int(storage.metadata(_PRUNED_LENGTH) or b"0")
+    return _read(storage, _PRUNED_LENGTH)
 
 
 def advance_obsolete_watermark(storage: StorageEngine, through_ms: int, length: int) -> None:
@@ -65,8 +91,7 @@ def advance_obsolete_watermark(storage: StorageEngine, through_ms: int, length: 
     """
     if length and not 0 < pruned_length(storage) <= length:
         storage.set_metadata(_PRUNED_LENGTH, str(length).encode())
-    if through_ms > obsolete_through_ms(storage):
-        storage.set_metadata(_OBSOLETE_THROUGH, str(through_ms).encode())
+    _advance(storage, _OBSOLETE_THROUGH, through_ms)
 
 
 def advance_prune_watermark(storage: StorageEngine, context: CausalContext) -> None:
@@ -78,6 +103,35 @@ def advance_prune_watermark(storage: StorageEngine, context: CausalContext) -> N
     through_ms = oldest_stamp_ms(context)
     if through_ms > pruned_through_ms(storage):
         storage.set_metadata(_PRUNED_THROUGH, str(through_ms).encode())
+
+
+def untrusted_through_ms(storage: StorageEngine) -> int:
+    """Return the time up to which timestamps cannot be compared with a watermark, or 0."""
+    return _read(storage, _UNTRUSTED_THROUGH)
+
+
+def future_watermark_ms(storage: StorageEngine, now_ms: int, timing: TimingConfig) -> int:
+    """Return the highest watermark of any member if it is later than `now_ms`, or else 0."""
+    exact_ms = max(
+        reaped_through_ms(storage), obsolete_through_ms(storage), _read(storage, _CONSENTED_THROUGH)
+    )
+    estimate_ms = _read(storage, _PRUNED_THROUGH)  # This can be a peer's current time.
+    is_ahead = exact_ms > now_ms or estimate_ms > now_ms + 2 * timing.clock_skew_ms
+    return max(exact_ms, estimate_ms) if is_ahead else 0
+
+
+def distrust_timestamps(storage: StorageEngine, through_ms: int) -> None:
+    """Mark the timestamps up to `through_ms` as untrusted, durably with this turn."""
+    _advance(storage, _UNTRUSTED_THROUGH, through_ms)
+
+
+def check_inherited_watermarks(
+    storage: StorageEngine, last_used_ms: int, timing: TimingConfig
+) -> None:
+    """Distrust a watermark that was in the future when a release before 0.7.0 left the disk."""
+    if storage.metadata(_UNTRUSTED_THROUGH) is None:
+        through_ms = future_watermark_ms(storage, last_used_ms, timing)
+        storage.set_metadata(_UNTRUSTED_THROUGH, str(through_ms).encode())
 
 
 def newest_stamp_ms(context: CausalContext) -> int:

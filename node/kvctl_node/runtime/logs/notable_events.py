@@ -40,6 +40,7 @@ _LEVELS_BY_COMPONENT: Final = {
         "rebuild_finished": INFO,
         "screening_started": INFO,
         "screening_finished": INFO,
+        "scrub_records_kept": WARNING,
         "forgotten_copies_dropped": INFO,
     },
     "topology": {

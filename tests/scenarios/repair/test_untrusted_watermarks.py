@@ -1,0 +1,107 @@
+"""Tests that the stale-disk scrub keeps acknowledged writes after the clocks have jumped."""
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.protocol.client_messages import PutDone
+from kvctl_node.replication.replica import reap_watermark
+from tests.scenarios.repair.helpers import events
+from tests.scenarios.repair.test_old_backups import (
+    await_healthy,
+    backup_disks,
+    delete_and_reap,
+    restore_disks,
+)
+from tests.scenarios.repair.test_tombstone_gc import is_reaped, make_gc_cluster
+from tests.scenarios.responses import values
+
+WEEK_MS = 7 * 24 * 3_600_000
+KEYS = ("plain", "lock/k")
+
+
+@pytest.fixture
+def cluster():
+    return SimulatedCluster(config=replace(make_gc_cluster(3).config, linearizable=("lock/",)))
+
+
+def skew_all(cluster, skew_ms):
+    for host in cluster.hosts.values():
+        host.wall_ahead_ms = skew_ms
+    cluster.run_for(3)
+
+
+def put(cluster, key, value):
+    """Write a key from a client whose clock follows the nodes' clocks."""
+    now_ms = cluster.host_time(cluster.hosts["n1"]).wall_ms
+    request = replace(cluster.put_request(key, value), started_ms=now_ms, deadline_ms=now_ms + 5000)
+    cluster.send("n1", request)
+    assert isinstance(cluster.await_reply(request.id), PutDone)
+
+
+def write_without_n3(cluster, skew_ms=0):
+    cluster.kill("n3")
+    skew_all(cluster, skew_ms)
+    for key in KEYS:
+        put(cluster, key, "acknowledged")
+
+
+def assert_writes_survive_a_scrub(cluster, *, kept):
+    restore_disks(cluster, backup_disks(cluster, "n1", "n2"))
+    cluster.start("n3")
+    await_healthy(cluster)
+    skew_all(cluster, 0)
+    assert [values(cluster.get("n3", key)) for key in KEYS] == [["acknowledged"]] * len(KEYS)
+    assert bool(events(cluster, "scrub_records_kept")) is kept
+
+
+def test_early_reap_of_an_old_key_does_not_cover_later_writes(cluster):
+    cluster.put("n1", "gone", "v", expires_ms=cluster.wall_ms + 600_000)
+    skew_all(cluster, WEEK_MS)
+    assert cluster.run_until(lambda: is_reaped(cluster, "gone"))
+    write_without_n3(cluster)
+    assert_writes_survive_a_scrub(cluster, kept=False)
+
+
+@pytest.mark.parametrize("later_ms", [0, 2 * WEEK_MS], ids=["at once", "after the watermark"])
+def test_reap_in_the_future_does_not_cover_later_writes(cluster, later_ms):
+    skew_all(cluster, WEEK_MS)
+    for value in ("v", None):
+        put(cluster, "gone", value)
+    assert cluster.run_until(lambda: is_reaped(cluster, "gone"), 60)
+    write_without_n3(cluster)
+    skew_all(cluster, later_ms)
+    assert_writes_survive_a_scrub(cluster, kept=True)
+
+
+def test_backdated_writes_are_kept_although_the_witness_saw_no_clock_fault(cluster):
+    put(cluster, "gone", "v")
+    delete_and_reap(cluster, "gone")
+    write_without_n3(cluster, -WEEK_MS)
+    skew_all(cluster, 0)
+    assert_writes_survive_a_scrub(cluster, kept=True)
+
+
+@pytest.mark.parametrize("names", [["n3"], ["n1", "n2", "n3"]])
+def test_future_watermark_from_an_earlier_release_is_not_trusted(cluster, names):
+    write_without_n3(cluster)
+    for name in names:
+        storage = cluster.hosts[name].storage
+        reap_watermark.advance_reap_watermark(storage, cluster.wall_ms + WEEK_MS)
+        reap_watermark.check_inherited_watermarks(storage, cluster.wall_ms, cluster.config.timing)
+        storage.commit()
+    assert_writes_survive_a_scrub(cluster, kept=True)
+
+
+def test_scrub_still_drops_keys_that_were_written_after_the_untrusted_period(cluster):
+    put(cluster, "gone", "v")
+    delete_and_reap(cluster, "gone")
+    skew_all(cluster, -WEEK_MS)
+    put(cluster, "backdated", "v")
+    skew_all(cluster, 0)
+    cluster.put("n1", "k", "v", w=3)
+    images = backup_disks(cluster, "n2")
+    delete_and_reap(cluster, "k")
+    restore_disks(cluster, images)
+    await_healthy(cluster)
+    assert is_reaped(cluster, "k")
