@@ -10,8 +10,8 @@ jobs:
   everything:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
       - run: .ci/run
@@ -23,8 +23,8 @@ jobs:
         python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     runs-on: ${{ matrix.os }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
       - run: pip install '.[dev,web]'
@@ -32,8 +32,8 @@ jobs:
   lowest-dependencies:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
       - run: pip install uv && uv venv
@@ -43,30 +43,41 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-latest, ubuntu-22.04, macos-latest] # 22.04 has Python 3.10
+        os: [ubuntu-latest, macos-latest]
+        old-python: [false]
+        include:
+          - { os: ubuntu-latest, old-python: true }
     runs-on: ${{ matrix.os }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
+      - name: Put a Python that is too old for kvctl first on the PATH
+        if: matrix.old-python
+        uses: actions/setup-python@v6
+        with:
+          python-version: "3.10"
       - uses: ./.github/actions/cluster
         with:
           redis: "true"
       - run: kvctl put greeting hello && test "$(kvctl get greeting)" = hello
       - run: python3 -c 'import os; assert os.environ["REDIS_URL"]'
+      - name: Check that the action left the job's own Python in place
+        if: matrix.old-python
+        run: python3 -c 'import sys; assert sys.version_info[:2] == (3, 10)'
   image:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: docker build -f .github/Dockerfile -t kvctl .
       - run: test "$(docker run --rm --init kvctl sh -c 'kvctl put k v -q >/dev/null && kvctl get k')" = v
   site:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
       - run: pip install -c requirements.lock '.[site]' && .ci/site.py site
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: site
           path: site

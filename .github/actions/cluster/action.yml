@@ -23,7 +23,7 @@ runs:
     - name: Set up a newer Python for kvctl
       id: later
       if: steps.own.outputs.python == ''
-      uses: actions/setup-python@v5
+      uses: actions/setup-python@v6
       with:
         python-version: "3.13"
         update-environment: false

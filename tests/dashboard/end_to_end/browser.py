@@ -26,7 +26,8 @@ import aiohttp
 from tests.dashboard.end_to_end.terminal import Screen
 
 DEADLINE_S = 60.0
-BROWSER_NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
+BROWSER_NAMES = ("google-chrome", "google-chrome-stable", "chromium", "chromium-browser")
+"""Chrome comes first, because Chromium has no usable sandbox on GitHub's Ubuntu runners."""
 BROWSER_VARIABLE = "KVCTL_TEST_BROWSER"
 """The variable that selects the browser. If it is set, a missing browser is an error, not a skip.
 """
