@@ -5,8 +5,8 @@ therefore accurate to 1% at any scale, and ten million samples take as much memo
 The histograms of several clients are added bucket by bucket, which gives the true percentiles of
 all samples; averaging percentiles would not.
 
-The hdrhistogram package does the same, but its `record_value` was measured at 4 µs, against less
-than 1 µs for `record`, and the benchmark client pays that cost on every request.
+The hdrhistogram package does the same, but its `record_value` is slower than `record`, and the
+benchmark client pays that cost on every request.
 """
 
 from __future__ import annotations

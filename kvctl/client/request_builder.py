@@ -79,7 +79,7 @@ from kvctl_node.protocol.client_messages import (
 if TYPE_CHECKING:
     from kvctl_node.causality.backup_restore import BackupObject
 
-# These are plain integers because reading an enum member adds 10% to the cost of a request.
+# These are plain integers because reading an enum member would slow down every request.
 _OVERWRITE, _CONTEXT, _BLIND, _RESTORE, _UPDATE = (int(kind) for kind in PutKind)
 _REPAIR_MODES = {"async": int(RepairMode.ASYNC), "blocking": int(RepairMode.BLOCKING)}
 _SET_OPERATIONS = {SET_ADD: int(UpdateOperation.ADD), SET_REMOVE: int(UpdateOperation.REMOVE)}

@@ -1,7 +1,7 @@
 """A backend that runs a scenario's commands as lab steps instead of on real processes.
 
-Time is simulated, so a demo takes about a tenth of a second. On a terminal, the narration appears
-below the lab, where the user can inspect messages, undo steps and try alternatives.
+Time is simulated, so a demo never waits for a timer. On a terminal, the narration appears below the
+lab, where the user can inspect messages, undo steps and try alternatives.
 """
 
 from __future__ import annotations

@@ -12,9 +12,8 @@ statesets and declares a counter with its `_total` suffix. Its parsers reject th
 they encounter an unknown type. Sources: the OpenMetrics 1.0 specification, and Prometheus's
 "Exposition formats", version 0.0.4.
 
-The prometheus-client package also writes these formats, but importing it would cost 0.19 s of CPU
-time per scrape (measured at twice Python's startup time), and it would replace only the last 60
-lines of this file.
+The prometheus-client package also writes these formats, but importing it would slow down every run
+of `kvctl metrics`, and it would replace only the last 60 lines of this file.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ import sys
 
 def main() -> int:
     """Run the node named on the command line and return the exit code."""
-    # Imported modules are never freed, and scanning them for garbage would cost a fifth of the
+    # Imported modules are never freed, and scanning them for garbage would only add to the
     # import time.
     gc.disable()
     from kvctl_node.server import main as run

@@ -39,7 +39,7 @@ from kvctl.check.shrink import minimize
 from kvctl.check.verdict import Finding
 
 STATES_MAX = 1_000_000
-"""The default limit on configurations across all keys: about 200 MB and 30 seconds."""
+"""The default limit on configurations across all keys, which bounds memory and time."""
 FREE_STATES_PER_OPERATION = 10
 """A key that is decided returns up to this many states per operation to the budget, so that only
 difficult keys exhaust it, and the length of a run does not."""

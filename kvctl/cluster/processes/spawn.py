@@ -39,7 +39,7 @@ from kvctl.processes.discovery import (
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE, ExitRecord, read_exit_record
 
 FORKED_NODES_MIN = 3
-"""The smallest number of nodes to fork. Forking saves about 0.3 s of CPU time per node."""
+"""The smallest number of nodes to fork. Forking saves each node the cost of its imports."""
 _LAUNCHER_MODULE = "kvctl_node.launcher"
 _LAUNCHER_TIMEOUT_S = 120.0
 _PR_SET_CHILD_SUBREAPER, _PR_GET_CHILD_SUBREAPER = 36, 37

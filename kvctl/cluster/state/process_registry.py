@@ -5,11 +5,10 @@ highest generation and actor epoch seen for each node. `doctor --fix` can rebuil
 command lines of running processes (pids and nonces) and from the node directories (generations).
 After a rebuild, a node that is down counts as stopped, and an ephemeral cluster becomes persistent.
 
-The registry uses sqlitedict, but the nodes' storage does not. Per row, the standard library's
-sqlite3 takes 13.9 µs to write in batches of 64 and 4.3 µs to read, against 26.9 µs and 45.8 µs for
-sqlitedict. Speed does not matter for a dozen small documents, so a file-backed dictionary is the
-simplest choice here. Two of its defaults are overridden: pickle executes code from a tampered file,
-and with `synchronous=OFF` a power failure could lose the actor epoch of a wiped node.
+The registry uses sqlitedict, but the nodes' storage uses the faster `sqlite3`. Speed does not
+matter for a dozen small documents, so a file-backed dictionary is the simplest choice here. Two of
+its defaults are overridden: pickle executes code from a tampered file, and with `synchronous=OFF` a
+power failure could lose the actor epoch of a wiped node.
 
 If a commit fails, sqlitedict's worker thread dies and its caller hangs. Each access therefore holds
 a file lock for a few milliseconds to serialize transactions, and the file is checked before

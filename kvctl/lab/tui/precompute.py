@@ -1,8 +1,8 @@
 """Idle-time work that keeps the lab responsive to key presses.
 
 While the user is idle, the lab replays steps on a dozen spare clusters to make undo fast. Python's
-garbage collector would pause for about 100 ms at unpredictable times to traverse them, so they are
-frozen with `gc.freeze` and collected only after a longer idle period.
+garbage collector would pause noticeably at unpredictable times to traverse them, so they are frozen
+with `gc.freeze` and collected only after a longer idle period.
 """
 
 from __future__ import annotations

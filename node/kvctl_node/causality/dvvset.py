@@ -301,7 +301,7 @@ def decode_context(data: bytes) -> CausalContext:
 
 
 _TOMBSTONE_BYTE: Final = msgspec.msgpack.encode(TOMBSTONE)[0]
-"""The encoded tombstone as an integer, which `in` finds eight times faster than `bytes`."""
+"""The encoded tombstone as an integer, which `in` finds faster than `bytes`."""
 
 
 def is_deleted(content: bytes) -> bool:

@@ -81,8 +81,7 @@ class StorageConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Maximum number of memtables waiting to be flushed. At this limit, the node rejects writes."""
     compaction_fanout: int = 8
     """Minimum number of similarly sized SSTables that a compaction merges. A higher value rewrites
-    records less often, but reads check more Bloom filters. With a million keys, a put used 13% less
-    CPU time at 8 than at 4."""
+    records less often, but reads check more Bloom filters."""
     bloom_bits_per_key: int = 24
     """Bloom filter size in bits per key. 24 bits give a false positive rate of at most 0.16%. False
     positives slow down writes, because a new key that might be in an SSTable cannot be batched with

@@ -1,7 +1,7 @@
 """Timer-driven work, which runs as the last step of a turn.
 
 Probes, consensus, anti-entropy, hinted handoff, tombstone GC and request deadlines all have timers,
-as do some runtime components. Polling them all costs a fifth of a small turn. While the node
+as do some runtime components. Polling them all is a large part of a small turn. While the node
 receives only puts and gets, it therefore polls only when a timer is due, and every `INTERVAL_S` to
 pick up the deadlines of new requests.
 

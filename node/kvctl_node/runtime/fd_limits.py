@@ -61,7 +61,7 @@ def check_hard_limit(needed: int, subject: str) -> None:
 
     `subject` names the process in the error message, for example "each of the 5 nodes".
     """
-    import resource  # The import takes 0.3 ms, and short commands do not need it.
+    import resource  # Imported late, because short commands do not need it.
 
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if 0 <= hard < needed:  # RLIM_INFINITY is negative

@@ -49,16 +49,11 @@ that hides older versions of its keys (`compaction`).
 **A stale disk**, such as a restored backup or a commit log that lost its tail, is detected at
 startup (`disk`). The node then rebuilds its data from other replicas.
 
-**Performance**, per 250-byte record on one core: a flush takes 2.6 µs, excluding the key index (8
-µs with one SQLite row per record). A get takes 0.7 µs from the row cache, 9 µs from an SSTable, and
-1 µs for a key that does not exist. With the default settings, a million records need about 80 MB of
-memory in addition to the interpreter's.
-
 **Other modules**: `migrations` upgrades data written by earlier releases, `offline_identity` reads
 a stopped node's identity, and `crash_points` names the steps at which tests kill the process.
 
 **Why `sqlite3` rather than `sqlitedict`**: node data needs one transaction per turn, configurable
-durability and ordered keys. Per row, sqlitedict takes 26.9 µs to write and 45.8 µs to read,
-compared with 13.9 µs and 4.3 µs here, and by default it pickles values and disables synchronous
-writes. kvctl uses sqlitedict only for its own run state, where speed does not matter.
+durability and ordered keys. sqlitedict passes every statement to another thread, which is slower,
+and by default it pickles values and disables synchronous writes. kvctl uses sqlitedict only for its
+own run state, where speed does not matter.
 """

@@ -28,7 +28,7 @@ from kvctl_node.storage.sqlite_database import Database
 
 DELETE_SLICE_BYTES = 256 * 1024
 DELETE_SLICE_ROWS_MAX = 512
-"""A slice takes 0.3 ms (measured), or 0.25 µs per record. Smaller slices cost more per record."""
+"""Slices keep the event loop responsive, but smaller slices cost more per record."""
 _INSERT = "INSERT INTO log (sequence, segment, checksum, batch) VALUES (?, ?, ?, ?)"
 _REPLAY = "SELECT sequence, segment, checksum, batch FROM log WHERE sequence > ? ORDER BY sequence"
 _OLDEST = f"""SELECT sequence, length(batch) FROM log WHERE sequence <= ?

@@ -126,7 +126,7 @@ class Memtable:
         yield sort_keys, payloads
 
     def _sorted_keys(self, partition: int) -> list[bytes]:
-        """Return a token range's keys in order. Sorting newly added keys costs 0.5 µs each."""
+        """Return a token range's keys in order, sorting any that were added since the last call."""
         if self._sorted_count < len(self.entries):
             for other, new_keys in self._group_by_partition(self._sorted_count).items():
                 keys = self._sorted_by_partition.setdefault(other, [])

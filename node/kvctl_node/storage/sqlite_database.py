@@ -7,15 +7,14 @@ SSTables in the manifest. The database has one connection, on the event loop thr
 * No other process can write or checkpoint the database. SQLite up to 3.51.2 can corrupt a database
   when two connections race to reset the write-ahead log (WAL).
 * The WAL index lives in heap memory and no file lock is taken per transaction, which makes a small
-  commit twice as fast (measured: 6 µs instead of 13 µs).
+  commit faster.
 
 The lock is a POSIX lock, which a process loses when it closes *any* descriptor of the file. Nothing
 else in the process may therefore open `data.sqlite` while the lock is held. Without the lock,
 another program that opens the database would consider itself the last user and delete the WAL.
 
 Automatic checkpoints are disabled because they would run during a commit. `maintenance` runs them
-between turns, after a background thread has synced the WAL, which halves the stall (measured for 4
-MiB: 4 ms instead of 8 ms).
+between turns, after a background thread has synced the WAL, which shortens the stall.
 
 `durability = "os"` sets synchronous=NORMAL: a commit is handed to the operating system and survives
 a process crash. `"fsync"` sets FULL: a commit reaches stable storage and survives a power failure.
@@ -119,7 +118,7 @@ class Database:
         self.connection = sqlite3.connect(path, isolation_level=None, timeout=1.0)
         self.execute = self.connection.execute
         self.cursor = self.connection.cursor()
-        """Cursor shared by all commits. Creating a cursor would add 10% to a small commit."""
+        """Cursor shared by all commits. Creating a cursor would slow down a small commit."""
         self.uncheckpointed_bytes = 0
         """Estimated number of bytes written to the WAL since the last checkpoint."""
         self.pending_statements: list[tuple[str, Sequence[bytes | str | int]]] = []

@@ -9,8 +9,8 @@ reader never waits for a buffer. If the disk fills up in the middle of a line, t
 terminates that line, so only one line is corrupt.
 
 The standard library's `RotatingFileHandler` gives neither guarantee for data other than log
-records. Importing it also adds 0.02 s to a node's startup (measured), because it loads the socket,
-queue and pickle modules.
+records. Importing it also slows a node's startup, because it loads the socket, queue and pickle
+modules.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """SSTable blocks: groups of consecutive records that are stored as one SQLite row.
 
-Writing one row per record would cost 2 µs each, and a block of about fifteen records costs little
-more than one row. A get reads one block, so blocks are small enough to fit on one page.
+Most of the cost of an insert is per row, so a block of about fifteen records costs little more than
+one row. A get reads one block, so blocks are small enough to fit on one page.
 
     header   = msgpack [next_sort_key, [sort_key, ...], [end, ...], [checksum, ...]]
     records  = the concatenated payloads (`record_codec`); `end` is the end offset of each

@@ -10,10 +10,8 @@ describe both ideas in "Cache-, Hash- and Space-Efficient Bloom Filters" (2007).
 Other bits of the same hash determine the key's token range (`kvctl_node.ring.partitioner`), so one
 hash serves for routing and for every SSTable's filter.
 
-The cost is an uneven distribution of keys over words. The measured false positive rate is 1.1% at
-12 bits per key (a classic filter: 0.3%, or 1% at 10 bits), 0.4% at 17 bits, and 0.16% at the
-default of 24 bits. An insertion or lookup takes 0.3 µs including the hash (classic: 1.6 and 0.5
-µs).
+The cost is an uneven distribution of keys over words, so false positives are more frequent than in
+a classic filter of the same size. `test_bloom_filter.py` measures their rate at several sizes.
 
 The number of words is a power of two, so a key gets up to twice the configured number of bits.
 

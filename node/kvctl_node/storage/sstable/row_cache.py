@@ -1,8 +1,8 @@
 """The row cache, which holds recent SSTable lookup results, including keys proven absent.
 
 An overwrite reads its key several times within milliseconds: first for the quorum read, then to
-apply the result. Most workloads also have hot keys. A get takes 0.7 µs from the cache, compared
-with 9 µs from an SSTable.
+apply the result. Most workloads also have hot keys. A hit saves a SQLite query and the decoding of
+a block.
 
 Two generations approximate LRU eviction without a linked list. New entries go into the young
 generation. When that reaches half of the budget, it replaces the old generation, whose entries are
