@@ -167,7 +167,9 @@ class ClockGC:
             pruned = replica.prune(partition, key, local)
             deadline_ms = self._runner.now.wall_ms + self._timing.replica_timeout_ms
             message_id = self._outbox.next_id()
-            put = ReplicaPut(message_id, key, pruned.content, b"", deadline_ms, local.digest)
+            put = ReplicaPut(
+                message_id, key, pruned.content, pruned.recent, deadline_ms, local.digest
+            )
             self._outbox.send_to_all(others, put)
 
     # ------------------------------------------------------------ responder

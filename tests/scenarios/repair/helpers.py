@@ -79,10 +79,8 @@ def replicas_agree(cluster, *keys):
     return all(len(set(cluster.primary_records(key).values())) == 1 for key in keys)
 
 
-def version(value, actor="n1#1"):
-    stored, _ = put_version(
-        EMPTY_OBJECT, value, actor=actor, seen=EMPTY_CONTEXT, stamp_ms=1_700_000_000_000
-    )
+def version(value, actor="n1#1", seen=EMPTY_CONTEXT):
+    stored, _ = put_version(EMPTY_OBJECT, value, actor=actor, seen=seen, stamp_ms=1_700_000_000_000)
     return encode_object(stored)
 
 
