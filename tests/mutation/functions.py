@@ -1,0 +1,85 @@
+"""The functions of a module, and the lines that a diff changes."""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+import importlib
+import inspect
+import re
+import subprocess
+import textwrap
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+
+def digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:10]
+
+
+@dataclass(frozen=True)
+class Function:
+    """A top-level function or a method, without its decorators."""
+
+    path: Path
+    """The module's path, relative to the repository."""
+    class_name: str
+    name: str
+    lines: range
+    source: str
+
+    @cached_property
+    def id(self) -> str:
+        """An identifier that changes with the function's source, but not with its position."""
+        return digest(f"{self.path} {self.class_name} {self.source}")
+
+    def replace(self, source: str) -> None:
+        """Give the function a new body in this process, for every existing reference to it."""
+        module_name = ".".join(self.path.with_suffix("").parts).removeprefix("node.")
+        module = importlib.import_module(module_name.removesuffix(".__init__"))
+        owner = getattr(module, self.class_name) if self.class_name else module
+        member = vars(owner)[self.name]
+        accessors = (getattr(member, name, None) for name in ("fset", "fget", "func"))
+        live = next(
+            function
+            for function in map(inspect.unwrap, (*accessors, member))
+            if inspect.isfunction(function) and function.__code__.co_firstlineno <= self.lines.start
+        )
+        namespace = dict(vars(module))
+        # The class provides the cell that `super()` needs.
+        exec("class Mutated:\n" + textwrap.indent(source, "    "), namespace)
+        mutated = inspect.unwrap(vars(namespace["Mutated"])[self.name])
+        for attribute in ("__code__", "__defaults__", "__kwdefaults__"):
+            setattr(live, attribute, getattr(mutated, attribute))
+
+
+def _is_overload(node: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
+    return "overload" in map(ast.unparse, node.decorator_list)
+
+
+def read_functions(path: Path) -> Iterator[Function]:
+    text = path.read_text(encoding="utf-8")
+    lines = text.splitlines(keepends=True)
+    for top in ast.parse(text).body:
+        class_name, nodes = (top.name, top.body) if isinstance(top, ast.ClassDef) else ("", [top])
+        for node in nodes:
+            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and not _is_overload(node):
+                indent = " " * node.col_offset
+                span = range(node.lineno, node.end_lineno + 1)
+                source = "".join(lines[number - 1].removeprefix(indent) for number in span)
+                yield Function(path, class_name, node.name, span, source)
+
+
+def changed_lines(commit: str, paths: list[Path]) -> dict[Path, set[int]]:
+    """Return the lines of tracked modules under `paths` that have changed since `commit`."""
+    options = ["--unified=0", "--no-prefix", "--no-color", "--no-ext-diff", "--diff-filter=d"]
+    diff = subprocess.check_output(["git", "diff", *options, commit, "--", *paths], text=True)
+    changed: dict[Path, set[int]] = {}
+    for line in diff.splitlines():
+        if line.startswith("+++ "):
+            lines = changed.setdefault(Path(line[4:]), set())
+        elif hunk := re.match(r"@@ \S+ \+(\d+)(?:,(\d+))? @@", line):
+            lines.update(range(int(hunk[1]), int(hunk[1]) + int(hunk[2] or 1)))
+    return {path: lines for path, lines in changed.items() if path.suffix == ".py"}
