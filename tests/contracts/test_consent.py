@@ -231,6 +231,10 @@ def request(reply, build, keys):
     return Round(cluster, reply, ["n3"], succeeds, is_batch=len(keys) > 1)
 
 
+def new_puts(cluster, *keys):
+    return puts(cluster, *(f"{key}{cluster.wall_ms}" for key in keys))
+
+
 def blocking_read_repair():
     cluster = make_cluster()
 
@@ -269,9 +273,9 @@ ROUNDS = {
     "key: read": partial(key_vote, paxos.KeyState),
     "key: prepare": partial(key_vote, paxos.KeyPromise),
     "key: accept": partial(key_vote, paxos.KeyAccepted),
-    "put": partial(request, peer.ReplicaPutAck, puts, "k"),
+    "put": partial(request, peer.ReplicaPutAck, new_puts, "k"),
     "get": partial(request, peer.ReplicaSame, gets, "k"),
-    "batched put": partial(request, peer.ReplicaPutAck, puts, "abcd"),
+    "batched put": partial(request, peer.ReplicaPutAck, new_puts, "abcd"),
     "batched get": partial(request, peer.ReplicaSame, gets, "abcd"),
     "blocking read repair": blocking_read_repair,
     "scan": scan,

@@ -247,7 +247,8 @@ def test_whole_record_reaches_the_coordinator_of_a_scan(conflicts_only: bool) ->
     cluster, record = transfer.cluster, full_record()
     pages = watch(cluster, peer.ReplicaScanReply)
     cluster.scan("n2", conflicts_only=conflicts_only)
-    assert (*position_of(cluster, "k"), record.content, record.recent) in pages[0][2].entries
+    entry = peer.ScanEntry(*position_of(cluster, "k"), record.content, record.recent)
+    assert entry in pages[0][2].entries
 
 
 @pytest.mark.parametrize("keys", ["k", "akbc"], ids=["single", "batched"])

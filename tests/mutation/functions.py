@@ -48,7 +48,8 @@ class Function:
             if inspect.isfunction(function) and function.__code__.co_firstlineno <= self.lines.start
         )
         namespace = dict(vars(module))
-        # The class provides the cell that `super()` needs.
+        if live.__code__.co_freevars:  # The new code must keep the cell that `super()` uses.
+            source += "\n    __class__"
         exec("class Mutated:\n" + textwrap.indent(source, "    "), namespace)
         mutated = inspect.unwrap(vars(namespace["Mutated"])[self.name])
         for attribute in ("__code__", "__defaults__", "__kwdefaults__"):
