@@ -24,7 +24,7 @@ from typing import Protocol
 
 from kvctl_node.ports import Position, Record, ScanPage, StoredEntry
 from kvctl_node.storage.sstable.block import decode_sort_key, encode_sort_key
-from kvctl_node.storage.sstable.record_codec import decode_payload
+from kvctl_node.storage.sstable.record_codec import LazyRecord, decode_payload
 
 EXAMINED_MIN = 1024
 
@@ -35,7 +35,9 @@ class ScanSource(Protocol):
     def may_contain_prefix(self, partition: int, prefix: bytes) -> bool:
         """Return False if the token range definitely has no key that starts with `prefix`."""
 
-    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, Record | bytes | None]]:
+    def scan(
+        self, start: bytes, stop: bytes
+    ) -> Iterator[tuple[bytes, Record | LazyRecord | bytes | None]]:
         """Yield (sort key, record or encoded payload) for the keys in [start, stop), in order."""
 
 
@@ -71,7 +73,14 @@ def scan_page(
             if len(entries) >= limit or examined > examined_max:
                 return ScanPage(entries, decode_sort_key(sort_key))
             previous = sort_key
-            record = decode_payload(value) if isinstance(value, bytes) else value
+            if isinstance(value, bytes):
+                record = decode_payload(value)
+            elif not callable(value):
+                record = value
+            elif entries and content_bytes >= bytes_max:
+                return ScanPage(entries, decode_sort_key(sort_key))
+            else:
+                record = value()
             if record is None:
                 continue
             content_bytes += len(record.content)

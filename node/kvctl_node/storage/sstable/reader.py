@@ -22,6 +22,7 @@ import os
 import sqlite3
 from bisect import bisect_left
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
@@ -38,13 +39,21 @@ from kvctl_node.storage.sstable.block import (
 )
 from kvctl_node.storage.sstable.bloom_filter import BloomFilter
 from kvctl_node.storage.sstable.key_index import find_by_prefix
-from kvctl_node.storage.sstable.record_codec import ABSENT, Absent, decode_payload
+from kvctl_node.storage.sstable.record_codec import ABSENT, Absent, LazyRecord, decode_payload
 
 PAGE_CACHE_KIB = 256
 COLUMNS = "first, checksum, header, records"
+LARGE_BLOCK_BYTES = 32 * 1024
+"""The records of a larger block are read on demand, and are not cached.
+
+A scan needs the next key of every SSTable, but the records of only a few.
+"""
+_FROM_BLOCK = "FROM blocks WHERE first <= ? ORDER BY first DESC LIMIT 1"
 _SELECT_BLOCK = (
-    "SELECT checksum, header, records FROM blocks WHERE first <= ? ORDER BY first DESC LIMIT 1"
+    f"SELECT checksum, header, CASE WHEN length(records) > {LARGE_BLOCK_BYTES} THEN x'' "
+    f"ELSE records END {_FROM_BLOCK}"
 )
+_SELECT_RECORDS = f"SELECT records {_FROM_BLOCK}"
 
 RECORD_CORRUPT = "record checksum mismatch"
 
@@ -160,13 +169,23 @@ class SSTable:
         index = bisect_left(sort_keys, sort_key)
         if index == len(sort_keys) or sort_keys[index] != sort_key:
             return ABSENT
-        payloads = block.payloads(index, index + 1)
+        return self._read_record(block, index)
+
+    def _read_record(self, block: Block, index: int) -> Record | None:
+        """Return a verified record of a block, or None for a removal marker."""
+        try:
+            if not block.records and self._connection is not None:
+                rows = self._connection.execute(_SELECT_RECORDS, (block.header.sort_keys[index],))
+                block = Block(block.header, rows.fetchone()[0])
+            payloads = block.payloads(index, index + 1)
+        except CORRUPTION_ERRORS as error:
+            self._raise_corrupt(str(error), error)
         if payloads is None:
             self._raise_corrupt(RECORD_CORRUPT)
         return decode_payload(payloads[0])
 
-    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield (sort key, payload) for the keys in [start, stop), in order.
+    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes | LazyRecord]]:
+        """Yield (sort key, payload or lazy record) for the keys in [start, stop), in order.
 
         Raises `CorruptRecordError` instead of skipping unreadable records.
         """
@@ -175,10 +194,14 @@ class SSTable:
             block = self._block_at(sort_key)
             sort_keys = block.header.sort_keys
             begin, end = bisect_left(sort_keys, sort_key), bisect_left(sort_keys, stop)
-            payloads = block.payloads(begin, end)
-            if payloads is None:
-                self._raise_corrupt(RECORD_CORRUPT)
-            yield from zip(sort_keys[begin:end], payloads, strict=True)
+            if block.records:
+                payloads = block.payloads(begin, end)
+                if payloads is None:
+                    self._raise_corrupt(RECORD_CORRUPT)
+                yield from zip(sort_keys[begin:end], payloads, strict=True)
+            else:
+                for index in range(begin, end):
+                    yield sort_keys[index], partial(self._read_record, block, index)
             if end < len(sort_keys) or not block.header.next_sort_key:
                 return
             sort_key = block.header.next_sort_key
@@ -210,7 +233,7 @@ class SSTable:
         )
 
     def _block_at(self, sort_key: bytes) -> Block:
-        """Return the verified block whose key range covers `sort_key`."""
+        """Return the verified block that covers `sort_key`, without its records if it is large."""
         cached = self._cached_block
         if (
             cached is not None

@@ -10,6 +10,7 @@ has no checksums and would return flipped bits, so both containers of payloads c
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from enum import Enum
 from typing import Final
 
@@ -27,6 +28,9 @@ class Absent(Enum):
 
 ABSENT: Final = Absent.ABSENT
 """Lookup result meaning "no entry here; try the next older source". None means "dropped"."""
+
+LazyRecord = Callable[[], Record | None]
+"""A function that reads a large record from disk. Raises `CorruptRecordError`."""
 
 _PAYLOAD_DECODER: msgspec.msgpack.Decoder[Record | None] = msgspec.msgpack.Decoder(Record | None)
 

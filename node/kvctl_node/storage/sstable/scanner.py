@@ -30,6 +30,7 @@ from kvctl_node.storage.sstable.block import (
 from kvctl_node.storage.sstable.reader import COLUMNS, CORRUPTION_ERRORS, SSTable
 
 READ_AHEAD_ROWS = BATCH_ROWS // 4
+READ_AHEAD_BYTES = 64 * 1024
 _SELECT_ROW = f"SELECT {COLUMNS} FROM blocks WHERE rowid = ?"
 
 
@@ -49,8 +50,11 @@ class TableScanner:
         """(first, last) sort key of each hole, inclusive, in ascending order."""
 
     def read_ahead(self) -> bool:
-        """Buffer `READ_AHEAD_ROWS` entries, or all that remain. Return False if there are none."""
-        while len(self.sort_keys) < READ_AHEAD_ROWS:
+        """Buffer entries until either read-ahead limit is reached. Return False if none remain."""
+        while (
+            len(self.sort_keys) < READ_AHEAD_ROWS
+            and sum(map(len, self._payloads)) < READ_AHEAD_BYTES
+        ):
             batch = next(self._batches, None)
             if batch is None:
                 break
