@@ -118,6 +118,7 @@ class ScanCoordinator(RequestCoordinator):
             self.deadline_ms,
             request.conflicts_only,
             self._is_reading_strays,
+            request.keys_only,
         )
         for node in nodes:
             if node != here.name:

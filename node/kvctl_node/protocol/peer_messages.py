@@ -208,6 +208,8 @@ class ReplicaScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=70
     """Whether the receiver may omit keys without siblings, if that is cheaper."""
     strays_only: bool = False
     """Whether the receiver may omit the ranges that it owns."""
+    keys_only: bool = False
+    """Whether the receiver may replace values with b"". Nodes up to release 0.6.0 never do."""
 
 
 class ScanEntry(msgspec.Struct, array_like=True, frozen=True, gc=False):

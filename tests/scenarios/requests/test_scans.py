@@ -10,6 +10,7 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientScan, Failed, PutKind, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaScanReply
 from tests.scenarios.membership.rebalance_schedules import KEY, RangeMove
+from tests.scenarios.repair.helpers import store, version
 from tests.scenarios.responses import failure_kind
 
 LIVE = [b"a", b"b", b"c"]
@@ -139,3 +140,29 @@ def test_keys_only_page_has_the_expiry_only_on_request(cluster):
         page = cluster.scan("n2", keys_only=True, with_expiry=with_expiry)
         [version] = decode_object(page.entries[0][1]).siblings
         assert (version.value, version.expires_ms) == (b"", expected)
+
+
+def test_keys_only_scan_merges_the_replicas_without_moving_values(cluster):
+    large = "x" * 2000
+    for key in ("live", "deleted", "conflict"):
+        cluster.put("n1", key, large, w=3)
+    store(cluster, "n3", "conflict", version(large.encode(), actor="n3#1"))
+    store(cluster, "n3", "rare", version(large.encode(), actor="n3#1"))
+    cluster.tap = lambda _, receiver, __: receiver != "n2"
+    cluster.put("n1", "deleted", None)
+    cluster.put("n1", "conflict", None, kind=PutKind.BLIND)
+    messages = []
+    cluster.tap = lambda _, __, message: messages.append(message) or True
+    found = scan_all(cluster, "n2", keys_only=True)
+    assert found == {b"live": [b""], b"rare": [b""], b"conflict": [b"", None, b""]}
+    pages = [message for message in messages if isinstance(message, ReplicaScanReply)]
+    assert pages and large not in repr(pages)
+
+
+def test_keys_only_scan_continues_after_a_page_of_large_clocks(cluster, monkeypatch):
+    monkeypatch.setattr("kvctl_node.replication.replica.range_scan.PAGE_BYTES_MAX", 50)
+    keys = [f"k{number}" for number in range(10)]
+    for key in keys:
+        cluster.put("n1", key, "v", w=3)
+    assert len(cluster.scan("n1", keys_only=True).entries) <= 2
+    assert sorted(scan_all(cluster, "n1", keys_only=True)) == [key.encode() for key in keys]
