@@ -308,6 +308,9 @@ class BuiltinEngine(Engine):
     def heal(self, fault_id: str = "") -> Healed:
         return self._network().heal(fault_id)
 
+    def finish_healing(self, *, timeout_s: float) -> None:
+        self._network().finish_healing(timeout_s=timeout_s)
+
     # ------------------------------------------------------------------ replication
 
     def _replicas(self) -> Replicas:

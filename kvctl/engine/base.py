@@ -262,6 +262,12 @@ class Engine(ABC):
         """Remove one fault, or all faults by default."""
         raise self._missing(Capability.NETWORK_FAULTS)
 
+    def finish_healing(self, *, timeout_s: float) -> None:  # noqa: B027 - most faults end at once
+        """Wait until the healed faults no longer affect new requests.
+
+        Every fault must have been healed, and every node must be ready. Raises `WaitTimeoutError`.
+        """
+
     # ------------------------------------------------------------------ replication
 
     def hints(self, *, timeout_s: float | None = None) -> HintsDocument | HintFilesDocument:

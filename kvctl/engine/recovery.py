@@ -8,11 +8,12 @@ from kvctl.engine.up_options import UpOptions
 
 
 def recover(engine: Engine, *, timeout_s: float) -> UpReport:
-    """Heal every fault, start or resume every node, and wait until they reach each other.
+    """Heal every fault, start or resume every node, and wait until the cluster is healthy.
 
     Raises `ClusterNotFoundError` instead of creating the cluster.
     """
     engine.heal()
     report = engine.up(UpOptions())
     engine.wait("ready", timeout_s=timeout_s)
+    engine.finish_healing(timeout_s=timeout_s)
     return report

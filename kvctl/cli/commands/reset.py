@@ -15,8 +15,8 @@ from kvctl.schemas.faults import ResetDocument
 def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = False) -> None:
     """Heal all faults and start all nodes; --purge erases the data.
 
-    Returns once the nodes are ready and can reach each other. Members, settings and gateway ports
-    stay as they are.
+    Returns once the nodes are ready, can reach each other and use the correct time. Members,
+    settings and gateway ports stay as they are.
 
     With --purge, keys, tombstones, revisions, hints and node logs are erased, and requests that a
     fault was delaying are discarded. On Cassandra, every table is truncated.

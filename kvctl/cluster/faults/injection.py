@@ -22,6 +22,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from kvctl.cluster.faults.clock_recovery import wait_for_clocks
 from kvctl.cluster.faults.gateway_faults import GatewayFaults
 from kvctl.cluster.monitoring.admin_client import (
     RESPONSE_TIMEOUT_S,
@@ -36,10 +37,11 @@ from kvctl.engine.caller import Caller
 from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import nodes_by_dc
-from kvctl.errors import ClusterNotFoundError, HomeError
+from kvctl.errors import ClusterNotFoundError, HomeError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory, make_private_directory, write_private_file
 from kvctl.processes.discovery import running_nodes
 from kvctl_node.config import ClusterConfig
+from kvctl_node.config.data_centers import majority
 from kvctl_node.config.node_layout import FAULTS_FILE, NODES_FOLDER
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.admin_messages import (
@@ -50,6 +52,7 @@ from kvctl_node.protocol.admin_messages import (
     LiftRequest,
     NoArguments,
 )
+from kvctl_node.protocol.host_fault import MACHINE_FAULT, MachineFault
 from kvctl_node.protocol.link_fault import (
     CLIENT,
     LinkFault,
@@ -61,6 +64,8 @@ from kvctl_node.protocol.link_fault import (
 )
 from kvctl_node.runtime.faults.shared_counts import SharedCounts
 from kvctl_node.storage.disk import durable_file
+
+_CLOCK_TIMEOUT_S = 10.0
 
 
 class Network:
@@ -153,11 +158,34 @@ class Network:
         with self._lock() as config:
             if fault_id:
                 self._check_known(config, fault_id)
-            return self._heal(config, str(fault_id))  # convert an `Injected` to a plain ID
+            healed = self._heal(config, str(fault_id))  # convert an `Injected` to a plain ID
+        self._wait_if_clock_healed(config, healed)
+        return healed
 
     def _heal_if_active(self, fault_id: str) -> None:
-        with suppress(ClusterNotFoundError), self._lock() as config:
-            self._heal(config, fault_id)
+        with suppress(ClusterNotFoundError):
+            with self._lock() as config:
+                healed = self._heal(config, fault_id)
+            self._wait_if_clock_healed(config, healed)
+
+    def _wait_if_clock_healed(self, config: ClusterConfig, healed: Healed) -> None:
+        """Wait for the cluster time, unless another fault or an outage may keep it wrong."""
+        if not any(fault.skew_ms for fault in healed) or self.persisted_faults():
+            return
+        running = running_nodes(locate_processes(self._directory, self._run, config.names))
+        if len(running) >= majority(len(config.names)):
+            try:
+                with AdminClient(self._directory, config) as nodes:
+                    wait_for_clocks(nodes, running, timeout_s=_CLOCK_TIMEOUT_S)
+            except WaitTimeoutError as error:  # The fault itself has been healed.
+                self._caller.warn(error.message)
+
+    def finish_healing(self, *, timeout_s: float) -> None:
+        """Implement `Engine.finish_healing`."""
+        with AdminClient(self._directory, self._directory.load()) as nodes:
+            nodes.broadcast(FAULTS)  # A node that was paused now rereads its fault file.
+            nodes.query_all(MACHINE_FAULT, MachineFault())
+            wait_for_clocks(nodes, nodes.names, timeout_s=timeout_s)
 
     @contextmanager
     def _lock(self) -> Iterator[ClusterConfig]:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import time
+
 import pytest
 
 from kvctl.api import Cluster
+from kvctl.processes.polling import poll
 from kvctl_node.protocol.host_fault import MACHINE_FAULT, MachineFault
 
 pytestmark = pytest.mark.slow
@@ -54,6 +57,26 @@ def test_reset_ends_every_fault(cluster):
     cluster.reset()
     assert cluster.status().healthy and not cluster.faults()
     assert len(cluster.client().put("k", "v", w=3, mode="strict", via="n1").acked) == 3
+
+
+@pytest.mark.parametrize(("skew", "is_reset"), [("7d", True), ("-7d", False)])
+def test_a_ttl_is_correct_as_soon_as_a_clock_fault_has_been_undone(cluster, skew, is_reset):
+    client = cluster.client()
+    cluster.clock("n1", "n2", "n3", skew=skew)
+    with cluster.admin_client() as nodes:
+        for _ in poll(30, every_s=0.02):
+            snapshots = nodes.connections.query_status(nodes.names, timeout_s=5)
+            if not any(node.clock_correction_ms for node in snapshots.values()):
+                break
+    client.put("k", "makes the client follow the wrong time")
+    if is_reset:
+        cluster.pause("n1", "n2")
+        cluster.reset(purge=False)
+    else:
+        cluster.heal()
+    client.put("lease", "v", ttl_s=600)
+    [version] = client.get("lease").siblings
+    assert version.expires_ms / 1000 == pytest.approx(time.time(), abs=3600)
 
 
 def test_a_node_restarts_without_a_rebuild_after_a_reset(cluster):
