@@ -42,13 +42,21 @@ from kvctl.client.request_loop import RequestLoop
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.client_messages import GetDone
 
 if TYPE_CHECKING:
     from kvctl_node.causality.backup_restore import BackupObject
 
 IN_FLIGHT_MAX = 65_536
+WINDOW_BYTES = 8 * 1024 * 1024
+"""A batch is full once this many bytes of keys and values are outstanding.
+
+More would only queue up in the nodes' memory until the requests time out.
+"""
 IN_FLIGHT_BYTES_MAX = 64 * 1024 * 1024
-"""Limit on the keys and values outstanding in one batch. Large values reduce the batch's depth."""
+"""The limit that also applies to callbacks, which cannot wait for the window."""
+FIRST_READS_MAX = 16
+"""The depth of `get_all` until a response shows how large the values are."""
 IN_FLIGHT_DEFAULT = 256
 IN_FLIGHT_PER_NODE = 20
 _RESTORED = "restored"
@@ -76,7 +84,7 @@ class Batch(ReadWriteBatch):
             batch.get_all(keys, on_done=report)
 
     `put`, `get` and the other single-key methods take the same options as in `Client`. Submitting a
-    request blocks while the batch is full, which means that `in_flight` requests or 64 MiB of keys
+    request blocks while the batch is full, which means that `in_flight` requests or 8 MiB of keys
     and values are outstanding. Requests make progress only while a call on the batch or its client
     is blocking. A request's timeout and TTL start when it gets a slot. Use a batch only from its
     client's thread.
@@ -115,6 +123,7 @@ class Batch(ReadWriteBatch):
         """Number of requests that have been submitted and have not completed."""
         self._outstanding_bytes = 0
         self._in_flight = in_flight
+        self._reads_max = FIRST_READS_MAX
         self._loop = loop
         self._builder = builder
         self._on_done = on_done
@@ -381,7 +390,8 @@ class Batch(ReadWriteBatch):
     ) -> None:
         """Submit a `get` for each key, with the same options and less overhead.
 
-        To get the results, use `on_done` or `completed`.
+        Fewer reads are kept in flight if the values are large. To get the results, use `on_done` or
+        `completed`.
 
         Args:
             keys: An iterable that is consumed lazily, so the keys before an invalid one are
@@ -392,13 +402,31 @@ class Batch(ReadWriteBatch):
         get, encoded = self._builder.get, self._builder.encode_get(options)
         if not isinstance(keys, Iterable):
             raise wrong_type_error(keys, "`keys` must be an iterable of keys")
+        sample: Pending | None = None
         for key in keys:
-            self._submit(get(key, encoded), on_done)
+            if sample is not None and (sample.done or self.outstanding >= self._reads_max):
+                sample = self._pace_reads(sample)
+            pending = self._submit(get(key, encoded), on_done)
+            if sample is None:
+                sample = pending
+
+    def _pace_reads(self, sample: Pending) -> Pending | None:
+        """Wait until one more response as large as the last sample fits in the window.
+
+        Return `sample` if it is still outstanding.
+        """
+        while True:
+            if sample.done:
+                size = len(sample.reply.content) if isinstance(sample.reply, GetDone) else 0
+                self._reads_max = 1 + WINDOW_BYTES // max(1, size)
+            if self.outstanding < self._reads_max or self._loop.is_in_turn:
+                return None if sample.done else sample
+            self._loop.turn()
 
     @property
     def room(self) -> int:
-        """Number of free slots. Submitting a large value can still block on the size limit."""
-        return self._in_flight - self.outstanding
+        """Number of free slots, or 0 if the batch has reached its size limit."""
+        return self._in_flight - self.outstanding if self._outstanding_bytes < WINDOW_BYTES else 0
 
     def check(
         self, key: str | bytes, value: str | bytes | None, *, context: str | None = None
@@ -498,6 +526,7 @@ class Batch(ReadWriteBatch):
         size = pending.content_bytes
         if (
             not 0 < self.outstanding < self._in_flight
+            or self._outstanding_bytes >= WINDOW_BYTES
             or self._outstanding_bytes + size > IN_FLIGHT_BYTES_MAX
         ):
             self._apply_backpressure(size)
@@ -524,8 +553,10 @@ class Batch(ReadWriteBatch):
         """
         if not self.outstanding:
             self._loop.catch_up()
-        while self.outstanding >= self._in_flight or (
-            self.outstanding and self._outstanding_bytes + size > IN_FLIGHT_BYTES_MAX
+        while (
+            self.outstanding >= self._in_flight
+            or (self.outstanding and self._outstanding_bytes + size > IN_FLIGHT_BYTES_MAX)
+            or (self._outstanding_bytes >= WINDOW_BYTES and not self._loop.is_in_turn)
         ):
             self._loop.turn()
 

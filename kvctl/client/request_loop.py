@@ -169,6 +169,11 @@ class RequestLoop:
         finally:
             self._running_thread = 0
 
+    @property
+    def is_in_turn(self) -> bool:
+        """Whether a turn is running, in which case the caller is a callback and cannot wait."""
+        return bool(self._running_thread)
+
     def wake_on(self, descriptor: int) -> None:
         """Make a turn also stop waiting when `descriptor` is readable. Idempotent."""
         self._transport.wake_on(descriptor)

@@ -272,7 +272,8 @@ class Restorer(Loader):
             self.load(client, self._prefetch(read_lines(cast("IO[bytes]", records))), on_line)
         if not replace or self.rejected or self.indeterminate:
             return 0
-        extra = (result for result in client.scan() if _digest(result.key) not in self._keys)
+        keys = client.scan(keys_only=True)
+        extra = (result for result in keys if _digest(result.key) not in self._keys)
         return delete_scanned(client, extra)
 
     def _prefetch(self, lines: Iterable[Fragment]) -> Iterator[InputEntry]:

@@ -54,6 +54,8 @@ from kvctl_node.replication.handoff.hint_queue import DC_PREFIX, HintDeliveryQue
 from kvctl_node.replication.handoff.hint_targets import HintTargets
 from kvctl_node.topology.active_ring import ActiveRing
 
+BATCH_BYTES = 4 * 1024 * 1024
+"""The size of the records at which a batch of hints ends, even if the window allows more."""
 REMOTE_WINDOW_FACTOR = 8
 """The window multiplier for a remote data center, whose latency may be 100 ms."""
 RECONNECT_GRACE_S = 2.0
@@ -317,13 +319,17 @@ class HintedHandoff:
         record is readable again, replaced or discarded.
         """
         page = self._storage.hints.page(target, queue.cursor, self._window(target))
-        queue.cursor = page[-1].number if page else 0
+        queue.cursor = size_bytes = 0
         for entry in page:
+            if size_bytes >= BATCH_BYTES:
+                return
+            queue.cursor = entry.number
             try:
                 record = self._storage.get(entry.partition, entry.key)
             except CorruptRecordError:
                 queue.has_unreadable = True
                 continue
+            size_bytes += len(record.content) if record else 0
             if record is None or (hint := _find_hint(entry, record)) is None:
                 self._restore_hint(target, entry, record, now)
             elif (

@@ -28,7 +28,7 @@ from kvctl_node.runtime.transport.poller import SocketPoll
 
 FRAMES_PER_TURN_MAX = 512
 """Per-socket limit that bounds the duration of a turn, and therefore response latency."""
-BYTES_PER_TURN_MAX = 32 * 1024 * 1024
+BYTES_PER_TURN_MAX = 4 * 1024 * 1024
 """Per-socket limit that bounds a turn's memory use when frames are large."""
 
 # These are plain integers because combining enum flags costs as much as receiving a frame.
