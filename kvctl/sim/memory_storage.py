@@ -5,7 +5,7 @@ is discarded. Faults can be injected: `full` rejects writes, `fail_next_commit` 
 commit raise without applying anything, `corrupt()` makes a record unreadable until it is rewritten,
 and `fail_reads()` makes intact records unreadable for a while. `image()` captures the committed
 state so that it can be restored like a backup. `observers`, such as the simulation's checkers, see
-every change.
+every change. A commit survives a power failure too, unless `unsynced` is set to a list.
 
 `tests/contracts` runs the same tests against this engine and SQLite.
 """
@@ -140,6 +140,9 @@ class MemoryStorageEngine:
         self.full = False
         self.fail_next_commit = False
         self.observers: list[DiskObserver] = []
+        self.unsynced: list[DiskImage] | None = None
+        """The state before each commit since the last sync, to which a power failure can revert."""
+        self._must_sync = False
 
     def get(self, partition: int, key: bytes) -> Record | None:
         position = Position(partition, key)
@@ -209,7 +212,7 @@ class MemoryStorageEngine:
         (self.conflicted.add if conflicted else self.conflicted.discard)(key)
 
     def sync(self) -> None:
-        """Do nothing, because memory has no buffers to flush."""
+        self._must_sync = True
 
     @property
     def _unreadable(self) -> set[Position]:
@@ -239,8 +242,18 @@ class MemoryStorageEngine:
         Raise `StorageFullError` if `fail_next_commit` is set. Later commits then raise
         `StorageError` until `crash()` is called.
         """
-        if not self._pending and not self._pending_metadata and not self.hints.pending:
-            return
+        if self._pending or self._pending_metadata or self.hints.pending:
+            self._commit_pending()
+        if self._must_sync:
+            self._must_sync = False
+            self.write_back()
+
+    def write_back(self) -> None:
+        """Make all commits so far survive a power failure."""
+        if self.unsynced:
+            self.unsynced.clear()
+
+    def _commit_pending(self) -> None:
         if self._failed:
             raise StorageError("the storage engine cannot accept writes after a failed commit")
         if self.fail_next_commit:
@@ -249,6 +262,8 @@ class MemoryStorageEngine:
             raise StorageFullError("commit failed: the disk is full")
         for observer in self.observers:
             observer.on_commit(self._pending)
+        if self.unsynced is not None:
+            self.unsynced.append(self.image())
         for position, record in self._pending.items():
             self._corrupt.discard(position)
             self._recoverable.discard(position)
@@ -284,7 +299,7 @@ class MemoryStorageEngine:
         self._pending_metadata.clear()
         self.hints.pending.clear()
         self.conflicted = set(self._committed_conflicts)
-        self._failed = self.fail_next_commit = False
+        self._failed = self._must_sync = self.fail_next_commit = False
         for observer in self.observers:
             observer.on_crash()
 
@@ -320,6 +335,7 @@ class MemoryStorageEngine:
         self._corrupt, self._recoverable = set(image.corrupt), set()
         self._order = sorted(image.records)
         self.hints.committed = dict(image.hints)
+        self.write_back()
 
     def is_corrupt(self, position: Position) -> bool:
         """Return True if reading the committed record would raise `CorruptRecordError`."""

@@ -22,6 +22,7 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     StoredObject,
+    ValueType,
     encode_object,
     merge_objects,
     put_version,
@@ -166,9 +167,24 @@ SIBLING = ("n1", 1, b"v")
         ([{"n1": 9}, [["n1", number, b"v"] for number in range(1, 6)]], "5 siblings"),
         ([{"n1": 1}, [["n1", 1, b"v" * 101]]], "100 bytes"),
         ([{f"n{number}": 1 for number in range(CLOCK_MAX + 1)}, [SIBLING]], "1025 entries"),
+        ([{"n1": 1}, [SIBLING], [5]], "requires an expiring put"),
+        ([{"n1": 1}, [SIBLING], [5, 5]], "2 expiry times"),
+        ([{"n1": 1}, [SIBLING], [], [1]], "not an integer"),
     ],
 )
 def test_invalid_backup_object_is_rejected(content: Any, reason: str) -> None:
     encoded = msgspec.msgpack.encode(content) if isinstance(content, list) else content
     with pytest.raises(InvalidRequestError, match=reason):
         restore_object(encoded, EMPTY_CONTEXT, request=(7, 1), stamp_ms=9, limits=LIMITS)
+
+
+def test_backup_at_every_limit_is_restored_in_canonical_form(monkeypatch) -> None:
+    monkeypatch.setattr("kvctl_node.causality.backup_restore.TYPED_SIBLINGS_MAX", 2)
+    values = [b"element", b"other", None, *[b"v" * 100] * 98]
+    backup = BackupObject(
+        {f"n{number}": 200 for number in range(CLOCK_MAX)},
+        tuple(("n1", 200 - index, value) for index, value in enumerate(values)),
+        types=(ValueType.SET,) * 2 + (ValueType.VALUE,) * 99,
+    )
+    restored = restore_backup(backup)
+    assert [(s.value, s.basis) for s in restored.siblings] == [(v, 0) for v in reversed(values)]

@@ -1,0 +1,149 @@
+"""The conditions under which one node confirms and prunes vector clock entries."""
+
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl_node.causality.dvvset import decode_object, encode_context
+from kvctl_node.config import LimitsConfig
+from kvctl_node.protocol.repair_messages import PruneQuery, PruneReply
+from kvctl_node.replication import clock_gc
+from kvctl_node.replication.replica.reap_watermark import obsolete_through_ms, pruned_length
+from tests.unit.node.replication.lone_node import NOW_MS, LoneNode, clock, content
+
+PAUSE_S = 5
+LONG = clock(p=1, q=2, z=3)
+OVERSIZED = clock(p=1, q=2, r=3, s=4, z=5)
+
+
+def make_node(owners="abc"):
+    node = LoneNode(owners, limits=LimitsConfig(clock_entries=2))
+    parts = node.parts
+    parts.membership.is_cluster_clean = parts.replica.stability.is_cluster_clean = True
+    parts.membership.clock_gc = SimpleNamespace(is_open=True)
+    parts.replica.long_clocks.has_dropped_stray = False
+    return node
+
+
+def consent(peer, message):
+    return isinstance(message, PruneQuery) and PruneReply(message.id, ((),) * len(message.clocks))
+
+
+def ask(node, *, is_final, stamp_ms=1):
+    clocks = ((b"k", encode_context(clock(p=(2, stamp_ms)))),)
+    reply = node.ask(node.parts.clock_gc, PruneQuery(7, clocks, is_final, 2))
+    assert reply.id == 7
+    return reply.needed
+
+
+def obsolete(node, key=b"k"):
+    return node.parts.replica.long_clocks.obsolete_entries(key)
+
+
+@pytest.mark.parametrize(
+    ("owners", "held", "confirms"),
+    [
+        ("abc", clock(p=(2, 1), z=1), True),
+        ("abc", clock(p=(1, 1), z=1), False),
+        ("abc", clock(o=1, p=(2, 1)), False),
+        ("abc", None, False),
+        ("bcd", None, True),
+        ("bcd", clock(p=(2, 1), z=1), False),
+    ],
+    ids=["superseded", "behind", "live", "no record", "non-replica", "stray"],
+)
+def test_entry_is_confirmed_only_if_none_of_its_versions_can_return(owners, held, confirms):
+    node = make_node(owners)
+    if held:
+        node.store(content(context=held))
+    assert ask(node, is_final=False) == (() if confirms else ("p#1",),)
+    assert obsolete_through_ms(node.storage) == 0
+
+
+def test_clock_below_its_limit_confirms_nothing():
+    node = LoneNode(limits=LimitsConfig(clock_entries=3))
+    node.store(content(context=clock(p=(2, 1), z=1)))
+    assert ask(node, is_final=False) == (("p#1",),)
+
+
+@pytest.mark.parametrize(("stamp_ms", "through_ms"), [(1, NOW_MS - 4500), (NOW_MS, NOW_MS)])
+def test_final_reply_syncs_a_watermark_that_covers_the_first_query(stamp_ms, through_ms):
+    node = make_node()
+    ask(node, is_final=True, stamp_ms=stamp_ms)
+    assert (obsolete_through_ms(node.storage), pruned_length(node.storage)) == (through_ms, 2)
+    assert not node.storage.unsynced
+
+
+def test_node_confirms_nothing_just_after_a_handoff_or_on_a_full_disk():
+    node = make_node("bcd")
+    node.store()
+    node.parts.replica.drop(*node.position())
+    assert ask(node, is_final=False) == ((),)
+    node.advance(PAUSE_S - 0.5)
+    assert ask(node, is_final=True) == ()
+    node.advance(0.5)
+    assert ask(node, is_final=True) == ((),)
+    node.storage.full = True
+    assert ask(node, is_final=True) == ()
+
+
+@pytest.mark.parametrize("batch_keys", [1, 64])
+def test_entry_that_a_member_needs_is_kept_and_checked_again(batch_keys, monkeypatch):
+    monkeypatch.setattr(clock_gc, "BATCH_KEYS", batch_keys)
+    node = make_node()
+    for key in (b"j", b"k"):
+        node.store(content(context=LONG), key)
+
+    def need_one(peer, query):
+        needed = [("p#1",) if (peer, key) == ("f", b"k") else () for key, _ in query.clocks]
+        return PruneReply(query.id, tuple(needed))
+
+    log = node.run(node.parts.clock_gc, PAUSE_S + 0.5, need_one)
+    queries = {(int(at.monotonic_s), query.is_final, query.entries_max) for at, _, query in log}
+    assert queries == {(0, False, 2), (PAUSE_S, True, 2)}
+    assert (obsolete(node, b"j"), obsolete(node)) == (clock(p=1, q=2), clock(q=2))
+    node.run(node.parts.clock_gc, 2 * PAUSE_S, consent)
+    assert obsolete(node) == clock(p=1, q=2)
+
+
+@pytest.mark.parametrize(
+    "obstruct",
+    [
+        lambda node: node.place("abc", "abd"),
+        lambda node: setattr(node.ring, "map", replace(node.ring.map, epoch=9)),
+        lambda node: setattr(node.parts.membership, "is_cluster_clean", False),
+        lambda node: setattr(node.parts.membership.clock_gc, "is_open", False),
+        lambda node: setattr(node.storage, "full", True),
+    ],
+    ids=["moving range", "new ring", "hints", "older release", "own disk is full"],
+)
+def test_obstacle_during_the_pause_voids_the_first_query(obstruct):
+    node = make_node()
+    node.store(content(context=LONG))
+    assert node.run(node.parts.clock_gc, 1, consent)
+    obstruct(node)
+    node.run(node.parts.clock_gc, PAUSE_S, consent)
+    assert obsolete(node) == clock()
+
+
+def test_unreadable_record_does_not_keep_others_from_being_checked():
+    node = make_node()
+    for key in (b"j", b"k"):
+        node.store(content(context=LONG), key)
+    node.corrupt(b"j")
+    node.run(node.parts.clock_gc, 2 * PAUSE_S, consent)
+    assert (obsolete(node, b"j"), obsolete(node)) == (clock(), clock(p=1, q=2))
+
+
+@pytest.mark.parametrize(
+    ("owners", "context", "length"),
+    [("abc", OVERSIZED, 2), ("bac", OVERSIZED, 5), ("abc", OVERSIZED.without({"p#1"}), 4)],
+)
+def test_only_the_first_replica_prunes_an_oversized_clock_without_a_write(owners, context, length):
+    node = make_node(owners)
+    base = node.store(content(context=context))
+    log = node.run(node.parts.clock_gc, 2 * PAUSE_S, consent)
+    assert len(decode_object(node.record().content).context.vector) == length
+    puts = [(peer, put.base, put.deadline_ms - at.wall_ms) for at, peer, put in log[10:]]
+    assert puts == [(peer, base.digest, 2000) for peer in "bc" if length == 2]

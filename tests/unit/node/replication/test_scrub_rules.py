@@ -1,0 +1,146 @@
+"""The conditions under which the scrub drops a record, and the watermarks that it relies on."""
+
+import pytest
+
+from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl_node.causality.dvvset import encode_context, encode_object
+from kvctl_node.causality.register import Proposal
+from kvctl_node.config import LimitsConfig, TimingConfig
+from kvctl_node.protocol.repair_messages import ScrubQuery, ScrubReply
+from kvctl_node.replication.bootstrap import stale_disk_scrub
+from kvctl_node.replication.replica import reap_watermark as watermarks
+from tests.unit.node.replication.lone_node import NOW_MS, LoneNode, clock, content
+
+
+def proposal(ballot, stamp_ms):
+    return Proposal(ballot, ballot, b"v", (1, 1), stamp_ms).to_object()
+
+
+def witnesses(names="bc", *, reaped_ms=100, pruned_ms=0, untrusted_ms=0, silent=""):
+    """Return peers of which `names` are witnesses that report every record as obsolete."""
+
+    def answer(peer, query):
+        obsolete = (True,) * len(query.copies)
+        reply = ScrubReply(query.id, peer in names, reaped_ms, obsolete, pruned_ms, untrusted_ms)
+        return peer not in silent and reply
+
+    return answer
+
+
+def scrub(node, answer):
+    node.parts.stale_disk_scrub.begin()
+    node.run(node.parts.stale_disk_scrub, 10, answer)
+
+
+@pytest.mark.parametrize(
+    ("held", "stale", "is_obsolete"),
+    [
+        (None, clock(x=100), True),
+        (None, clock(x=1, y=101), False),
+        (clock(x=(2, 200)), clock(x=100), False),
+        (clock(x=50), clock(x=(2, 100)), False),
+        (clock(y=200), clock(x=100), True),
+        (clock(y=200), clock(x=101), False),
+        (clock(p=200, q=300, y=300), clock(x=200), True),
+        (clock(p=200, q=300, y=300), clock(x=201), False),
+        (proposal(6, 200), proposal(5, 100).context, True),
+        (proposal(6, 200), proposal(5, 101).context, False),
+        (proposal(5, 100), proposal(5, 100).context, False),
+    ],
+)
+def test_witness_reports_only_what_it_may_have_reaped_or_pruned(held, stale, is_obsolete):
+    node = LoneNode(limits=LimitsConfig(clock_entries=3))
+    watermarks.advance_reap_watermark(node.storage, 100)
+    if held:
+        node.store(encode_object(held) if hasattr(held, "siblings") else content(context=held))
+    query = ScrubQuery(1, ((b"k", encode_context(stale)),))
+    assert node.ask(node.parts.stale_disk_scrub, query).forgotten == (is_obsolete,)
+
+
+def test_stale_node_reports_its_watermarks_but_is_no_witness():
+    node = LoneNode()
+    watermarks.advance_reap_watermark(node.storage, 100)
+    watermarks.advance_obsolete_watermark(node.storage, 200, 3)
+    watermarks.distrust_timestamps(node.storage, 300)
+    node.parts.authority.begin_scrub()
+    query = ScrubQuery(1, ((b"k", encode_context(clock(x=1))),))
+    assert node.ask(node.parts.stale_disk_scrub, query) == ScrubReply(1, False, 100, (), 200, 300)
+
+
+@pytest.mark.parametrize(
+    ("peers", "outcome"),
+    [
+        (witnesses(), "dropped"),
+        (witnesses("c", silent="bdef"), "dropped"),
+        (witnesses("c"), "dropped"),
+        (witnesses("def"), "kept"),
+        (witnesses("def", silent="c"), "waiting"),
+        (witnesses("b", reaped_ms=0, silent="c"), "kept"),
+        (witnesses(reaped_ms=99), "kept"),
+        (witnesses(reaped_ms=0, pruned_ms=50), "dropped"),
+        (witnesses(reaped_ms=0, pruned_ms=49), "kept"),
+        (witnesses(untrusted_ms=99), "dropped"),
+        (witnesses(untrusted_ms=100), "kept"),
+        (witnesses(untrusted_ms=None), "dropped"),
+        (witnesses(untrusted_ms=None, reaped_ms=2 * NOW_MS), "kept"),
+    ],
+)
+def test_record_is_dropped_only_on_the_word_of_a_replica_with_a_trusted_watermark(peers, outcome):
+    node = LoneNode()
+    node.store(content(context=clock(p=50, x=100)))
+    node.hint("b")
+    scrub(node, peers)
+    assert bool(node.record()) == bool(node.parts.handoff.count) == (outcome != "dropped")
+    assert node.parts.authority.needs_scrub == (outcome == "waiting")
+
+
+@pytest.mark.parametrize(("owners", "lost"), [("a", ""), ("abc", "c")])
+def test_scrub_waits_for_no_replica_that_cannot_respond(owners, lost):
+    node = LoneNode(owners)
+    node.ring.lost = frozenset(lost)
+    node.store()
+    scrub(node, witnesses("", silent="cdef"))
+    assert node.record() and not node.parts.authority.needs_scrub
+
+
+@pytest.mark.parametrize("page_keys", [2, 256])
+def test_scrub_continues_past_kept_records_and_a_failed_witness(page_keys, monkeypatch):
+    monkeypatch.setattr(stale_disk_scrub, "PAGE_KEYS", page_keys)
+    node, failed = LoneNode(), set()
+    keys = sorted((b"k%d" % number for number in range(6)), key=node.position)
+    for stamp_ms, key in enumerate(keys, 1):
+        node.store(content(context=clock(x=stamp_ms)), key)
+
+    def answer(peer, query):
+        if keys[1] in dict(query.copies):
+            failed.add("b")
+            node.store(content(b"new", clock(y=NOW_MS)), keys[1])
+        return witnesses(untrusted_ms=1, silent=failed)(peer, query)
+
+    scrub(node, answer)
+    assert list(filter(node.record, keys)) == keys[:2]
+    assert node.parts.stale_disk_scrub.dropped == 4
+
+
+def test_watermarks_only_rise_and_the_pruned_length_only_falls():
+    storage, seen = MemoryStorageEngine(), []
+    for through_ms, length in [(5, 0), (7, 3), (6, 4), (8, 0), (2, 1), (2, 2)]:
+        watermarks.advance_obsolete_watermark(storage, through_ms, length)
+        seen.append((watermarks.pruned_through_ms(storage), watermarks.pruned_length(storage)))
+    assert seen == [(5, 0), (7, 3), (7, 3), (8, 3), (8, 1), (8, 1)]
+
+
+@pytest.mark.parametrize(
+    ("advance", "tolerance_ms"),
+    [
+        (watermarks.advance_reap_watermark, 0),
+        (watermarks.record_reap_consent, 0),
+        (lambda storage, at_ms: watermarks.advance_obsolete_watermark(storage, at_ms, 1), 0),
+        (lambda storage, at_ms: watermarks.advance_prune_watermark(storage, clock(x=at_ms)), 1000),
+    ],
+)
+def test_any_watermark_can_be_in_the_future(advance, tolerance_ms):
+    storage, timing = MemoryStorageEngine(), TimingConfig()
+    advance(storage, NOW_MS)
+    assert watermarks.future_watermark_ms(storage, NOW_MS - tolerance_ms, timing) == 0
+    assert watermarks.future_watermark_ms(storage, NOW_MS - tolerance_ms - 1, timing) == NOW_MS
