@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Build the documentation site: `.ci/site.py DIR`.
 
-Every page is generated from an existing source: the README, the manual (`kvctl help --write`) and
+Every page is generated from an existing source: the README, the manual's pages and
 each command's `--help`. The browser lab goes in `DIR/lab`. The build needs the `site` extra and
 Node.js, and downloads the lab's pinned dependencies from npm and PyPI.
 """
@@ -9,6 +9,8 @@ Node.js, and downloads the lab's pinned dependencies from npm and PyPI.
 from __future__ import annotations
 
 import argparse
+import ast
+import json
 import os
 import re
 import shutil
@@ -22,8 +24,10 @@ from pathlib import Path
 from browser_lab import build_lab
 
 from kvctl.cli.registry import SECTIONS
+from kvctl.lab.puzzles.puzzle import all_puzzles
+from kvctl.manual.catalog import PAGE_GROUPS
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).resolve().parents[1]
 CONFIG = """\
 site_name: kvctl
 site_description: A local Dynamo-style key-value cluster for learning and fault injection testing
@@ -33,38 +37,38 @@ use_directory_urls: false
 theme:
   name: readthedocs
   highlightjs: false
-  navigation_depth: 2
+  navigation_depth: 3
+  sticky_navigation: false
 plugins: [search]
 extra_css: [style.css]
 markdown_extensions: [tables, fenced_code]
 validation:
   anchors: warn
-nav:
-  - Overview: index.md
-  - Lab in your browser: lab/index.html
-{nav}
-  - Contributing: contributing.md
-  - Changelog: changes.md
+nav: {nav}
 """
 STYLE = """\
 .wy-table-responsive table td, .wy-table-responsive table th { white-space: normal }
 .wy-nav-content { max-width: 1000px }
+.wy-menu a { scroll-margin-top: 50vh }
 .rst-content :not(pre) > code { white-space: normal }
+.rst-content a code { color: inherit; text-decoration: underline }
 """
-
-
 PAGES = {
-    "index.md": "README.md",
-    "contributing.md": ".github/CONTRIBUTING.md",
-    "changes.md": ".github/CHANGELOG.md",
+    "index.md": ROOT / "README.md",
+    "contributing.md": ROOT / ".github/CONTRIBUTING.md",
+    "changes.md": ROOT / ".github/CHANGELOG.md",
+    "storage.md": ROOT / "node/kvctl_node/storage/__init__.py",
+    **{f"manual/{path.name}": path for path in ROOT.glob("kvctl/manual/topics/*.md")},
 }
-_LINK = re.compile(r"(!?)\[([^]]*)\]\((?!https?:|#)([^)]*)\)")
+"""The source of each page, by its path on the site."""
+_LINK = re.compile(r"(!?)\[([^]]*)\]\((?!https?:|#)([^)#]*)([^)]*)\)")
+_PUZZLE_ITEM = re.compile(r"^\* Puzzle: .*(?:\n  .*)*", re.MULTILINE)
+_PUZZLE_NAME = re.compile(r"`(?:kvctl lab puzzles )?([\w-]+)`")
 _LAB_BUTTON = (
     '\n\n<p><a class="btn" href="{root}lab/index.html">Open the lab in your browser</a></p>\n'
 )
 _LAB_PAGES = ("index.md", "manual/lab.md", "manual/learn.md", "manual/assignments.md")
 """The pages with a button below the title. Their sources cannot know where the site is hosted."""
-_MANUAL = "kvctl/manual/topics"
 
 
 def run_kvctl(*words: str) -> str:
@@ -80,53 +84,80 @@ def run_kvctl(*words: str) -> str:
 
 
 def command_pages(docs: Path) -> Iterator[str]:
-    """Write one page per command group, and yield its navigation entry."""
+    """Write one page per command group, and yield its path."""
     for title, section in SECTIONS.items():
         parts = [f"# {title}"]
         for name, entry in section.items():
             parts += [f"## kvctl {name}", entry.summary, f"```\n{run_kvctl(name, '--help')}```"]
         page = f"commands-{title.lower()}.md"
         (docs / page).write_text("\n\n".join(parts) + "\n", encoding="utf-8")
-        yield f"      - {title}: {page}"
+        yield page
 
 
-def page_of(document: Path, docs: Path) -> str:
-    """Convert a repository document to a site page, and copy its images to `docs`.
+def with_site_links(page: str, docs: Path) -> str:
+    """Return a page with its links adapted to the site, and copy its pictures to `docs`.
 
     Links to files that are not on the site become plain text.
     """
+    source, root = PAGES[page], "../" * page.count("/")
+    pages = {path: name for name, path in PAGES.items()}
 
     def link(found: re.Match[str]) -> str:
-        mark, text, target = found.groups()
-        for page, source in PAGES.items():
-            if (document.parent / target).resolve() == (ROOT / source).resolve():
-                return f"[{text}]({page})"
-        if _MANUAL in target:
-            return f"[{text}](manual/{Path(target).name})"
-        if not mark:
-            return text
-        (docs / target).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(document.parent / target, docs / target)
-        return found[0]
+        is_picture, text, path, anchor = found.groups()
+        target = (source.parent / path).resolve()
+        if is_picture:
+            shutil.copy(target, docs / "pictures")
+            return f"![{text}]({root}pictures/{target.name})"
+        return f"[{text}]({root}{pages[target]}{anchor})" if target in pages else text
 
-    return _LINK.sub(link, document.read_text(encoding="utf-8"))
+    text = source.read_text(encoding="utf-8")
+    if source.suffix == ".py":
+        text = f"# {source.parent.name.title()} overview\n\n{ast.get_docstring(ast.parse(text))}\n"
+    text = _LINK.sub(link, text)
+    return text.replace("\n", _LAB_BUTTON.format(root=root), 1) if page in _LAB_PAGES else text
+
+
+def with_puzzle_links(course: str) -> str:
+    """Link the course's puzzles to the browser lab. Exit unless it names exactly the lab's."""
+    linked = set()
+
+    def link(found: re.Match[str]) -> str:
+        linked.add(found[1])
+        return f'<a href="../lab/index.html#puzzle={found[1]}">{found[0]}</a>'
+
+    course = _PUZZLE_ITEM.sub(lambda item: _PUZZLE_NAME.sub(link, item[0]), course)
+    if mismatched := linked ^ {puzzle.name for puzzle in all_puzzles()}:
+        sys.exit(f"the course and the lab have different puzzles: {', '.join(sorted(mismatched))}")
+    return course
 
 
 def write_docs(docs: Path) -> str:
-    """Write all pages and return the navigation entries."""
+    """Write all pages, and return the sidebar. A page without a label is listed by its title."""
     (docs / "style.css").write_text(STYLE)
-    for page, document in PAGES.items():
-        (docs / page).write_text(page_of(ROOT / document, docs), encoding="utf-8")
-    run_kvctl("help", "--write", str(docs / "manual"))
-    for page in _LAB_PAGES:
-        button = _LAB_BUTTON.format(root="../" * page.count("/"))
-        text = (docs / page).read_text(encoding="utf-8")
-        (docs / page).write_text(text.replace("\n", button, 1), encoding="utf-8")
-    manual = [
-        f"      - {page.stem}: manual/{page.name}" for page in sorted(docs.glob("manual/*.md"))
+    (docs / "manual").mkdir()
+    (docs / "pictures").mkdir()
+    for page in PAGES:
+        text = with_site_links(page, docs)
+        if page == "manual/learn.md":
+            text = with_puzzle_links(text)
+        (docs / page).write_text(text, encoding="utf-8")
+    groups: dict[str, list[str | dict[str, str]]] = {
+        title: [f"manual/{name}.md" for name in names.split()]
+        for title, names in PAGE_GROUPS.items()
+    }
+    groups["Getting started"][1:1] = [
+        {"Overview and tour": "index.md"},
+        {"Lab in your browser": "lab/index.html"},
     ]
-    commands = list(command_pages(docs))
-    return "\n".join(["  - Manual:", *manual, "  - Commands:", *commands])
+    groups["Command reference"] = list(command_pages(docs))
+    groups["About"] = [
+        "manual/index.md",
+        "contributing.md",
+        "storage.md",
+        "changes.md",
+        {"Licenses": "lab/licenses.txt"},
+    ]
+    return json.dumps([{title: pages} for title, pages in groups.items()])
 
 
 def main() -> int:

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from browser_lab.notices import license_notices
 from kvctl.lab.examples import EXAMPLES, example_summary
 from kvctl.lab.puzzles.files import FILE_BYTES_MAX
 from kvctl.lab.puzzles.puzzle import all_puzzles
@@ -20,7 +21,6 @@ VENDORED = {
     # Some servers do not know the media type of `.mjs`, and browsers then refuse the module.
     "xterm.js": "@xterm/xterm/lib/xterm.mjs",
     "xterm.css": "@xterm/xterm/css/xterm.css",
-    "xterm-LICENSE.txt": "@xterm/xterm/LICENSE",
     "addon-fit.js": "@xterm/addon-fit/lib/addon-fit.mjs",
     "pyodide.js": "pyodide/pyodide.mjs",
     "pyodide.asm.js": "pyodide/pyodide.asm.mjs",
@@ -51,6 +51,8 @@ def build_lab(target: Path, scratch: Path) -> None:
         shutil.copyfile(scratch / "node_modules" / path, target / "vendor" / name)
     shutil.copy(scratch / "python_stdlib.zip", target / "vendor")
     shutil.copy(scratch / "packages.zst", target)
+    # The byte order mark gives browsers the encoding, which static servers often omit.
+    (target / "licenses.txt").write_text(license_notices(scratch), encoding="utf-8-sig")
     manifest = {
         "downloadBytes": sum((target / name).stat().st_size for name in FETCHED),
         "fileBytesMax": FILE_BYTES_MAX,
