@@ -13,6 +13,8 @@ _COMMENT = re.compile(r"^<!-- .+ -->\n+", re.MULTILINE)
 """Matches the HTML comments that delimit a generated table."""
 _PICTURE = re.compile(r"^!\[[^]]*\]\(.+\)\n+", re.MULTILINE)
 """Matches a picture. Pictures are not installed, so only the repository and the site show them."""
+_SOURCE_LINK = re.compile(r"\[([^][]+)\]\((?:\.\./)+([^)]+)\)")
+"""Matches a link to a file in the repository. Elsewhere, it is shown as the file's path."""
 _CODE_OR_HEADING = re.compile(r"^```.*?^```|^##+ ([^\n]+)", re.MULTILINE | re.DOTALL)
 CROSS_REFERENCE = re.compile(
     r"\[(?P<text>[^][]+)\]\((?!\))(?:(?P<page>[\w-]+)\.md)?(?:#(?P<anchor>[\w-]+))?\)"
@@ -28,7 +30,7 @@ def page_files() -> dict[str, Path]:
 def page_source(name: str) -> str:
     """Return the Markdown of a page, without pictures or the markers around generated tables."""
     source = (_TOPICS / f"{name}.md").read_text(encoding="utf-8")
-    return _PICTURE.sub("", _COMMENT.sub("", source))
+    return _SOURCE_LINK.sub(r"\1 (`\2`)", _PICTURE.sub("", _COMMENT.sub("", source)))
 
 
 def page_text(name: str) -> str:
