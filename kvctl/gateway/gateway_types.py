@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from abc import ABC, abstractmethod
 from importlib.util import find_spec
 from pathlib import Path
@@ -13,9 +14,11 @@ import msgspec
 from kvctl.errors import NodeStartError
 from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings, load_settings, save_settings
-from kvctl.paths import ClusterDirectory
+from kvctl.paths import ClusterDirectory, write_private_file
 from kvctl_node.errors import ConfigError
 
+PASSWORD_FILE: Final = "gateway.password"
+LUPA_HINT: Final = "run `pip install lupa`, or install kvctl with its `lua` extra"
 _PORT_MAX: Final = 65535
 SettingsT = TypeVar("SettingsT", GatewaySettings, HttpGatewaySettings)
 
@@ -63,6 +66,10 @@ class GatewayKind(ABC, Generic[SettingsT]):
         """Return True if a response to `probe` says that the gateway cannot reach any node."""
         return False
 
+    def with_secret(self, directory: ClusterDirectory, settings: SettingsT) -> SettingsT:
+        """Return the settings, with a generated secret if they require one and name none."""
+        return settings
+
     def check(self, settings: SettingsT) -> None:
         """Raise `ConfigError` or `NodeStartError` if the gateway could not start."""
         try:  # The gateway decodes its settings from a file, and a constructor checks no types.
@@ -96,9 +103,25 @@ class _Redis(GatewayKind[GatewaySettings]):
     probe = b"PING\r\n"
     settings_type = GatewaySettings
 
+    def with_secret(
+        self, directory: ClusterDirectory, settings: GatewaySettings
+    ) -> GatewaySettings:
+        path = directory.path.absolute() / PASSWORD_FILE
+        if settings.scripts and not settings.password_file:
+            settings = msgspec.structs.replace(settings, password_file=str(path))
+        if settings.password_file == str(path) and not path.exists():
+            write_private_file(path, f"{os.urandom(24).hex()}\n".encode())
+        return settings
+
     def check(self, settings: GatewaySettings) -> None:
         super().check(settings)
-        settings.password()
+        if settings.scripts and find_spec("lupa") is None:
+            raise NodeStartError("Lua scripts require the lupa package", hint=LUPA_HINT)
+        if not settings.password() and settings.scripts:
+            raise ConfigError(
+                "Lua scripts require a password",
+                hint="run `kvctl gateway redis --scripts` to generate one",
+            )
 
     def requires_secret(self, settings: GatewaySettings) -> bool:
         return bool(settings.password_file)

@@ -33,7 +33,11 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
     password_file: str = ""
     """The path of a file whose first line is the password, or "" for no authentication."""
     transactions: TransactionMode = "reject"
-    """`"reject"` fails every MULTI/EXEC block. `"batch"` runs it as a pipeline, not atomically."""
+    """What happens to a MULTI/EXEC block that cannot be atomic: `"reject"` fails it, and `"batch"`
+    runs it as a pipeline."""
+    scripts: bool = False
+    """Whether to run Lua scripts, which can run code as the gateway's user. This requires the `lua`
+    extra and a password, which is generated if there is no `password_file`."""
 
     def password(self) -> bytes:
         """Return the password, or b"" if none is required.

@@ -31,7 +31,7 @@ REMOVED_FOLDER = "removed"
 """The subdirectory in which the data of force-removed nodes is kept for inspection."""
 _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
-    | {"autoscale.json", "gateway.json", "http-gateway.json", "engine"}
+    | {"autoscale.json", "gateway.json", "gateway.password", "http-gateway.json", "engine"}
     | {NODES_FOLDER, REMOVED_FOLDER}
 )
 _KVCTL_ENTRY_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-", "gateway-faults")

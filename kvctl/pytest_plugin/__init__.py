@@ -69,9 +69,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--kvctl-linearizable", metavar="PREFIX", action="append", help=f"{help} Repeatable."
     )
     parser.addini("kvctl_linearizable", f"{help} Separate several with spaces.", type="args")
-    help = "How the Redis gateway of kvctl_env handles MULTI/EXEC: reject (default) or batch."
+    help = "How kvctl_env handles a MULTI/EXEC that cannot be atomic: reject (default) or batch."
     group.addoption("--kvctl-transactions", metavar="MODE", help=help)
     parser.addini("kvctl_transactions", help)
+    help = "Enable Lua scripts in the Redis gateway of kvctl_env. REDIS_URL then has a password."
+    group.addoption("--kvctl-scripts", action="store_true", help=help)
+    parser.addini("kvctl_scripts", help, type="bool", default=False)
     parser.addini(
         "kvctl_env",
         "Apply the kvctl_env fixture to every test that uses a test cluster.",
@@ -87,10 +90,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Validate the ini file and initialize the plugin's state, without starting a cluster."""
-    try:
-        config.getini("kvctl_env")
-    except (TypeError, ValueError, pytest.UsageError) as error:
-        raise pytest.UsageError(f"kvctl_env must be true or false: {error}") from error
+    for name in ("kvctl_env", "kvctl_scripts"):
+        try:
+            config.getini(name)
+        except (TypeError, ValueError, pytest.UsageError) as error:
+            raise pytest.UsageError(f"{name} must be true or false: {error}") from error
     try:
         config.getini("kvctl_linearizable")
     except (TypeError, ValueError, pytest.UsageError) as error:
@@ -211,7 +215,9 @@ def kvctl_env(request: pytest.FixtureRequest) -> Iterator[dict[str, str]]:
 
     cluster: Cluster = request.getfixturevalue(_cluster_fixture(request) or "kvctl_proc")
     request.node.stash[_ENV_CLUSTER] = cluster
-    with export(cluster, request.session, _configured_transactions(request.config)) as variables:
+    transactions = _configured_transactions(request.config)
+    scripts = request.config.getoption("kvctl_scripts") or request.config.getini("kvctl_scripts")
+    with export(cluster, request.session, transactions, scripts=scripts) as variables:
         request.config.stash[SHARED].keep_gateways(cluster)
         yield variables
 

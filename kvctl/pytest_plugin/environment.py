@@ -23,14 +23,16 @@ from kvctl.paths import DEFAULT_ENGINE
 
 @contextmanager
 def export(
-    cluster: Cluster, session: pytest.Session, transactions: TransactionMode
+    cluster: Cluster, session: pytest.Session, transactions: TransactionMode, *, scripts: bool
 ) -> Iterator[dict[str, str]]:
     """Set and yield the cluster's variables, and restore their previous values on exit.
 
     A gateway that is started here runs until the end of `session`, so that later tests reuse it.
     """
     if cluster.directory.recorded_engine() in (None, DEFAULT_ENGINE):  # no other has gateways
-        _ensure_running(cluster, REDIS, cluster.set_gateway, session, transactions=transactions)
+        _ensure_running(
+            cluster, REDIS, cluster.set_gateway, session, transactions=transactions, scripts=scripts
+        )
         if HTTP.is_installed():
             _ensure_running(cluster, HTTP, cluster.set_http_gateway, session)
     variables = cluster.environment()

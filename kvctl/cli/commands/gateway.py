@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal
 from msgspec.structs import replace
 
 from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import check_mutually_exclusive
 from kvctl.cli.parameters import Between
 from kvctl.cluster.lifecycle.sidecars import gateway_document
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
@@ -39,9 +40,15 @@ def redis(
     transactions: Annotated[
         TransactionMode | None,
         "MODE",
-        "Handling of MULTI/EXEC. `reject`: fail and apply nothing (default). `batch`: run the "
-        "commands as a pipeline, which is not atomic.",
+        "Handling of a MULTI/EXEC block that cannot be atomic. `reject`: fail and apply nothing "
+        "(default). `batch`: run the commands as a pipeline.",
     ] = None,
+    scripts: Annotated[
+        bool,
+        "Enable Lua scripts (needs the `lua` extra). A script can run code as your user, so a "
+        "password is required, and is generated unless you give one.",
+    ] = False,
+    no_scripts: Annotated[bool, "Disable Lua scripts again, and keep the password."] = False,
 ) -> ExitCode:
     """Start a gateway for Redis clients such as redis-cli and redis-py.
 
@@ -54,6 +61,7 @@ def redis(
       kvctl gateway redis --port 0 -o json | jq .port
       kvctl gateway redis --port 6380 --password-file ~/.kvctl-password
     """
+    check_mutually_exclusive(scripts=scripts, no_scripts=no_scripts)
     settings = read_settings(run.builtin().open()[0]) or GatewaySettings()
     if port is not None:
         settings = replace(settings, port=port)
@@ -61,8 +69,26 @@ def redis(
         settings = replace(settings, password_file=str(password_file.expanduser().absolute()))
     if transactions is not None:
         settings = replace(settings, transactions=transactions)
+    if scripts or no_scripts:
+        settings = replace(settings, scripts=scripts)
     run.builtin().set_gateway(REDIS, settings)
-    return _show(run, run.out.action_result, "redis")
+    code = _show(run, run.out.action_result, "redis")
+    if scripts:
+        _explain_scripts(run)
+    return code
+
+
+def _explain_scripts(run: Invocation) -> None:
+    directory = run.builtin().directory
+    if settings := read_settings(directory):
+        run.out.note_if_table(
+            f"the password is in {settings.password_file}; `kvctl exec` includes it in REDIS_URL"
+        )
+    if not directory.load().linearizable:
+        run.out.note(
+            "scripts need linearizable keys, and this cluster has none; create one with "
+            "`kvctl -c NAME up --linearizable ''`"
+        )
 
 
 @command("http", needs=Capability.GATEWAY)

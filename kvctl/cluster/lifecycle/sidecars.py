@@ -132,6 +132,8 @@ def set_gateway(
         with reserve_port(HOST) as port:
             set_gateway(state, replace(settings, port=current.port if current else port), kind)
         return
+    if settings is not None:
+        settings = kind.with_secret(state.directory, settings)
     if settings is not None and settings == current:
         return
     if settings is not None:  # validate before changing anything

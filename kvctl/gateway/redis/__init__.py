@@ -16,6 +16,11 @@ The path of a `SET` command:
 `atomic_commands` handles the string commands that need a linearizable key, `bit_commands`
 handles bitmaps, and `data_type_commands` handles counters and sets.
 
+`transaction_commands` and `script_commands` turn a transaction or a script into a `block`.
+`block_commit` reads the block's key, runs the handlers above on a `snapshot` of it, and writes the
+result. `script_worker` sends a block with scripts to another process, `script_worker_main`, which
+runs them in `lua_interpreter`.
+
 All commands share the state in `command_context`, and those that write what they have read share
 `read_modify_write`.
 

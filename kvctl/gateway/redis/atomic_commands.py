@@ -77,7 +77,7 @@ def set_atomically(
 ) -> None:
     """Handle SET with NX, XX, GET or KEEPTTL."""
     key, flags = arguments[1], options.flags
-    new = Entry(arguments[2], options.expires_ms())
+    new = Entry(arguments[2], options.expires_ms(gateway.now_ms()))
     _require_linearizable(gateway, key, b" ".join([b"SET", *sorted(flags)]))
 
     def to_reply(old: bytes | None) -> Value:
@@ -118,7 +118,8 @@ def _getex(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) ->
     def modify(old: Entry) -> tuple[Entry | None, Value]:
         if old.value is None or len(arguments) == 2:
             return None, old.value
-        new = expiring(old.value, options.expires_ms())
+        now_ms = gateway.now_ms()
+        new = expiring(old.value, options.expires_ms(now_ms), now_ms)
         return None if new == old else new, old.value
 
     update_atomically(gateway, reply, arguments, modify)
@@ -127,7 +128,7 @@ def _getex(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) ->
 def _append(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
     def modify(old: Entry) -> tuple[Entry | None, Value]:
         value = (old.value or b"") + arguments[2]
-        check_length(gateway, len(value))
+        gateway.check_length(len(value))
         return Entry(value, old.expires_ms), len(value)
 
     update_atomically(gateway, reply, arguments, modify)
@@ -142,17 +143,11 @@ def _setrange(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes])
         value = old.value or b""
         if not patch:
             return None, len(value)
-        check_length(gateway, offset + len(patch))
+        gateway.check_length(offset + len(patch))
         value = value[:offset].ljust(offset, b"\0") + patch + value[offset + len(patch) :]
         return Entry(value, old.expires_ms), len(value)
 
     update_atomically(gateway, reply, arguments, modify)
-
-
-def check_length(gateway: GatewayContext, size_bytes: int) -> None:
-    """Raise `InvalidRequestError` if a string of this size would exceed the value limit."""
-    if size_bytes > gateway.config.limits.value_bytes_max:
-        raise InvalidRequestError("string exceeds maximum allowed size (proto-max-bulk-len)")
 
 
 def _incrbyfloat(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:

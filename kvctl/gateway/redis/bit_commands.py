@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from kvctl.client.results import GetResult
-from kvctl.gateway.redis.atomic_commands import check_length, update_atomically
+from kvctl.gateway.redis.atomic_commands import update_atomically
 from kvctl.gateway.redis.command_context import GatewayContext, RedisCommand
 from kvctl.gateway.redis.read_modify_write import Entry, string_of
 from kvctl.gateway.redis.resp_encoder import Value
@@ -73,7 +73,7 @@ def _setbit(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -
     index, mask = _parse_offset(arguments[2])
     if arguments[3] not in (b"0", b"1"):
         raise InvalidRequestError("bit is not an integer or out of range")
-    check_length(gateway, index + 1)
+    gateway.check_length(index + 1)
 
     def modify(old: Entry) -> tuple[Entry | None, Value]:
         value = bytearray(old.value or b"").ljust(index + 1, b"\0")

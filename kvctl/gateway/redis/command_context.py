@@ -11,12 +11,15 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from kvctl.client.batch import Batch
+from kvctl.client.clock import monotonic
 from kvctl.client.results import GetResult
+from kvctl.gateway.redis.block import Block
 from kvctl.gateway.redis.key_scheduler import KeyScheduler, Outcome
 from kvctl.gateway.redis.resp_encoder import Value
-from kvctl.gateway.redis.session import RedisSession, ReplySlot
+from kvctl.gateway.redis.script_worker import ScriptWorker
+from kvctl.gateway.redis.session import RedisSession, ReplySlot, Watch
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import StoreError
+from kvctl_node.errors import StoreError, TooLargeError
 
 
 class GatewayContext:
@@ -41,15 +44,38 @@ class GatewayContext:
         self.batches_transactions = batches_transactions
         self.sessions: dict[int, RedisSession] = {}
         """Open sessions by ID."""
+        self.scripts: dict[bytes, bytes] | None = None
+        """Script sources by digest, least recently used first, or None if scripts are disabled."""
+        self.script_worker: ScriptWorker | None = None
+        self.run_across_keys: Callable[[Block, Watch], bytes] | None = None
+        """Runs a block on any number of keys, and returns its reply. Only the simulator can provide
+        this, because it runs one command at a time."""
         self.connections_accepted = 0
         self.commands_processed = 0
         self._linearizable = tuple(prefix.encode() for prefix in config.linearizable)
-        self._began_s = time.monotonic()
+        self._began_s = self.monotonic()
 
     def use_batch(self, batch: Batch) -> None:
         """Send all further requests through `batch`, and drop any queued operations."""
         self.batch = batch
-        self.scheduler = KeyScheduler(batch)
+        self.scheduler = KeyScheduler(batch, self.monotonic)
+
+    def monotonic(self) -> float:
+        """Return the time in seconds against which timeouts are measured."""
+        return monotonic()
+
+    def now_us(self) -> int:
+        """Return the Unix time in microseconds."""
+        return time.time_ns() // 1000
+
+    def now_ms(self) -> int:
+        """Return the Unix time in milliseconds, from which TTLs count."""
+        return self.now_us() // 1000
+
+    def check_length(self, size_bytes: int) -> None:
+        """Raise `TooLargeError` if a string of this size would exceed the value limit."""
+        if size_bytes > self.config.limits.value_bytes_max:
+            raise TooLargeError("string exceeds maximum allowed size (proto-max-bulk-len)")
 
     def is_linearizable(self, key: bytes) -> bool:
         """Return True if the key has one of the cluster's linearizable prefixes."""
@@ -71,7 +97,7 @@ class GatewayContext:
     @property
     def uptime_s(self) -> int:
         """The gateway's uptime in seconds, rounded down."""
-        return int(time.monotonic() - self._began_s)
+        return int(self.monotonic() - self._began_s)
 
 
 class RedisCommand(NamedTuple):
@@ -84,6 +110,11 @@ class RedisCommand(NamedTuple):
     """The positions of the first and last keys (-1 for the last argument), and the step size."""
     writes: bool = False
     """True if the command can modify data."""
+
+    def keys_in(self, arguments: list[bytes]) -> list[bytes]:
+        """Return the arguments that are keys."""
+        first, last, step = self.keys
+        return arguments[first : None if last < 0 else last + 1 : step] if first else []
 
     def accepts(self, count: int) -> bool:
         """Return True if `count` arguments, including the command name, satisfy the arity."""

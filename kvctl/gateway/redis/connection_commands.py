@@ -5,7 +5,6 @@ from __future__ import annotations
 import hmac
 import os
 import re
-import time
 from typing import Final
 
 import psutil
@@ -72,7 +71,7 @@ def _echo(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> 
 
 
 def _time(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    reply.set_value([str(part) for part in divmod(time.time_ns() // 1000, 1_000_000)])
+    reply.set_value([str(part) for part in divmod(gateway.now_us(), 1_000_000)])
 
 
 def _quit(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:

@@ -16,6 +16,7 @@ from kvctl.gateway.redis.key_scheduler import Procedure, Step
 from kvctl.gateway.redis.read_modify_write import single_type, string_of
 from kvctl.gateway.redis.resp_encoder import (
     Members,
+    UnsupportedError,
     Value,
     not_linearizable_error,
     wrong_type_error,
@@ -26,6 +27,8 @@ from kvctl.gateway.redis.session import ReplySlot
 from kvctl_node.causality.crdt import INTEGER_MAX
 from kvctl_node.errors import IntegerOverflowError, InvalidRequestError, StoreError, WrongTypeError
 
+SET_UPDATES: Final = (b"SADD", b"SREM")
+"""The commands that a linearizable key rejects."""
 _COALESCED_AMOUNT_MAX: Final = 1 << 31
 """Larger increments are sent alone, so that the sum of a group always fits 64 bits."""
 
@@ -117,7 +120,7 @@ def _update_set(
 ) -> None:
     command, key, *elements = arguments
     if gateway.is_linearizable(key):
-        raise InvalidRequestError(
+        raise UnsupportedError(
             f"{command.decode().upper()} is not supported on this key: a linearizable key cannot "
             "hold a set; use a key outside the --linearizable prefixes"
         )

@@ -1,18 +1,4 @@
-"""Command dispatch, including the reasons for rejecting unsupported Redis commands.
-
-By default, a transaction is rejected in the way that Redis rejects one with an invalid command:
-
-    MULTI       +OK
-    SET a 1     -ERR ...          not executed
-    EXEC        -EXECABORT ...    or DISCARD, which returns +OK
-
-MULTI itself must succeed. After an error, one client would assume that no transaction is open and
-carry on, while another would still send the transaction's commands, and the gateway could not tell
-them apart. After +OK, both know that they have to end the transaction.
-
-In batch mode, the commands are queued instead. EXEC replies with just the header of an array and
-releases them, so they run as if they had been pipelined, and their replies complete the array.
-"""
+"""Command dispatch, including the reasons for rejecting unsupported Redis commands."""
 
 from __future__ import annotations
 
@@ -26,25 +12,16 @@ from kvctl.gateway.redis.data_type_commands import DATA_TYPE_COMMANDS
 from kvctl.gateway.redis.expiry_commands import EXPIRY_COMMANDS
 from kvctl.gateway.redis.key_commands import KEY_COMMANDS, SIBLING_COMMANDS
 from kvctl.gateway.redis.multi_key_commands import MULTI_KEY_COMMANDS
-from kvctl.gateway.redis.resp_encoder import OK, failure
+from kvctl.gateway.redis.resp_encoder import UnsupportedError, failure, label
 from kvctl.gateway.redis.scan_commands import SCAN_COMMANDS
-from kvctl.gateway.redis.session import RedisSession, ReplySlot, Transaction
-from kvctl_node.errors import StoreError
-
-
-def _multi(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    reply.session.transaction = Transaction()
-    reply.data = OK
-
-
-def _without_multi(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    reply.set_error(f"{arguments[0].decode().upper()} without MULTI")
-
+from kvctl.gateway.redis.script_commands import SCRIPT_COMMANDS
+from kvctl.gateway.redis.session import RedisSession
+from kvctl.gateway.redis.transaction_commands import NEVER_QUEUED, TRANSACTION_COMMANDS, queue
+from kvctl_node.errors import InvalidRequestError, StoreError
 
 COMMANDS: Final[dict[bytes, RedisCommand]] = {
-    b"MULTI": RedisCommand(_multi, 1),
-    b"EXEC": RedisCommand(_without_multi, 1),
-    b"DISCARD": RedisCommand(_without_multi, 1),
+    **TRANSACTION_COMMANDS,
+    **SCRIPT_COMMANDS,
     **CONNECTION_COMMANDS,
     **KEY_COMMANDS,
     **ATOMIC_COMMANDS,
@@ -57,15 +34,6 @@ COMMANDS: Final[dict[bytes, RedisCommand]] = {
 }
 
 NO_ATOMIC_UPDATE = "a leaderless store cannot update several keys atomically"
-_TRANSACTIONS = """
-    WATCH UNWATCH EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT FCALL FUNCTION
-"""
-_NO_TRANSACTIONS = (
-    "a leaderless store cannot order writes across keys; use a pipeline without a transaction"
-)
-_BATCH_HINT = "or run `kvctl gateway redis --transactions batch` if it need not be atomic"
-TRANSACTION_BYTES_MAX: Final = 128 * 1024 * 1024
-_ARGUMENT_OVERHEAD_BYTES: Final = 64
 _COLLECTIONS = """
     LPUSH RPUSH LPOP RPOP LRANGE LLEN LINDEX LSET LREM LTRIM BLPOP BRPOP HSET HSETNX HGET HGETALL
     HDEL HEXISTS HKEYS HVALS HLEN HMSET HMGET HINCRBY HSCAN ZADD ZRANGE ZRANGEBYSCORE ZREM ZSCORE
@@ -78,7 +46,7 @@ _NO_CLUSTER = "This instance has cluster support disabled"
 
 REASONS: Final = (
     ("MSETNX RENAME RENAMENX COPY SMOVE BITOP", NO_ATOMIC_UPDATE),
-    (_TRANSACTIONS, _NO_TRANSACTIONS),
+    ("EVAL_RO EVALSHA_RO FCALL FUNCTION", "use EVAL or EVALSHA"),
     (_COLLECTIONS, "the only data types are strings, counters and sets"),
     (
         "SPOP SRANDMEMBER SINTER SUNION SDIFF",
@@ -106,79 +74,30 @@ def dispatch(gateway: GatewayContext, session: RedisSession, arguments: list[byt
     reply = session.reserve_reply()
     if not session.authenticated and name not in NO_AUTH_COMMANDS:
         reply.set_error("Authentication required.", "NOAUTH")
-    elif session.transaction is not None and name not in (b"RESET", b"QUIT"):
-        if gateway.batches_transactions:
-            _queue(reply, session.transaction, name, arguments)
-        else:
-            _reject_in_transaction(reply, name)
-    elif command is None or not command.accepts(len(arguments)):
-        _reject(reply, name)
-    else:
-        try:
+        return
+    try:
+        if command is None or not command.accepts(len(arguments)):
+            raise _rejection(name)
+        if session.transaction is None or name in NEVER_QUEUED:
             command.run(gateway, reply, arguments)
-        except StoreError as error:
-            # Handlers validate their arguments before starting any request.
-            reply.data = failure(error)
+        else:
+            queue(gateway, reply, session.transaction, arguments)
+    except StoreError as error:
+        # Handlers validate their arguments before starting any request.
+        reply.data = failure(error)
+        if session.transaction is not None and not session.transaction.failure:
+            session.transaction.failure = "of previous errors."
 
 
-def _reject(reply: ReplySlot, name: bytes) -> None:
-    """Reject a command that is unsupported, or has the wrong number of arguments."""
-    label = _label(name)
+def _rejection(name: bytes) -> InvalidRequestError:
+    """Return the error for a command that is unsupported, or has the wrong number of arguments."""
+    text = label(name)
     if name in COMMANDS:
-        reply.set_error(f"wrong number of arguments for '{label.lower()}' command")
-    elif label in _CLUSTER:
-        reply.set_error(_NO_CLUSTER)
-    elif name in UNSUPPORTED:
-        reply.set_error(f"{label} is not supported: {UNSUPPORTED[name]}")
-    else:
-        reply.set_error(
-            f"unknown command '{label}'; use COMMAND LIST to see the supported commands"
-        )
-
-
-def _queue(reply: ReplySlot, transaction: Transaction, name: bytes, arguments: list[bytes]) -> None:
-    """Handle a command that follows MULTI in batch mode."""
-    session, command = reply.session, COMMANDS.get(name)
-    if command is None or not command.accepts(len(arguments)):
-        transaction.has_failed = True
-        _reject(reply, name)
-    elif name == b"MULTI":
-        reply.set_error("MULTI calls can not be nested")
-    elif name == b"DISCARD":
-        session.transaction, reply.data = None, OK
-    elif name == b"EXEC":
-        session.transaction = None
-        if transaction.has_failed:
-            reply.set_error("Transaction discarded because of previous errors.", "EXECABORT")
-        else:
-            session.released, reply.data = (
-                transaction.commands,
-                b"*%d\r\n" % len(transaction.commands),
-            )
-    else:
-        transaction.size_bytes += sum(len(word) + _ARGUMENT_OVERHEAD_BYTES for word in arguments)
-        if transaction.size_bytes > TRANSACTION_BYTES_MAX:
-            transaction.has_failed = True
-            reply.set_error(
-                f"transaction is too large (the limit is {TRANSACTION_BYTES_MAX} bytes)"
-            )
-        else:
-            transaction.commands.append(arguments)
-            reply.data = b"+QUEUED\r\n"
-
-
-def _reject_in_transaction(reply: ReplySlot, name: bytes) -> None:
-    """Reject a command that follows MULTI, and end the transaction at EXEC or DISCARD."""
-    reason = f"MULTI is not supported: {_NO_TRANSACTIONS}, {_BATCH_HINT}"
-    if name in (b"EXEC", b"DISCARD"):
-        reply.session.transaction = None
-    if name == b"DISCARD":
-        reply.data = OK
-    elif name == b"EXEC":
-        reply.set_error(f"Transaction discarded because {reason}", "EXECABORT")
-    else:
-        reply.set_error(f"{_label(name)} was not executed because {reason} (DISCARD ends this one)")
-
-
-def _label(name: bytes) -> str:
-    return name[:64].decode("ascii", "replace")
+        return InvalidRequestError(f"wrong number of arguments for '{text.lower()}' command")
+    if text in _CLUSTER:
+        return InvalidRequestError(_NO_CLUSTER)
+    if name in UNSUPPORTED:
+        return UnsupportedError(f"{text} is not supported: {UNSUPPORTED[name]}")
+    return UnsupportedError(
+        f"unknown command '{text}'; use COMMAND LIST to see the supported commands"
+    )

@@ -10,7 +10,6 @@ Argument errors use the exact wording of Redis 7, and are detected in the same o
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
@@ -18,7 +17,7 @@ from typing import Final, NamedTuple
 from kvctl.client.results import GetResult
 from kvctl.gateway.redis.command_context import GatewayContext, RedisCommand
 from kvctl.gateway.redis.read_modify_write import ABSENT, Entry, read_modify_write, single_type
-from kvctl.gateway.redis.resp_encoder import not_linearizable_error
+from kvctl.gateway.redis.resp_encoder import label, not_linearizable_error
 from kvctl.gateway.redis.resp_parser import parse_int
 from kvctl.gateway.redis.session import ReplySlot
 from kvctl_node.causality.crdt import INTEGER_MIN
@@ -32,9 +31,9 @@ class _TimeFormat(NamedTuple):
     unit_ms: int
     is_relative: bool
 
-    def origin_ms(self) -> int:
+    def origin_ms(self, now_ms: int) -> int:
         """Return the Unix time from which the command counts."""
-        return _now_ms() if self.is_relative else 0
+        return now_ms if self.is_relative else 0
 
 
 _EX: Final = _TimeFormat(1000, is_relative=True)
@@ -54,17 +53,15 @@ _CONDITIONS: Final[dict[bytes, Callable[[float, int], bool]]] = {
 """The options of EXPIRE, as tests of the current and new expiry. Infinity means no expiry."""
 
 
-def _now_ms() -> int:
-    return int(time.time() * 1000)
-
-
-def _parse_time(command: bytes, text: bytes, form: _TimeFormat, *, positive: bool) -> int:
+def _parse_time(
+    command: bytes, text: bytes, form: _TimeFormat, now_ms: int, *, positive: bool
+) -> int:
     """Convert a time argument to a Unix time in milliseconds.
 
     Raise `InvalidRequestError` if the argument is invalid.
     """
     amount_ms = parse_int(text) * form.unit_ms
-    expires_ms = form.origin_ms() + amount_ms
+    expires_ms = form.origin_ms(now_ms) + amount_ms
     if amount_ms < (1 if positive else INTEGER_MIN) or expires_ms > EXPIRES_MS_MAX:
         raise InvalidRequestError(f"invalid expire time in '{command.decode().lower()}' command")
     return expires_ms
@@ -79,11 +76,11 @@ class StringOptions(NamedTuple):
     form: _TimeFormat | None
     time_text: bytes
 
-    def expires_ms(self) -> int | None:
+    def expires_ms(self, now_ms: int) -> int | None:
         """Return the expiry, if one was given. Raise `InvalidRequestError` if it is invalid."""
         if self.form is None:
             return None
-        return _parse_time(self.command, self.time_text, self.form, positive=True)
+        return _parse_time(self.command, self.time_text, self.form, now_ms, positive=True)
 
 
 def parse_string_options(command: bytes, options: list[bytes]) -> StringOptions:
@@ -104,16 +101,16 @@ def parse_string_options(command: bytes, options: list[bytes]) -> StringOptions:
     return StringOptions(command, flags, form, text)
 
 
-def expiring(value: bytes, expires_ms: int | None) -> Entry:
+def expiring(value: bytes, expires_ms: int | None, now_ms: int) -> Entry:
     """Return a key's state after a change of its expiry. A time in the past deletes the key."""
-    return Entry(value, expires_ms) if expires_ms is None or expires_ms > _now_ms() else ABSENT
+    return Entry(value, expires_ms) if expires_ms is None or expires_ms > now_ms else ABSENT
 
 
 def _setex(
     form: _TimeFormat, gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]
 ) -> None:
     command, key, text, value = arguments
-    expires_ms = _parse_time(command, text, form, positive=True)
+    expires_ms = _parse_time(command, text, form, gateway.now_ms(), positive=True)
     gateway.scheduler.put(key, value, reply.session.w, reply.complete_put, expires_ms=expires_ms)
 
 
@@ -121,8 +118,7 @@ def _parse_conditions(options: list[bytes]) -> set[bytes]:
     """Return the options of EXPIRE in upper case, or raise `InvalidRequestError`."""
     for option in options:
         if option.upper() not in _CONDITIONS:
-            label = option[:64].decode("ascii", "replace")
-            raise InvalidRequestError(f"Unsupported option {label}")
+            raise InvalidRequestError(f"Unsupported option {label(option)}")
     names = {option.upper() for option in options}
     if b"NX" in names and len(names) > 1:
         raise InvalidRequestError("NX and XX, GT or LT options at the same time are not compatible")
@@ -137,7 +133,7 @@ def _expire(
     """Handle EXPIRE and its variants."""
     command, _, text, *options = arguments
     conditions = _parse_conditions(options)
-    expires_ms = _parse_time(command, text, form, positive=False)
+    expires_ms = _parse_time(command, text, form, gateway.now_ms(), positive=False)
 
     def applies(current_ms: int | None) -> bool:
         return all(_CONDITIONS[name](current_ms or math.inf, expires_ms) for name in conditions)
@@ -165,7 +161,7 @@ def _change_expiry(
             return None, 0
         if kind != "value":
             raise not_linearizable_error(f"{command.decode().upper()} is not supported on a {kind}")
-        return expiring(result.value or b"", expires_ms), 1
+        return expiring(result.value or b"", expires_ms, gateway.now_ms()), 1
 
     procedure = read_modify_write(gateway.batch, reply.session.r, reply.session.w, modify)
     gateway.scheduler.run(key, procedure, reply.complete)
@@ -182,7 +178,7 @@ def _ttl(
             return -2
         if None in times:
             return -1
-        amount_ms = max(0, max(filter(None, times)) - form.origin_ms())
+        amount_ms = max(0, max(filter(None, times)) - form.origin_ms(gateway.now_ms()))
         return (amount_ms + form.unit_ms // 2) // form.unit_ms
 
     gateway.read_key(reply, arguments[1], to_value)

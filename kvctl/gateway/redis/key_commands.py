@@ -102,7 +102,7 @@ def _set(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> N
         if options.flags:
             set_atomically(gateway, reply, arguments, options)
             return
-        expires_ms = options.expires_ms()
+        expires_ms = options.expires_ms(gateway.now_ms())
     gateway.scheduler.put(
         arguments[1], arguments[2], reply.session.w, reply.complete_put, expires_ms=expires_ms
     )

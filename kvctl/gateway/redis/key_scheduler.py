@@ -32,7 +32,6 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from kvctl.client.batch import Batch
-from kvctl.client.clock import monotonic
 from kvctl.client.request import ATTEMPT_MIN_S, Pending, ScanCursor
 from kvctl.client.results import GetResult
 from kvctl.gateway.redis.pacer import Pacer
@@ -58,6 +57,18 @@ QUEUE_GRACE_S: Final = 0.1
 """An operation that was queued for less than this still gets the full timeout."""
 
 
+class LocalResult(msgspec.Struct):
+    """The equivalent of a completed `Pending`, for a step that sends nothing to the cluster."""
+
+    key: bytes
+    value: object
+    error: StoreError | None = None
+
+    def result(self) -> object:
+        """Return the step's result."""
+        return self.value
+
+
 class _KeyRequest(msgspec.Struct, gc=False):
     """A request to the cluster on behalf of one or more coalesced operations."""
 
@@ -79,7 +90,8 @@ class _KeyRequest(msgspec.Struct, gc=False):
 class KeyScheduler:
     """A scheduler that keeps at most one request per key in flight and queues the rest."""
 
-    def __init__(self, batch: Batch) -> None:
+    def __init__(self, batch: Batch, monotonic: Callable[[], float]) -> None:
+        self._monotonic = monotonic
         self._batch = batch
         self.pacer = Pacer()
         """The source of the operations of large multi-key commands."""
@@ -158,7 +170,7 @@ class KeyScheduler:
 
     def submit(self) -> None:
         """Send pending requests while the batch has room, leaving the rest for a later call."""
-        self._now = monotonic()
+        self._now = self._monotonic()
         self.pacer.advance()
         while self._unsent_scans and self._batch.room:
             self._unsent_scans.popleft()()
@@ -240,7 +252,7 @@ class KeyScheduler:
         error = pending.error
         self._complete(pending.key, pending.result() if error is None else error)
 
-    def _on_step(self, pending: Pending) -> None:
+    def _on_step(self, pending: Pending | LocalResult) -> None:
         """Resume a procedure. Its next request goes ahead of those that are waiting for the key."""
         request = self._active[pending.key]
         assert request.procedure is not None

@@ -65,16 +65,18 @@ def read_modify_write(
     batch: Batch,
     r: int | None,
     w: int | None,
-    modify: Callable[[GetResult], tuple[Entry | None, T]],
+    modify: Callable[[GetResult], tuple[Entry | None, T] | Procedure[tuple[Entry | None, T]]],
 ) -> Procedure[T]:
     """Read a key, and write the state that `modify` computes from it.
 
     `modify` returns the new state, or None to write nothing, and the procedure's result. It may be
-    called several times, and may raise a `StoreError` to fail the procedure.
+    called several times, and may raise a `StoreError` to fail the procedure. If it has to wait, it
+    can be a procedure itself.
     """
     while True:
         current: GetResult = yield partial(batch.get, r=r)
-        entry, result = modify(current)
+        change = modify(current)
+        entry, result = change if isinstance(change, tuple) else (yield from change)
         try:
             if entry is not None:
                 yield write_step(batch, entry, w, current.context)

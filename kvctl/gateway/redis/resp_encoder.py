@@ -13,10 +13,18 @@ from collections.abc import Mapping
 from typing import Final
 
 from kvctl.errors import ClusterUnreachableError
-from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
+from kvctl_node.errors import (
+    IndeterminateError,
+    InvalidRequestError,
+    StoreError,
+    TooLargeError,
+    UnavailableError,
+)
 
 OK: Final = b"+OK\r\n"
 PONG: Final = b"+PONG\r\n"
+NO_SCRIPT: Final = b"-NOSCRIPT No matching script. Please use EVAL.\r\n"
+NULL_ARRAY: Final = {2: b"*-1\r\n", 3: b"_\r\n"}
 NULL: Final = {2: b"$-1\r\n", 3: b"_\r\n"}
 """The encoding of null, by protocol version."""
 
@@ -37,6 +45,14 @@ class ReplyError(StoreError):
         self.code = code
 
 
+class UnsupportedError(InvalidRequestError):
+    """Redis would execute the command, but the gateway cannot."""
+
+
+class UnsupportedReply(bytes):
+    """An encoded error that Redis would not have returned, which fails a simulated test."""
+
+
 STATUS_OK: Final = Status("OK")
 Value = bytes | str | int | Members | list["Value"] | Mapping[str, "Value"] | None
 
@@ -51,8 +67,15 @@ def error(text: str, code: str = "ERR") -> bytes:
     return f"-{code} {' '.join(text.split())}\r\n".encode()
 
 
+def label(word: bytes) -> str:
+    """Return the start of a command's name or argument, for an error message."""
+    return word[:64].decode("utf-8", "replace")
+
+
 def failure(cause: StoreError) -> bytes:
     """Encode the error reply for a failed request."""
+    if isinstance(cause, UnsupportedError | TooLargeError):
+        return UnsupportedReply(error(cause.message))
     code = "ERR"
     if isinstance(cause, ReplyError):
         code = cause.code
@@ -77,9 +100,9 @@ def wrong_type_error() -> ReplyError:
     return ReplyError("WRONGTYPE", "Operation against a key holding the wrong kind of value")
 
 
-def not_linearizable_error(problem: str) -> InvalidRequestError:
+def not_linearizable_error(problem: str) -> UnsupportedError:
     """Return the error for a command that would have to read and write a key atomically."""
-    return InvalidRequestError(
+    return UnsupportedError(
         f"{problem}: only a linearizable key can be read and written atomically; create the "
         "cluster with `kvctl up --linearizable PREFIX`"
     )

@@ -177,6 +177,16 @@ def parse_uint(argument: bytes) -> int:
     return int(argument) if argument.isdigit() and len(argument) <= _ARGUMENT_DIGITS_MAX else -1
 
 
+def split_script_arguments(arguments: list[bytes]) -> tuple[list[bytes], list[bytes]]:
+    """Return the KEYS and ARGV of an EVAL or EVALSHA, or raise `InvalidRequestError`."""
+    count, words = parse_int(arguments[2]), arguments[3:]
+    if count < 0:
+        raise InvalidRequestError("Number of keys can't be negative")
+    if count > len(words):
+        raise InvalidRequestError("Number of keys can't be greater than number of args")
+    return words[:count], words[count:]
+
+
 def _split_inline(line: bytes) -> list[bytes]:
     """Split an inline command. Raise `FrameError` if a quote is unclosed or closes mid-argument."""
     if b'"' not in line and b"'" not in line:

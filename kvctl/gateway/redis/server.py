@@ -33,6 +33,7 @@ from kvctl.gateway.redis.dispatch import COMMANDS, dispatch
 from kvctl.gateway.redis.key_scheduler import OPERATION_TIMEOUT_S
 from kvctl.gateway.redis.resp_encoder import error
 from kvctl.gateway.redis.resp_parser import FrameError
+from kvctl.gateway.redis.script_worker import ScriptWorker
 from kvctl.gateway.redis.session import CONNECTIONS_MAX, RedisSession
 from kvctl.gateway.settings import listen, read_settings
 from kvctl.paths import ClusterDirectory
@@ -58,8 +59,13 @@ def run_gateway(directory: ClusterDirectory) -> None:
     settings, config = read_settings(directory), directory.load()
     if settings is None:
         return
+    REDIS.check(settings)
     password = settings.password()
     connections_max = reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(config.nodes)))
+    selector = selectors.DefaultSelector()
+    script_worker = ScriptWorker(selector)
+    if settings.scripts:
+        script_worker.start()
     listener = listen(settings.port)
     with ExitStack() as stack:
 
@@ -81,7 +87,9 @@ def run_gateway(directory: ClusterDirectory) -> None:
             password=password,
             batches_transactions=settings.transactions == "batch",
         )
-        server = GatewayServer(gateway, listener, connections_max=connections_max)
+        if settings.scripts:
+            gateway.scripts, gateway.script_worker = {}, script_worker
+        server = GatewayServer(gateway, listener, selector, connections_max=connections_max)
         server.faults = ClientFaults(SharedCounts(directory.path).claim)
         plan = PlanFollower(directory, REDIS.name, discard_requests)
         server.set_faults(plan.poll())
@@ -128,12 +136,17 @@ class GatewayServer:
     """A server for the connections of one listening socket."""
 
     def __init__(
-        self, gateway: GatewayContext, listener: socket.socket, *, connections_max: int
+        self,
+        gateway: GatewayContext,
+        listener: socket.socket,
+        selector: selectors.DefaultSelector | None = None,
+        *,
+        connections_max: int,
     ) -> None:
         self._gateway = gateway
         self._listener = listener
         self._connections_max = connections_max
-        self._selector = selectors.DefaultSelector()
+        self._selector = selector or selectors.DefaultSelector()
         self._selector.register(listener, _READ, None)
         self._connections: dict[int, RedisConnection] = {}
         """Open connections by session ID."""
@@ -151,14 +164,18 @@ class GatewayServer:
     def run_once(self) -> None:
         """Run one event loop iteration, waiting up to 50 ms for activity."""
         self._gateway.scheduler.submit()
+        if self._gateway.script_worker is not None:
+            self._gateway.script_worker.poll()
         if self._faulty:
             self._turn_with_faults()
         else:
             self._gateway.batch.turn(self._selector.fileno())
         for key, events in self._selector.select(0):
-            connection: RedisConnection | None = key.data
+            connection: RedisConnection | ScriptWorker | None = key.data
             if connection is None:
                 self._accept()
+            elif isinstance(connection, ScriptWorker):
+                connection.transfer()
             elif events & _READ:
                 self._read(connection)
         for connection in list(self._busy.values()):

@@ -7,7 +7,7 @@ reserves a slot when it is read, and replies are sent up to the first slot that 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from itertools import repeat
 
 import msgspec
@@ -18,6 +18,7 @@ from kvctl.errors import ConflictError
 from kvctl.gateway.redis.key_scheduler import Outcome
 from kvctl.gateway.redis.resp_encoder import (
     NULL,
+    NULL_ARRAY,
     OK,
     Value,
     bulk,
@@ -37,6 +38,7 @@ LARGE_BYTES = 4096
 """The size from which a value is shared by reference. Copying is cheaper for smaller values."""
 UNSENT_BYTES_MAX = 1024 * 1024
 """The output buffer size at which a connection stops buffering replies and starting commands."""
+WATCH_FAILED = error("Transaction discarded because a WATCH on this connection failed", "EXECABORT")
 
 
 class Transaction(msgspec.Struct):
@@ -44,8 +46,26 @@ class Transaction(msgspec.Struct):
 
     commands: deque[list[bytes]] = msgspec.field(default_factory=deque)
     size_bytes: int = 0
+    keys: set[bytes] = msgspec.field(default_factory=set)
+    """The keys that are watched or used. The set is complete only if there is no `problem`."""
+    problem: str = ""
+    """Why the commands cannot run atomically, or "" if they can."""
+    failure: str = ""
+    """Why EXEC must run none of the commands, or "" if all of them were queued."""
+
+
+class Watch(msgspec.Struct):
+    """The condition that WATCH has placed on the next EXEC."""
+
+    revisions: dict[bytes, int | None] = {}
+    """The revision of each watched key, or None until it has been read."""
     has_failed: bool = False
-    """True if a command could not be queued, so that EXEC must run none of them."""
+
+    def rejection(self, current: Mapping[bytes, int | None], protocol: int) -> bytes | None:
+        """Return the reply to EXEC, unless every watched key has the same revision in `current`."""
+        if self.has_failed:
+            return WATCH_FAILED
+        return None if self.revisions.items() <= current.items() else NULL_ARRAY[protocol]
 
 
 class RedisSession:
@@ -84,6 +104,7 @@ class RedisSession:
         """The connection's R and W, or None for the cluster default."""
         self.transaction: Transaction | None = None
         """The open transaction, from MULTI until EXEC or DISCARD."""
+        self.watch = Watch()
 
     def with_released(self, commands: Iterator[list[bytes]]) -> Iterator[list[bytes]]:
         """Yield each command, followed by those that it released if it was an EXEC."""

@@ -151,3 +151,21 @@ def test_both_gateways_share_counters_and_sets(gateways: Gateways) -> None:
     assert described("GET /kv?prefix=t/", "/kv", 200)["types"] == {"t/n": "counter", "t/s": "set"}
     assert client.smembers("t/s") == {b"a", b"c"}
     assert list(client.scan_iter("t/*", _type="set")) == [b"t/s"]
+
+
+def test_scripts_require_a_generated_password(gateways: Gateways) -> None:
+    pytest.importorskip("lupa")
+    cluster, port = gateways.cluster, gateways.cluster.gateway().port
+    cluster.set_gateway(GatewaySettings(port=port, scripts=True))
+    try:
+        assert (cluster.directory.path / "gateway.password").stat().st_mode & 0o777 == 0o600
+        assert not cluster.directory.foreign_entries()
+        with pytest.raises(redis.AuthenticationError):
+            redis.from_url(f"redis://{HOST}:{port}").eval("return 1", 0)
+        with redis.from_url(cluster.environment()["REDIS_URL"]) as client:
+            with client.lock("lin:mutex", timeout=60) as lock:
+                lock.extend(600)
+                assert client.ttl("lin:mutex") > 600
+            assert not client.exists("lin:mutex")
+    finally:
+        cluster.set_gateway(GatewaySettings(port=port))

@@ -7,12 +7,17 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
 
+import pytest
+
 from kvctl.client.batch import Batch
 from kvctl.client.request import Page
 from kvctl.client.results import GetResult
+from kvctl.gateway.redis.block import Attempt
 from kvctl.gateway.redis.command_context import GatewayContext
 from kvctl.gateway.redis.dispatch import COMMANDS, dispatch
+from kvctl.gateway.redis.lua_interpreter import LuaInterpreter
 from kvctl.gateway.redis.session import RedisSession
+from kvctl.gateway.redis.snapshot import run_attempt
 from kvctl_node.causality.context_token import decode_token, token_from_text
 from kvctl_node.causality.crdt import Updated, Updater
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, encode_object
@@ -113,7 +118,7 @@ class MemoryBatch:
 
     def _read(self, key: bytes) -> GetResult:
         content = encode_object(self.objects.get(key, EMPTY_OBJECT))
-        return GetResult(key, content, cluster_id=CLUSTER_ID)
+        return GetResult(key, content, cluster_id=CLUSTER_ID, is_linearizable=key[:3] == b"lin")
 
     def _update(self, key: bytes, apply: Callable[[Updater], Updated], options: Any) -> None:
         def execute() -> SimpleNamespace:
@@ -165,14 +170,34 @@ class MemoryBatch:
         on_done(SimpleNamespace(key=key, error=error, result=lambda: result))
 
 
+class InlineWorker:
+    """A script worker that runs Lua in this process."""
+
+    def __init__(self) -> None:
+        pytest.importorskip("lupa")
+        self.lua = LuaInterpreter()
+        self.jobs: list[Callable[[], None]] = []
+
+    def submit(self, attempt: Attempt, timeout_s: float | None, on_done: OnDone) -> None:
+        self.jobs.append(lambda: on_done(run_attempt(attempt, self.lua)))
+
+
 class MemoryGateway:
     """A gateway without sockets that takes commands and returns the response bytes."""
 
-    def __init__(self, password: bytes = b"") -> None:
+    def __init__(self, password: bytes = b"", *, scripts: bool = False) -> None:
         self.batch = MemoryBatch()
         self.store = GatewayContext(
             cast(Batch, self.batch), CONFIG, COMMANDS, port=6379, password=password
         )
+        self._script_jobs: list[Callable[[], None]] = []
+        if scripts:
+            worker: Any = InlineWorker()
+            self.store.scripts, self.store.script_worker, self._script_jobs = (
+                {},
+                worker,
+                worker.jobs,
+            )
 
     def session(self) -> RedisSession:
         number = len(self.store.sessions) + 1
@@ -185,10 +210,17 @@ class MemoryGateway:
         dispatch(self.store, session, list(args))
         self.store.scheduler.submit()
 
-    def complete_all(self) -> None:
-        while self.batch.in_flight:
+    def step(self) -> None:
+        """Complete one script or request, and send the requests that follow from it."""
+        if self._script_jobs:
+            self._script_jobs.pop(0)()
+        else:
             self.batch.complete()
-            self.store.scheduler.submit()
+        self.store.scheduler.submit()
+
+    def complete_all(self) -> None:
+        while self.batch.in_flight or self._script_jobs:
+            self.step()
 
     def read_responses(self, session: RedisSession) -> bytes:
         """Return and clear the session's buffered output."""

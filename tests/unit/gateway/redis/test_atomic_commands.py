@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.gateway.redis import expiry_commands, key_scheduler
+from kvctl.gateway.redis import command_context
 from kvctl_node.coordinator.linearizable.writes import Write
 from kvctl_node.errors import IndeterminateError
 from tests.unit.gateway.redis.memory_batch import MemoryGateway
@@ -14,7 +14,7 @@ NOT_AN_INTEGER = "-ERR value is not an integer or out of range"
 
 @pytest.fixture
 def gateway(monkeypatch: pytest.MonkeyPatch) -> MemoryGateway:
-    monkeypatch.setattr(expiry_commands, "_now_ms", lambda: 2_000_000_000_000)
+    monkeypatch.setattr(command_context.GatewayContext, "now_ms", lambda _: 2_000_000_000_000)
     return MemoryGateway()
 
 
@@ -111,7 +111,7 @@ def test_a_command_that_always_loses_the_race_times_out(
     gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     batch, session = gateway.batch, gateway.session()
-    monkeypatch.setattr(key_scheduler, "monotonic", lambda: batch.puts * 0.5)
+    monkeypatch.setattr(command_context, "monotonic", lambda: batch.puts * 0.5)
     gateway.store.scheduler.submit()
     gateway.send(session, b"APPEND", b"lin", b"a")
     while batch.in_flight:

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kvctl.gateway.redis import key_scheduler, scan_commands
+from kvctl.gateway.redis import command_context, scan_commands
 from kvctl.gateway.redis.dispatch import COMMANDS, UNSUPPORTED
 from kvctl.gateway.redis.key_scheduler import OPERATION_TIMEOUT_S
 from kvctl.gateway.redis.resp_encoder import encode
@@ -139,7 +139,7 @@ def test_time_in_the_queue_counts_toward_the_timeout(
     gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now_s = 100.0
-    monkeypatch.setattr(key_scheduler, "monotonic", lambda: now_s)
+    monkeypatch.setattr(command_context, "monotonic", lambda: now_s)
     gateway.store.scheduler.submit()
     session = gateway.session()
     for args in ((b"GET", b"k"), (b"SET", b"k", b"v"), (b"GET", b"k"), (b"GET", b"other")):
@@ -160,7 +160,7 @@ def test_operation_blocked_by_the_in_flight_limit_times_out(
     gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now_s = 100.0
-    monkeypatch.setattr(key_scheduler, "monotonic", lambda: now_s)
+    monkeypatch.setattr(command_context, "monotonic", lambda: now_s)
     gateway.store.scheduler.submit()
     session = gateway.session()
     for number in range(IN_FLIGHT + 1):
@@ -189,9 +189,8 @@ def test_rejected_transaction_writes_nothing(
     gateway.complete_all()
     begun, *rejected, ended, value = (output + gateway.read_responses(session)).splitlines()
     assert (begun, value, gateway.batch.puts) == (b"+OK", b"$-1", 0)
-    assert [b"not executed because MULTI is not supported" in line for line in rejected] == [
-        True
-    ] * 4
+    assert [line[:4] for line in rejected] == [b"-ERR"] * 4
+    assert b"not executed because MULTI is not supported" in rejected[0]
     assert ended.startswith(response)
 
 

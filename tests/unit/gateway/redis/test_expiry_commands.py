@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.gateway.redis import expiry_commands
+from kvctl.gateway.redis import command_context
 from kvctl_node.errors import UnavailableError
 from tests.cli.fake_client import stored_object
 from tests.unit.gateway.redis.memory_batch import MemoryGateway
@@ -19,7 +19,7 @@ NOW_MS = 2_000_000_000_000
 
 @pytest.fixture
 def gateway(monkeypatch: pytest.MonkeyPatch) -> MemoryGateway:
-    monkeypatch.setattr(expiry_commands, "_now_ms", lambda: NOW_MS)
+    monkeypatch.setattr(command_context.GatewayContext, "now_ms", lambda _: NOW_MS)
     return MemoryGateway()
 
 

@@ -22,7 +22,7 @@ def gateway(monkeypatch: pytest.MonkeyPatch) -> MemoryGateway:
     gateway = MemoryGateway()
     batch = gateway.batch
     monkeypatch.setattr(
-        "kvctl.gateway.redis.key_scheduler.monotonic", lambda: (batch.puts + batch.gets) * 0.002
+        "kvctl.gateway.redis.command_context.monotonic", lambda: (batch.puts + batch.gets) * 0.002
     )
     gateway.store.scheduler.submit()  # Read the new clock.
     return gateway

@@ -84,7 +84,7 @@ def test_key_listing_sees_only_earlier_writes_in_its_pipeline() -> None:
 def test_batch_mode_runs_a_transaction_as_a_pipeline(
     monkeypatch: pytest.MonkeyPatch, commands: str, replies: str
 ) -> None:
-    monkeypatch.setattr("kvctl.gateway.redis.dispatch.TRANSACTION_BYTES_MAX", 50_000)
+    monkeypatch.setattr("kvctl.gateway.redis.transaction_commands.TRANSACTION_BYTES_MAX", 50_000)
     gateway = MemoryGateway()
     gateway.store.batches_transactions = True
     gateway.batch.turn = lambda _: gateway.complete_all()  # type: ignore[attr-defined]

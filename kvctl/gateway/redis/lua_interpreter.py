@@ -1,0 +1,112 @@
+"""The Lua 5.1 interpreter for scripts, whose Redis API is defined in `script_api.lua`.
+
+This is not a security boundary. The limits and the restricted globals catch mistakes, but lupa's
+Lua has known memory-safety bugs, so the author of a script can run code as this process's user.
+"""
+
+from __future__ import annotations
+
+import json
+import random
+from collections.abc import Callable
+from hashlib import sha1
+from importlib import import_module, resources
+from typing import Any, Final
+
+from kvctl.gateway.redis.block import BlockAbortedError
+from kvctl.gateway.redis.resp_encoder import NULL
+
+MEMORY_BYTES_MAX: Final = 64 * 1024 * 1024
+INSTRUCTIONS_MAX: Final = 10_000_000
+CALLS_MAX: Final = 5000
+COMPILE_ERROR: Final = b"-ERR Error compiling script"
+_OUT_OF_MEMORY: Final = f"it exceeded the memory limit of {MEMORY_BYTES_MAX >> 20} MiB"
+_SEED_MAX: Final = 2**31 - 2
+
+
+def digest_of(source: bytes) -> bytes:
+    """Return the SHA-1 digest, in hexadecimal, that identifies a script."""
+    return sha1(source, usedforsecurity=False).hexdigest().encode()
+
+
+class LuaInterpreter:
+    """A Lua state that runs one script at a time. It requires the lupa package."""
+
+    def __init__(self, seed: int | None = None) -> None:
+        """`seed` determines the results of `math.random`."""
+        self._lupa = import_module("lupa.lua51")
+        self._rng = random.Random(seed)
+        self._reset()
+
+    def compile(self, source: bytes) -> bytes:
+        """Return OK or the syntax error as an encoded reply. Raises `BlockAbortedError`."""
+        return self._invoke(self._compile, source)
+
+    def run(
+        self,
+        source: bytes,
+        keys: list[bytes],
+        argv: list[bytes],
+        protocol: int,
+        call: Callable[[list[bytes]], bytes],
+    ) -> bytes:
+        """Run a script and return its encoded reply. Raises `BlockAbortedError`.
+
+        `call` executes a command and returns its reply in RESP2. If it raises an exception, the
+        script ends even inside `pcall`, and the exception propagates.
+        """
+        raised: list[BaseException] = []
+
+        def execute(*words: bytes) -> bytes | None:
+            try:
+                return call(list(words))
+            except BaseException as error:  # noqa: BLE001 - raised again below
+                raised.append(error)
+                return None
+
+        # lupa builds tables outside a protected call, where running out of memory is fatal.
+        if sum(len(word) + 128 for word in (*keys, *argv)) > MEMORY_BYTES_MAX // 2:
+            raise BlockAbortedError(_OUT_OF_MEMORY)
+        tables = self._state.table_from(keys), self._state.table_from(argv)
+        seed = self._rng.randint(1, _SEED_MAX)
+        try:
+            return self._invoke(self._run, source, *tables, execute, NULL[protocol], seed)
+        except BlockAbortedError:
+            if raised:
+                raise raised[0] from raised[0].__cause__
+            raise
+
+    def _invoke(self, function: Callable[..., bytes], *arguments: object) -> bytes:
+        try:
+            return function(*arguments)
+        except self._lupa.LuaError as error:
+            self._reset()
+            reason = _OUT_OF_MEMORY if isinstance(error, MemoryError) else str(error)
+            raise BlockAbortedError(reason.partition("\n")[0]) from None
+
+    def _reset(self) -> None:
+        self._state = self._lupa.LuaRuntime(
+            encoding=None, register_eval=False, register_builtins=False, max_memory=MEMORY_BYTES_MAX
+        )
+        api = resources.files(__package__).joinpath("script_api.lua").read_bytes()
+        self._compile, self._run = self._state.execute(
+            api, INSTRUCTIONS_MAX, CALLS_MAX, _OUT_OF_MEMORY.encode(), digest_of, self._decode_json
+        )
+
+    def _decode_json(self, text: bytes, null: object) -> object:
+        """Return the Lua value of a JSON document, or None if it is invalid."""
+
+        def convert(value: Any) -> object:
+            if isinstance(value, dict):
+                return self._state.table_from({convert(k): convert(v) for k, v in value.items()})
+            if isinstance(value, list):
+                return self._state.table_from([convert(item) for item in value])
+            if isinstance(value, str):
+                return value.encode(errors="surrogateescape")
+            return null if value is None else value
+
+        try:
+            document = text.decode(errors="surrogateescape")
+            return convert(json.loads(document, parse_int=float, strict=False))
+        except ValueError:
+            return None

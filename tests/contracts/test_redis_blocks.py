@@ -1,0 +1,123 @@
+"""A seeded comparison of random transactions and scripts with a real Redis server."""
+
+from __future__ import annotations
+
+import random
+import re
+import shutil
+import socket
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from kvctl.gateway.redis.resp_encoder import encode
+from kvctl.processes.polling import poll
+from tests.support.ports import free_ports
+from tests.unit.gateway.redis.memory_batch import MemoryGateway
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("redis-server"), reason="redis-server is not installed"),
+]
+
+Commands = list[list[str]]
+COMMANDS = """
+    GET K, SET K V, SET K V NX, SET K V XX GET, SET K V KEEPTTL, SET K V EXAT T, SETNX K V,
+    GETSET K V, APPEND K V, STRLEN K, INCR K, DECR K, INCRBY K V, DECRBY K N, DEL K K, EXISTS K K,
+    MGET K K, MSET K V K V, EXPIREAT K T, EXPIREAT K T GT, EXPIREAT K T NX, EXPIRE K 0, PERSIST K,
+    EXPIRETIME K, GETEX K PERSIST, SETRANGE K N V, GETRANGE K 0 N, GETBIT K N, BITCOUNT K, TYPE K,
+    SCARD K, SET K V EX 0, GETDEL K, PING, ECHO V
+"""
+WORDS = {
+    "K": ["lin"],
+    "V": ["0", "1", "-7", "41", "", "a b", "007", "1.5", "9223372036854775807"],
+    "N": ["0", "1", "3", "-1"],
+    "T": ["4000000000", "4100000000"],
+}
+STATEMENTS = (
+    *["r[#r + 1] = redis.call(%s)", "r[#r + 1] = redis.pcall(%s)"] * 3,
+    "r[#r + 1] = {pcall(redis.call, %s)}",
+    "r[#r + 1] = type(redis.pcall(%s))",
+    "r[#r + 1] = cjson.encode({pcall(redis.call, %s)})",
+    "if not redis.call(%s) then return r end",
+    "if redis.call(%s) == 1 then error('oops') end",
+)
+EXPRESSIONS = (
+    *("nil", "true", "false", "-3.9", "2^53", "{1, nil, 2}", "{{}, {false}}", "ARGV", "KEYS"),
+    *("{ok = 'a'}", "{err = 'B c'}", "undefined", "1 + {}", "(", "error({err = 'A b'})"),
+    *("redis.error_reply('a')", "redis.error_reply('-A b')", "redis.status_reply('a')"),
+    *("redis.sha1hex(ARGV[1])", "redis.pcall('get')", "redis.pcall()", "redis.pcall('get', {})"),
+    "redis.call('append', KEYS[1], 0.25)",
+    "redis.call('incrby', KEYS[1], 1e3)",
+    "(pcall(cjson.decode, '{'))",
+    r"""cjson.encode(cjson.decode('[1.5, 1e20, null, {"a/": ["\\u00e9\\n", false]}, {}]'))""",
+)
+
+
+def random_command(rng: random.Random) -> list[str]:
+    return [rng.choice(WORDS.get(word, [word])) for word in rng.choice(COMMANDS.split(",")).split()]
+
+
+def random_script(rng: random.Random) -> list[str]:
+    lines = [
+        rng.choice(STATEMENTS) % ", ".join(map(repr, random_command(rng)))
+        for _ in range(rng.randrange(5))
+    ]
+    source = "\n".join(["local r = {}", *lines, f"return {{r, {rng.choice(EXPRESSIONS)}}}"])
+    return ["EVAL", source, "1", "lin", rng.choice(WORDS["V"])]
+
+
+def random_block(rng: random.Random) -> Commands:
+    if rng.random() < 0.4:
+        return [random_script(rng)]
+    makers = rng.choices([random_command, random_script], [5, 1], k=rng.randrange(6))
+    watch = [["WATCH", "lin"], random_command(rng)] if rng.random() < 0.4 else []
+    extra = rng.choice([*[["PING"]] * 9, ["GET"], ["MULTI"], ["UNWATCH"], ["EVALSHA", "0", "0"]])
+    end = "EXEC" if rng.random() < 0.9 else "DISCARD"
+    return [*watch, ["MULTI"], *(make(rng) for make in makers), extra, [end]]
+
+
+@pytest.fixture
+def real_redis(tmp_path: Path) -> Iterator[Callable[[Commands], bytes]]:
+    [port] = free_ports(1)
+    options = ["--bind", "127.0.0.1", "--port", str(port), "--save", "", "--dir", str(tmp_path)]
+
+    def execute(commands: Commands) -> bytes:
+        connection.sendall(b"".join(encode(words, 2) for words in [*commands, ["ECHO", "END"]]))
+        data, end = b"", encode("END", 2)
+        while not data.endswith(end):
+            data += connection.recv(1 << 16) or pytest.fail("Redis closed the connection")
+        return data.removesuffix(end)
+
+    with subprocess.Popen(["redis-server", *options], stdout=subprocess.DEVNULL) as server:
+        try:
+            for _ in poll(30, every_s=0.02):
+                with socket.socket() as probe:
+                    if not probe.connect_ex(("127.0.0.1", port)):
+                        break
+            with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
+                if not re.search(rb"redis_version:7\.", execute([["INFO", "server"]])):
+                    pytest.skip("the gateway's error messages are those of Redis 7")
+                yield execute
+        finally:
+            server.kill()
+
+
+@pytest.mark.parametrize("count", [300, pytest.param(10_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_replies_and_state_match_redis(
+    real_redis: Callable[[Commands], bytes], protocol: int, count: int
+) -> None:
+    gateway, rng = MemoryGateway(scripts=True), random.Random(protocol)
+    session = gateway.session()
+    gateway.execute(session, f"HELLO {protocol}")
+    real_redis([["HELLO", str(protocol)]])
+    for _ in range(count):
+        commands = [*random_block(rng), ["GET", "lin"], ["PEXPIRETIME", "lin"]]
+        for words in commands:
+            gateway.send(session, *map(str.encode, words))
+        gateway.complete_all()
+        replies = gateway.read_responses(session)
+        assert replies.splitlines() == real_redis(commands).splitlines(), commands
