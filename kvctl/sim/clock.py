@@ -7,6 +7,7 @@ instant run in the order they were scheduled, which makes a run a function of it
 from __future__ import annotations
 
 import heapq
+import math
 from collections.abc import Callable
 from itertools import count
 
@@ -18,6 +19,11 @@ class SimulatedClock:
         self.time_s = 0.0
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._order = count()
+
+    @property
+    def next_s(self) -> float:
+        """The time of the earliest scheduled action, or infinity if there is none."""
+        return self._queue[0][0] if self._queue else math.inf
 
     def at(self, at_s: float, action: Callable[[], None]) -> None:
         """Schedule `action` for the time `at_s`."""

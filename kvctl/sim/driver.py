@@ -19,7 +19,7 @@ from typing import Any
 from kvctl.client.client import Client
 from kvctl.client.environment import Environment
 from kvctl.sim.client_links import SimulatedClientLinks, SimulatedTransport
-from kvctl.sim.hosts import WALL_START_MS, SimulatedHosts
+from kvctl.sim.hosts import SimulatedHosts
 from kvctl.sim.tasks import Signal, Task, current_task
 
 POLL_INTERVAL_S = 0.02
@@ -31,6 +31,7 @@ class Driver:
     def __init__(self, hosts: SimulatedHosts, seed: int, *, stall_s: float | None = None) -> None:
         """`stall_s` limits the real time for which a task may keep control."""
         self.hosts = hosts
+        self._wall_start_s = (hosts.wall_ms - int(hosts.time.time_s * 1000)) / 1000
         self._rng = random.Random(f"driver {seed}")
         self.links = SimulatedClientLinks(hosts, random.Random(self._rng.getrandbits(64)))
         self._stall_s = stall_s
@@ -70,7 +71,7 @@ class Driver:
 
     def wall(self) -> float:
         """Return the simulated Unix time in seconds, without skew."""
-        return WALL_START_MS / 1000 + self.hosts.time.time_s
+        return self._wall_start_s + self.hosts.time.time_s
 
     def sleep(self, seconds: float) -> None:
         """Block for `seconds` of simulated time."""

@@ -1,17 +1,20 @@
 """`kvctl.simulate`, which searches for the interleaving and faults that break application code.
 
-A run is a function of its seed, which determines all timing, and of its list of faults. The search
-draws the faults while a run executes, and shrinks a failure by replaying it with fewer of them.
+A run is a function of its seed, which determines all timing, its start time and its faults.
+The search draws the faults while a run executes, and shrinks a failure by replaying it with fewer.
 
 * `search`: the decorator, which repeats, checks and shrinks runs.
 * `simulation`: the `sim` object that a test receives.
 * `run`: one execution of a test, with its limits and the points at which faults strike.
 * `schedule`: the choice of faults, and the text that replays them.
-* `cluster`: node crashes, network partitions, and the wait for convergence.
+* `cluster`: node crashes, network partitions, the wait for convergence, and idle time.
 * `traced_client`: the real client, with each request reported to the run.
 * `traced_async_client`: the same for the asyncio client.
 * `event_loop`: asyncio on simulated time.
 * `network_guard`: detection of real network I/O.
 * `timeline`: the report of a failed run.
-* `patches`: simulated time and randomness for application code.
+* `clocks`: simulated time and entropy for application code.
+* `builtin_hooks`: redirection of built-in functions in place.
+* `patches`: the other replacements in the standard library.
+* `runners`: integration with pytest and unittest.
 """

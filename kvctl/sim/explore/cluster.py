@@ -2,6 +2,11 @@
 
 At most one node is down and one partition is active at a time, and no disk is ever lost, so every
 guarantee of the store holds. A failed test is therefore the application's failure.
+
+A healthy cluster whose replicas agree only gossips, which no client can observe. It therefore goes
+*idle*: its timers stop until the next request or fault. The nodes then see what they would after a
+suspended machine resumes, and run the overdue timers once. Expiry needs no timer, because a read
+compares it with the clock.
 """
 
 from __future__ import annotations
@@ -10,14 +15,18 @@ from collections.abc import Callable
 from itertools import permutations
 
 from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.explore.schedule import Fault, Kind
+from kvctl.sim.explore.schedule import Fault, Kind, Schedule
+from kvctl.sim.hosts import Host
 from kvctl_node.config import ClusterConfig
+from kvctl_node.core.node import Node
+from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import REPAIR
-from kvctl_node.protocol.client_messages import ClientAdmin
+from kvctl_node.protocol.client_messages import ClientAdmin, ClientRequest
 
 CONVERGENCE_TIMEOUT_S = 120.0
 REPAIR_INTERVAL_S = 1.0
 POLL_INTERVAL_S = 0.1
+IDLE_AFTER_S = 1.0
 FAULT_DELAY_HOPS = 4
 """A fault strikes at most this many network latencies after the start of its request."""
 
@@ -27,14 +36,50 @@ class FaultyCluster(SimulatedCluster):
 
     checks_invariants = False
 
-    def __init__(self, config: ClusterConfig, seed: int, report: Callable[[str], None]) -> None:
+    def __init__(
+        self, config: ClusterConfig, schedule: Schedule, report: Callable[[str], None]
+    ) -> None:
         """`report` receives a description of each fault, and of its end."""
-        super().__init__(config=config, seed=seed)
         self._report = report
         self._active: dict[Kind, Fault] = {}
+        self._start_ms = schedule.start_ms
+        self.is_idle = False
+        self._idle_check_s = IDLE_AFTER_S
+        super().__init__(config=config, seed=schedule.seed)
+
+    @property
+    def wall_ms(self) -> int:
+        return self._start_ms + int(self.time.time_s * 1000)
+
+    def deliver_requests(self, via: str, routing_id: bytes, requests: list[ClientRequest]) -> None:
+        self._wake()
+        super().deliver_requests(via, routing_id, requests)
+
+    def _schedule_wakeup(self, host: Host, node: Node, now: Instant) -> None:
+        if self.time.time_s >= self._idle_check_s and not self.is_idle:
+            self._idle_check_s = self.time_s + IDLE_AFTER_S
+            self.is_idle = self._can_idle()
+        if not self.is_idle:
+            super()._schedule_wakeup(host, node, now)
+
+    def _can_idle(self) -> bool:
+        return (
+            not self._active
+            and not any(self.node(name).parts.membership.detector.not_up for name in self.hosts)
+            and self._is_quiescent()
+            and self._replicas_agree()
+        )
+
+    def _wake(self) -> None:
+        self._idle_check_s = self.time_s + IDLE_AFTER_S
+        if self.is_idle:
+            self.is_idle = False
+            for name in self.hosts:
+                self.resume(name)
 
     def inject(self, fault: Fault) -> None:
         """Crash a node or partition the network, in place of any active fault of that kind."""
+        self._wake()
         if fault.kind in self._active:
             self._expire(self._active[fault.kind])
         self._active[fault.kind] = fault
@@ -52,6 +97,7 @@ class FaultyCluster(SimulatedCluster):
             self._report(self._undo(fault))
 
     def _undo(self, fault: Fault) -> str:
+        self._wake()
         del self._active[fault.kind]
         if fault.kind is Kind.NODE_CRASH:
             self.start(fault.nodes[0])

@@ -17,7 +17,7 @@ from kvctl.errors import SimulationError
 from kvctl.sim.client_links import StreamFault
 from kvctl.sim.driver import Driver
 from kvctl.sim.explore.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S, FaultyCluster
-from kvctl.sim.explore.schedule import AT_SLEEP, AT_START, Fault, Kind, Schedule, Weights
+from kvctl.sim.explore.schedule import AT_SLEEP, AT_START, Fault, Kind, Schedule, Step, Weights
 from kvctl.sim.explore.timeline import (
     FAULT,
     Event,
@@ -35,6 +35,10 @@ __tracebackhide__ = True
 LATENCIES_S = ((0.0005, 0.002), (0.0005, 0.002), (0.0002, 0.01))
 THINK_TIMES_S = (0.001, 0.01, 0.04)
 """Mean delays before a request. Short ones overlap requests, and long ones reorder them."""
+DEFAULT_TIMEOUT_S = 600.0
+SKIP_S_MAX = 1e9
+SKIP_COST_S = 0.01
+"""What a skip counts toward the default timeout, so that an endless series of timers still ends."""
 
 current_actor: ContextVar[Actor | None] = ContextVar("current_actor", default=None)
 
@@ -42,7 +46,7 @@ current_actor: ContextVar[Actor | None] = ContextVar("current_actor", default=No
 class Limits(NamedTuple):
     """The arguments of `simulate` that turn a hang into an error."""
 
-    timeout_s: float
+    timeout_s: float | None
     steps_max: int
     stall_s: float
 
@@ -74,14 +78,15 @@ class Run:
         self.failure: Failure | None = None
         self.escapes: dict[str, Escape] = {}
         """The first escape of each kind."""
-        self.has_requests = False
-        self.cluster = FaultyCluster(config, schedule.seed, self.record_fault)
+        self.has_requests = self.has_read_wall_clock = False
+        self.cluster = FaultyCluster(config, schedule, self.record_fault)
         self.driver = Driver(self.cluster, schedule.seed, stall_s=limits.stall_s)
         rng = random.Random(f"timing {schedule.seed}")
         self.cluster.latency_s = rng.choice(LATENCIES_S)
         self.think_s = rng.choice(THINK_TIMES_S)
-        self._started_s = self.cluster.time_s
-        self.deadline_s = self._started_s + limits.timeout_s
+        self._started_s, self.started_ms = self.cluster.time_s, self.cluster.wall_ms
+        self._timeout_s = limits.timeout_s or DEFAULT_TIMEOUT_S
+        self.deadline_s = self._started_s + self._timeout_s
         """Extended by the time that the simulator itself spends on faults and convergence."""
 
     def execute(self, test: Callable[[], object]) -> None:
@@ -95,10 +100,10 @@ class Run:
         try:
             with self.driver:
                 while not has_ended() and self.cluster.time_s < self.deadline_s:
-                    self.cluster.run_until(has_ended, 1.0)
+                    self._advance(has_ended)
                 if not has_ended():
                     actor = next(actor for actor in self.actors[::-1] if not actor.task.done)
-                    limit = f"{self.limits.timeout_s:g} simulated seconds"
+                    limit = f"{self._timeout_s:g} simulated seconds"
                     self.fail(actor, actor.unfinished_error(limit, "timeout_s"), actor.location)
         except TaskStalled as stall:
             raise SimulationError(
@@ -107,6 +112,17 @@ class Run:
                 hint="wait with `time.sleep`, not with a lock, a queue, a socket or a busy loop; "
                 "if the code is only slow, increase `stall_s`",
             ) from None
+
+    def _advance(self, has_ended: Callable[[], bool]) -> None:
+        """Run the clock for a while. If the cluster is idle, skip to the next action."""
+        cluster = self.cluster
+        if not cluster.is_idle:
+            cluster.run_until(lambda: cluster.is_idle or has_ended(), 1.0)
+            return
+        skip_s = cluster.time.next_s - cluster.time_s
+        if self.limits.timeout_s is None and skip_s < SKIP_S_MAX:
+            self.deadline_s += skip_s
+        cluster.run_until(has_ended, min(skip_s, self.deadline_s - cluster.time_s) + SKIP_COST_S)
 
     def spawn(
         self,
@@ -149,7 +165,9 @@ class Run:
 
     def inject_initial_fault(self) -> None:
         """Inject any fault that precedes the next function, and let the nodes detect it."""
-        if fault := self.schedule.fault_at((len(self.actors), 0), AT_START, None, 0):
+        if fault := self.schedule.fault_at(
+            Step((len(self.actors), 0), AT_START, self.cluster.time_s)
+        ):
             self.deadline_s += fault.seconds
             self.cluster.inject(fault)
             while not self.cluster.has_detected_faults():
@@ -221,11 +239,12 @@ class Actor:
         self.run.has_requests |= bool(client)
         if self.steps > (steps_max := self.run.limits.steps_max):
             self.abort(self.unfinished_error(f"{steps_max} requests and sleeps", "steps_max"))
-        position, site = (self.number, self.steps), (self.location, key)
+        run, position, site = self.run, (self.number, self.steps), (self.location, key)
+        step = Step(
+            position, weights, run.cluster.time_s, site, self.lease_s, run.has_read_wall_clock
+        )
         with ExitStack() as at_end:
-            if self.number and (
-                fault := self.run.schedule.fault_at(position, weights, site, self.lease_s)
-            ):
+            if self.number and (fault := run.schedule.fault_at(step)):
                 self._inject(fault, client, at_end)
             yield
 

@@ -2,6 +2,10 @@
 
 A *step* is a request or a sleep of one function. Faults are tied to steps rather than to times, so
 they strike where the application can notice them, and stay in place when others are removed.
+
+Some runs favor the first visits to each line, so that a polling loop does not attract all faults.
+The others place their first fault at a uniformly chosen step, which reaches the late iterations of
+a loop. Most runs start shortly before midnight, when the minute, the hour and the date all change.
 """
 
 from __future__ import annotations
@@ -10,9 +14,11 @@ import random
 import re
 from collections import Counter
 from collections.abc import Hashable, Sequence
+from datetime import UTC, datetime
 from enum import StrEnum
 from typing import NamedTuple
 
+from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.errors import InvalidRequestError
 
 INTENSITIES = ((1, 1), (1.5, 1), (1.5, 2), (3, 6))
@@ -21,6 +27,10 @@ second fault can hide the first, for example by crashing a function that would w
 """
 INITIAL_FAULT_PROBABILITY = 0.3
 """How often `sim.run` starts on a cluster that has already detected a fault."""
+UNIFORM_SHARE = 0.4
+"""The share of runs whose first fault is at a uniformly chosen step."""
+PAUSES_S = (0.1, 0.3, 1, 3, 12)
+_SEED = re.compile(r"(\d{1,20})(?:@(2\d{3}-[\d-]{5}T[\d:.]{8,12}Z))?")
 _FAULT = re.compile(r"(\d{1,9})\.(\d{1,9}):([a-z-]+)(?::(\d{1,4}(?:\.\d+)?)s)?(?::([n\d,]+))?")
 
 
@@ -45,6 +55,20 @@ Position = tuple[int, int]
 """A function and one of its steps, both counted from 1. Step 0 precedes the function's start."""
 
 
+class Step(NamedTuple):
+    """A point at which a fault can strike."""
+
+    position: Position
+    weights: Weights
+    """The kinds of fault that are possible here."""
+    time_s: float
+    site: Hashable = None
+    """Equal for the iterations of a retry loop."""
+    lease_s: float = 0
+    """The TTL of the function's latest lease, or 0."""
+    has_read_wall_clock: bool = False
+
+
 class Fault(NamedTuple):
     """A fault at one step."""
 
@@ -61,79 +85,114 @@ class Fault(NamedTuple):
 
 
 class Schedule:
-    """A seed and a fixed list of faults."""
+    """A seed, a fixed list of faults, and the Unix time at which the cluster starts."""
 
-    def __init__(self, seed: int, faults: Sequence[Fault] = ()) -> None:
-        self.seed = seed
+    def __init__(
+        self, seed: int, faults: Sequence[Fault] = (), start_ms: int = WALL_START_MS
+    ) -> None:
+        self.seed, self.start_ms = seed, start_ms
         self.faults = list(faults)
 
     def __str__(self) -> str:
-        return " ".join(map(str, (self.seed, *self.faults)))
+        start = "" if self.start_ms == WALL_START_MS else f"@{format_time(self.start_ms)}"
+        return " ".join((f"{self.seed}{start}", *map(str, self.faults)))
 
-    def fault_at(
-        self, position: Position, weights: Weights, site: Hashable, lease_s: float
-    ) -> Fault | None:
-        """Return the fault for a step, which is of one of the kinds in `weights`.
+    def with_faults(self, faults: Sequence[Fault]) -> Schedule:
+        """Return a schedule with the same seed and start time."""
+        return Schedule(self.seed, faults, self.start_ms)
 
-        `site` is equal for the iterations of a retry loop. `lease_s` is the TTL of the function's
-        latest lease, or 0.
-        """
-        matches = (fault for fault in self.faults if fault.position == position)
-        return next((fault for fault in matches if fault.kind in weights), None)
+    def fault_at(self, step: Step) -> Fault | None:
+        """Return the fault for a step, if there is one."""
+        matches = (fault for fault in self.faults if fault.position == step.position)
+        return next((fault for fault in matches if fault.kind in step.weights), None)
 
 
 class RandomSchedule(Schedule):
     """A schedule that draws its faults as the run proceeds."""
 
     def __init__(
-        self, seed: int, kinds: Sequence[Kind], nodes: Sequence[str], expected_length: float
+        self,
+        seed: int,
+        kinds: Sequence[Kind],
+        nodes: Sequence[str],
+        expected_length: float,
+        expected_times_s: Sequence[float],
     ) -> None:
-        """Spread a few faults over a run whose `length` is about `expected_length`."""
+        """Spread a few faults over a run, given the `length` and `times_s` of earlier runs."""
         super().__init__(seed)
         self.length = 0.0
         """The number of steps so far. Repeated steps count less, so polling draws few faults."""
+        self.times_s: list[float] = []
+        """The time of each step so far."""
         self._rng = random.Random(f"faults {seed}")
         self._kinds = [kind for kind in kinds if kind is not Kind.PARTITION or len(nodes) > 1]
         self._nodes = nodes
         target, self._faults_max = self._rng.choice(INTENSITIES)
         self._rate = min(0.5, target / max(expected_length, 1))
         self._visits: Counter[Hashable] = Counter()
+        self._first_fault_index: int | None = None
+        if expected_times_s:
+            rng = random.Random(f"focus {seed}")
+            index = rng.randrange(len(expected_times_s))
+            self.start_ms = _draw_start_ms(rng, expected_times_s[index])
+            if rng.random() < UNIFORM_SHARE:
+                self._first_fault_index = index
 
-    def fault_at(
-        self, position: Position, weights: Weights, site: Hashable, lease_s: float
-    ) -> Fault | None:
-        function, step = position
+    def fault_at(self, step: Step) -> Fault | None:
+        (function, number), weights = step.position, step.weights
         probability = INITIAL_FAULT_PROBABILITY
-        if step:
-            self._visits[function, site] += 1
-            share = (1 if weights is AT_WRITE else 0.5) / self._visits[function, site]
+        if number:
+            self._visits[function, step.site] += 1
+            share = (1 if weights is AT_WRITE else 0.5) / self._visits[function, step.site]
             self.length += share
             probability = self._rate * share
+        if self._first_fault_index is not None and not self.faults:
+            probability = float(len(self.times_s) >= self._first_fault_index)
+        self.times_s.append(step.time_s)
         kinds = [kind for kind in weights if kind in self._kinds]
         if not kinds or len(self.faults) >= self._faults_max or self._rng.random() >= probability:
             return None
-        if not step:
+        if not number:
             self._rate /= 2  # Further faults tend to end the functions before this one matters.
-        if lease_s:
+        if step.lease_s or self._pause_into_next_minute_s(step):
             weights = {**weights, Kind.APP_PAUSE: sum(weights.values())}
         (kind,) = self._rng.choices(kinds, [weights[kind] for kind in kinds])
-        self.faults.append(self._draw(position, kind, lease_s))
+        self.faults.append(self._draw(step, kind))
         return self.faults[-1]
 
-    def _draw(self, position: Position, kind: Kind, lease_s: float) -> Fault:
-        rng = self._rng
+    def _pause_into_next_minute_s(self, step: Step) -> float:
+        """Return the shortest pause that crosses a minute boundary, or 0 if none would matter."""
+        left_s = -(self.start_ms / 1000 + step.time_s) % 60
+        return next((s for s in PAUSES_S if s > left_s), 0) if step.has_read_wall_clock else 0
+
+    def _draw(self, step: Step, kind: Kind) -> Fault:
+        rng, position = self._rng, step.position
         if kind is Kind.APP_CRASH:
             return Fault(position, kind, rng.choice((0, 0, 0.005, 1)))
         if kind is Kind.APP_PAUSE:
-            if lease_s and rng.random() < 0.8:
-                return Fault(position, kind, round(lease_s + rng.choice((1, 3, 6))))
-            return Fault(position, kind, rng.choice((0.1, 0.3, 1, 3, 12)))
+            if step.lease_s and rng.random() < 0.8:
+                return Fault(position, kind, round(step.lease_s + rng.choice((1, 3, 6))))
+            shortest_s = self._pause_into_next_minute_s(step)
+            return Fault(position, kind, rng.choice([s for s in PAUSES_S if s >= shortest_s]))
         if kind in (Kind.LOST_REQUEST, Kind.LOST_REPLY):
             return Fault(position, kind)
         half = len(self._nodes) // 2
         count = 1 if kind is Kind.NODE_CRASH else rng.choice((half, rng.randint(1, half)))
         seconds = rng.choice((0.1, 1, 4, 10) if position[1] else (6, 10))
         return Fault(position, kind, seconds, tuple(sorted(rng.sample(self._nodes, count))))
+
+
+def _draw_start_ms(rng: random.Random, step_s: float) -> int:
+    """Draw a time in November 2023, usually such that midnight soon follows a step at `step_s`."""
+    zone = rng.choice((UTC, None))
+    midnight_s = datetime(2023, 11, rng.randint(4, 28), tzinfo=zone).timestamp()
+    margin_s = rng.uniform(0, rng.choice((0.02, 1, PAUSES_S[-1], 86_400)))
+    return round((midnight_s - step_s % 86_400 - margin_s) * 1000)
+
+
+def format_time(unix_ms: int) -> str:
+    """Format a Unix time as in RFC 3339."""
+    return f"{datetime.fromtimestamp(unix_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}.{unix_ms % 1000:03}Z"
 
 
 def parse_kinds(names: str | Sequence[str] | None) -> list[Kind]:
@@ -153,9 +212,16 @@ def parse_schedule(text: str, nodes: Sequence[str]) -> Schedule:
         f"invalid replay {text!r} for this cluster",
         hint="copy it from the last line of a report, and keep the other arguments unchanged",
     )
-    seed, *words = text.split() or [""]
-    if not re.fullmatch(r"\d{1,20}", seed):
+    first, *words = text.split() or [""]
+    if (head := _SEED.fullmatch(first)) is None:
         raise invalid
+    seed, start = head.groups()
+    try:
+        start_ms = (
+            round(datetime.fromisoformat(start).timestamp() * 1e3) if start else WALL_START_MS
+        )
+    except ValueError:
+        raise invalid from None
     faults = []
     for word in words:
         match = _FAULT.fullmatch(word)
@@ -165,4 +231,4 @@ def parse_schedule(text: str, nodes: Sequence[str]) -> Schedule:
         if bool(targets) != (kind in AT_START) or not set(targets) <= set(nodes):
             raise invalid
         faults.append(Fault((int(match[1]), int(match[2])), kind, float(match[4] or 0), targets))
-    return Schedule(int(seed), faults)
+    return Schedule(int(seed), faults, start_ms)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import inspect
 import random
 import warnings
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from functools import partial, wraps
+from functools import partial
 from itertools import zip_longest
 from typing import Any
 
@@ -21,20 +20,24 @@ from kvctl.cluster.argument_types import with_checked_arguments
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import SimulationError
+from kvctl.sim.explore.clocks import simulated_clocks
 from kvctl.sim.explore.network_guard import NetworkPolicy, guard_network, reject_network_only
 from kvctl.sim.explore.patches import simulated_stdlib
 from kvctl.sim.explore.run import Limits, Run, current_actor
+from kvctl.sim.explore.runners import failing_subtests, is_failure, output_marker, wrap_test
 from kvctl.sim.explore.schedule import (
     Fault,
     Kind,
     RandomSchedule,
     Schedule,
+    format_time,
     parse_kinds,
     parse_schedule,
 )
 from kvctl.sim.explore.simulation import Simulation, complete
 from kvctl.sim.explore.timeline import is_application, render
 from kvctl.sim.explore.traced_async_client import TracedAsyncClient
+from kvctl.sim.hosts import WALL_START_MS
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
@@ -44,8 +47,6 @@ __tracebackhide__ = True
 
 overrides: ContextVar[Mapping[str, int]] = ContextVar("overrides")
 """The values of `runs` and `seed` from pytest's command line."""
-_NOT_FAILURES = ("Skipped", "SkipTest", "XFailed", "Exit", "KeyboardInterrupt", "BdbQuit")
-"""The exceptions with which a test runner or a debugger ends a test."""
 
 
 @with_checked_arguments
@@ -64,7 +65,7 @@ def simulate(
     runs: int = 200,
     seed: int = 0,
     replay: str | None = None,
-    timeout_s: float = 600.0,
+    timeout_s: float | None = None,
     steps_max: int = 10_000,
     stall_s: float = 10.0,
 ) -> Callable[..., Any]:
@@ -83,7 +84,8 @@ def simulate(
         runs: The number of runs.
         seed: The seed from which all runs are derived.
         replay: A run to execute before the search, from the last line of a report.
-        timeout_s: The limit on a run's simulated time, not counting injected pauses.
+        timeout_s: The limit on a run's simulated time, not counting injected pauses. By default,
+            it is 600, and time in which the cluster is idle does not count either.
         steps_max: The limit on the requests and sleeps of one function.
         stall_s: The limit on the real time between two requests or sleeps.
 
@@ -92,54 +94,38 @@ def simulate(
         `ConfigError`: The cluster's settings are invalid.
     """
     limits = Limits(timeout_s, steps_max, stall_s)
-    for name, value in {"runs": runs, **limits._asdict()}.items():
-        if not 0 < value <= 10**9:
-            raise InvalidRequestError(f"`{name}` must be positive and at most 1e9, not {value}")
+    _check_range(runs=runs, **limits._asdict())
     prefixes = [linearizable] if isinstance(linearizable, str) else linearizable
-    options = UpOptions(nodes, replicas, r, w, mode, linearizable=prefixes)
-    config, _ = new_config("simulated", options)
-    # A cluster with few token ranges starts and repairs faster.
-    config = replace(config, cluster_id="simulated", partitions=2 << nodes.bit_length())
+    config = _cluster_config(UpOptions(nodes, replicas, r, w, mode, linearizable=prefixes))
     kinds = parse_kinds(faults)
     pinned = None if replay is None else parse_schedule(replay, config.names)
 
     def search(test: Callable[[Simulation], object]) -> None:
         if current_actor.get() is not None:
             raise SimulationError("a simulated test cannot call another one")
-        with simulated_stdlib(), guard_network(network or "warn"):
+        with (
+            simulated_stdlib(),
+            guard_network(network or "warn"),
+            failing_subtests(),
+            simulated_clocks() as reset_clocks,
+            output_marker() as mark_output,
+        ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
-            Search(test, config, limits).explore(kinds, pinned, **budget)
+            Search(test, config, limits, reset_clocks, mark_output).explore(kinds, pinned, **budget)
 
-    return partial(_wrap, search=search) if test is None else _wrap(test, search)
+    return partial(wrap_test, search=search) if test is None else wrap_test(test, search)
 
 
-def _wrap(
-    test: Callable[..., object], search: Callable[[Callable[[Simulation], object]], None]
-) -> Callable[..., None]:
-    """Return `test` without its `sim` parameter, so that pytest supplies only the others."""
-    if not callable(test):
-        raise InvalidRequestError("`simulate` takes keyword arguments, such as `nodes=3`")
-    signature = inspect.signature(test)
-    names = [name for name in signature.parameters if name not in ("self", "cls")]
-    if not names:
-        raise InvalidRequestError("a simulated test needs a parameter `sim`")
-    name = "sim" if "sim" in names else names[0]
-    others = [parameter for parameter in signature.parameters.values() if parameter.name != name]
-    outer = signature.replace(parameters=others)
+def _check_range(**arguments: float | None) -> None:
+    for name, value in arguments.items():
+        if value is not None and not 0 < value <= 10**9:
+            raise InvalidRequestError(f"`{name}` must be positive and at most 1e9, not {value}")
 
-    @wraps(test)
-    def wrapper(*arguments: Any, **options: Any) -> None:
-        bound = signature.bind_partial()
-        bound.arguments.update(outer.bind(*arguments, **options).arguments)
 
-        def call(sim: Simulation) -> object:
-            bound.arguments[name] = sim
-            return test(*bound.args, **bound.kwargs)
-
-        search(call)
-
-    wrapper.__signature__ = outer  # type: ignore[attr-defined]
-    return wrapper
+def _cluster_config(options: UpOptions) -> ClusterConfig:
+    config, _ = new_config("simulated", options)
+    # A cluster with few token ranges starts and repairs faster.
+    return replace(config, cluster_id="simulated", partitions=2 << len(config.nodes).bit_length())
 
 
 @dataclass
@@ -149,6 +135,8 @@ class Search:
     test: Callable[[Simulation], object]
     config: ClusterConfig
     limits: Limits
+    reset_clocks: Callable[[], None]
+    mark_output: Callable[[str], None]
     _has_requests: bool = field(default=False, init=False)
     _reported_escapes: set[str] = field(default_factory=set, init=False)
 
@@ -160,17 +148,23 @@ class Search:
             raise _report(run, "The replayed run", in_full=True)
         seeds = random.Random(f"runs {seed}")
         mean_length, has_completed = 0.0, False
+        times_s: list[float] = []
         for number in range(1, runs + 1):
             # The first run has no faults, and measures the test's length.
             enabled = kinds if number > 1 else ()
             schedule = RandomSchedule(
-                seeds.getrandbits(32), enabled, self.config.names, mean_length
+                seeds.getrandbits(32), enabled, self.config.names, mean_length, times_s
             )
             run = self._execute(schedule)
             if run.failure or number == 1:
                 self._check_replay(run)
             if run.failure:
-                raise _report(self._shrink(run), f"Run {number} of {runs}", in_full=False)
+                run = self._shrink(run)
+                self.mark_output(f"output of the reported run ({number} of {runs})")
+                self._check_replay(run)
+                raise _report(run, f"Run {number} of {runs}", in_full=False)
+            if not schedule.faults:
+                times_s = schedule.times_s
             mean_length += (schedule.length - mean_length) / number
             tasks = [actor.task for actor in run.actors[1:]]
             has_completed |= any(task.error is None and not task.crashed for task in tasks)
@@ -181,6 +175,7 @@ class Search:
             ) from next((task.error for task in tasks if task.error), None)
 
     def _execute(self, schedule: Schedule) -> Run:
+        self.reset_clocks()
         run = Run(self.config, self.limits, schedule)
 
         def test() -> None:
@@ -190,7 +185,7 @@ class Search:
             complete(run.actors[0], self.test(sim))
 
         run.execute(test)
-        if run.failure and type(run.failure.error).__name__ in _NOT_FAILURES:
+        if run.failure and not is_failure(run.failure.error):
             raise run.failure.error
         self._report_escapes(run)
         return run
@@ -207,7 +202,7 @@ class Search:
 
     def _check_replay(self, run: Run) -> None:
         """Raise `SimulationError` unless a second execution has the same timeline."""
-        again = self._execute(Schedule(run.schedule.seed, run.schedule.faults))
+        again = self._execute(run.schedule.with_faults(run.schedule.faults))
         for events in zip_longest(run.events, again.events):
             if events[0] == events[1]:
                 continue
@@ -224,18 +219,23 @@ class Search:
             ) from (failure.error if failure else None)
 
     def _shrink(self, run: Run) -> Run:
-        """Return a run that fails in the same way, and from which no fault can be removed."""
+        """Return a run that fails in the same way, with no unnecessary fault or start time."""
         smallest = run
 
         def still_fails(faults: Sequence[Fault]) -> bool:
             nonlocal smallest
-            candidate = self._execute(Schedule(run.schedule.seed, faults))
+            candidate = self._execute(run.schedule.with_faults(faults))
             if _symptom(candidate) == _symptom(run):
                 smallest = candidate
             return smallest is candidate
 
         minimize(run.schedule.faults, still_fails)
-        return run if smallest is run else self._shrink(smallest)
+        if smallest is not run:
+            return self._shrink(smallest)
+        if run.schedule.start_ms == WALL_START_MS:
+            return run
+        usual_start = self._execute(Schedule(run.schedule.seed, run.schedule.faults))
+        return self._shrink(usual_start) if _symptom(usual_start) == _symptom(run) else run
 
 
 def _symptom(run: Run) -> object:
@@ -246,8 +246,10 @@ def _report(run: Run, title: str, *, in_full: bool) -> BaseException:
     """Return a run's exception, with the timeline as a note."""
     assert run.failure is not None
     error, count = run.failure.error, len(run.schedule.faults)
+    is_usual_start = run.schedule.start_ms == WALL_START_MS
+    start = "" if is_usual_start else f", starting at {format_time(run.started_ms)}"
     lines = [
-        f"{title} failed with {pluralize(count, 'fault') if count else 'no faults'}:",
+        f"{title} failed with {pluralize(count, 'fault') if count else 'no faults'}{start}:",
         *render(run.events, in_full=in_full),
         f'To replay it in full, add to @kvctl.simulate: replay="{run.schedule}"',
     ]

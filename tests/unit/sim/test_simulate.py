@@ -4,25 +4,18 @@ import functools
 import gc
 import itertools
 import os
-import random
-import secrets
 import subprocess
 import sys
 import threading
 import time
-import uuid
 import weakref
 from contextlib import suppress
-from dataclasses import dataclass, field
-from datetime import UTC, datetime
-from time import monotonic
 
 import pytest
 
 import kvctl
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
-from kvctl.sim.hosts import WALL_START_MS
 from tests.support.buggy_programs import PROGRAMS, search
 from tests.support.simulated import simulate, write
 
@@ -101,33 +94,6 @@ class TestBesidePytestFeatures:
         assert sim.run(lambda: (value, tmp_path.is_dir()))[0].value == (7, True)
 
 
-@dataclass
-class Order:
-    created: datetime = field(default_factory=datetime.now)
-
-
-def back_off(sleep=time.sleep):
-    sleep(20)
-
-
-def test_time_and_randomness_are_simulated_only_inside_a_run() -> None:
-    def observe():
-        started_s = monotonic()
-        back_off()
-        assert monotonic() - started_s == pytest.approx(20)
-        for now_s in time.time(), datetime.now(UTC).timestamp(), Order().created.timestamp():
-            assert now_s == pytest.approx(WALL_START_MS / 1000 + 20, abs=1)
-        return uuid.uuid4(), secrets.token_hex(), random.random()
-
-    def state():
-        return time.sleep, monotonic, back_off.__defaults__, datetime.now, random.getstate()
-
-    before = state()
-    first, replayed, second = simulate(observe, runs=2, faults=[])
-    assert first == replayed != second
-    assert state() == before
-
-
 def poll_forever():
     while True:
         with suppress(BaseException):
@@ -196,7 +162,14 @@ def test_other_exceptions_fail_the_test_with_a_short_report() -> None:
 
 @pytest.mark.parametrize(
     "options",
-    [{"runs": 0}, {"nodes": "3"}, {"faults": ["fire"]}, {"replay": "1 1.1:node-crash:1s:n9"}],
+    [
+        {"runs": 0},
+        {"network": "off"},
+        {"replay": "1@2023-13-01T00:00:00Z"},
+        {"nodes": "3"},
+        {"faults": ["fire"]},
+        {"replay": "1 1.1:node-crash:1s:n9"},
+    ],
 )
 def test_invalid_arguments_are_rejected(options) -> None:
     with pytest.raises(kvctl.InvalidRequestError):
