@@ -129,6 +129,7 @@ def render(events: Sequence[Event], *, in_full: bool) -> list[str]:
     kept = set(range(len(rows))) if in_full else _select(rows)
     actor_width = max(len(rows[index].actor) for index in kept)
     location_width = max(len(rows[index].location) for index in kept)
+    time_width = max(7, len(f"{rows[-1].time_s:.3f}"))
     lines = []
     for index, row in enumerate(rows):
         if index in kept:
@@ -136,7 +137,7 @@ def render(events: Sequence[Event], *, in_full: bool) -> list[str]:
             text += f" after {row.duration_s:.1f}s" if row.duration_s >= 0.5 else ""
             text += f" ({row.count} times)" if row.count > 1 else ""
             source = f"{row.actor:{actor_width}}  {row.location:{location_width}}"
-            lines.append(f"{row.time_s:7.3f}s  {source}  {text}")
+            lines.append(f"{row.time_s:{time_width}.3f}s  {source}  {text}")
         elif index + 1 in kept:
             lines.append("     ...")
     return lines
