@@ -12,7 +12,9 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
-from typing import NamedTuple
+from itertools import starmap
+
+import msgspec
 
 from kvctl_node.errors import ProtocolError
 from kvctl_node.membership.member import Member
@@ -20,7 +22,7 @@ from kvctl_node.membership.member import Member
 _ENTRY = struct.Struct(">QIII")
 
 
-class DigestEntry(NamedTuple):
+class DigestEntry(msgspec.Struct, frozen=True, gc=False):
     """The newest counters that a node knows for one member. Generation 0 means unknown."""
 
     member: int
@@ -39,4 +41,4 @@ def decode_digest(data: bytes) -> list[DigestEntry]:
     """Decode a digest. Raise `ProtocolError` if the last entry is truncated."""
     if len(data) % _ENTRY.size:
         raise ProtocolError("gossip digest is truncated")
-    return [DigestEntry._make(entry) for entry in _ENTRY.iter_unpack(data)]
+    return list(starmap(DigestEntry, _ENTRY.iter_unpack(data)))

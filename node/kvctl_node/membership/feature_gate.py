@@ -62,7 +62,8 @@ class FeatureGate:
             self._set_state(_WAITING)
             return
         self._supporters.add(peer)
-        if report == FeatureSupport.ENABLED or not self.waiting_for:
+        may_be_last = len(self._supporters) >= len(self._ring.map.members) - 1
+        if report == FeatureSupport.ENABLED or (may_be_last and not self.waiting_for):
             self._set_state(_ENABLED)
 
     def _set_state(self, state: bytes) -> None:

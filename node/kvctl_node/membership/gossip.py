@@ -73,21 +73,16 @@ class Gossip:
         The reply contains the deltas that the sender lacks, and requests those that this node
         lacks. Unless the digest is `complete`, the reply covers only the listed members.
         """
-        listed = {entry.member for entry in entries}
-        unlisted = [
-            DigestEntry(identifier, 0, 0, 0)
-            for identifier in (self.members if complete else ())
-            if identifier not in listed
-        ]
-        local_records = [
-            self.members.get(entry.member) or Member(entry.member) for entry in entries
-        ]
-        pairs = zip(entries, local_records, strict=True)
-        wanted = [
-            identifier
-            for entry, identifier in pairs
-            if identifier is not self.own and is_newer(entry, identifier)
-        ]
+        members, own = self.members, self.own
+        unlisted = []
+        if complete:
+            listed = {entry.member for entry in entries}
+            unlisted = [DigestEntry(member, 0, 0, 0) for member in members if member not in listed]
+        wanted = []
+        for entry in entries:
+            record = members.get(entry.member) or Member(entry.member)
+            if record is not own and is_newer(entry, record):
+                wanted.append(record)
         deltas = self._deltas_since([*entries, *unlisted], now_s, rng)
         return GossipReply(deltas, encode_digest(wanted[:MEMBERS_MAX]))
 
@@ -122,13 +117,17 @@ class Gossip:
         updated = []
         for delta in deltas:
             check_delta(delta)
-            is_removed = bool(self.removed) and (
-                Member(delta.member, values=delta.values).storage_uuid in self.removed
-            )
-            is_new = delta.member not in self.members
-            if is_removed or (is_new and (delta.since or len(self.members) >= MEMBERS_MAX)):
+            if (
+                self.removed
+                and delta.values
+                and Member(delta.member, values=delta.values).storage_uuid in self.removed
+            ):
                 continue
-            member = self.members.setdefault(delta.member, Member(delta.member))
+            member = self.members.get(delta.member)
+            if member is None:
+                if delta.since or len(self.members) >= MEMBERS_MAX:
+                    continue
+                member = self.members[delta.member] = Member(delta.member)
             if member is not self.own and member.apply(delta, now_s):
                 updated.append(member)
         return updated

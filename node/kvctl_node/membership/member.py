@@ -60,6 +60,7 @@ _BYTES_KEYS = (StateKey.NAME, StateKey.STORAGE_UUID, StateKey.RING_HASH, StateKe
 _TYPES: dict[int, type] = {key: bytes if key in _BYTES_KEYS else int for key in StateKey}
 
 
+@lru_cache(maxsize=2 * NODES_MAX)
 def member_id(name: str) -> int:
     """Return the 64-bit ID that represents a member in digests."""
     return mmh3.hash64(name.encode(), signed=False)[0]
@@ -128,7 +129,9 @@ class Member(msgspec.Struct):
         """Return the changes since `version`, or the full record if `generation` differs."""
         age_ms = max(0, int((now_s - self.heard_s) * 1000))
         since = version if generation == self.generation else 0
-        changed = {key: pair for key, pair in self.values.items() if pair[0] > since}
+        changed = {}
+        if since < self.version:  # Most deltas carry only a heartbeat.
+            changed = {key: pair for key, pair in self.values.items() if pair[0] > since}
         return MemberDelta(
             self.id, self.generation, self.heartbeat, age_ms, since, self.version, changed
         )

@@ -113,6 +113,8 @@ class MembershipService:
         """The last seen disk UUID of each member."""
         self._reported: set[tuple[str, str]] = set()
         """The conditions that have already been logged, so that each is logged only once."""
+        self._published_suspicions = -1
+        """The detector's `suspicions_version` when the suspicions were last published."""
         self._publish()
 
     # ------------------------------------------------------------ rounds
@@ -221,6 +223,7 @@ class MembershipService:
         for member in list(self.gossip.members.values()):
             if member.storage_uuid in new and member is not self.gossip.own:
                 self.gossip.forget(member.id)
+                self.detector.on_record_changed(member.id)
 
     # ------------------------------------------------------------ links and probes
 
@@ -339,8 +342,8 @@ class MembershipService:
         member = self.gossip.get_member(sender)
         if member.generation != message.generation:
             self._greet(sender)
-        else:
-            member.apply_heartbeat(message.heartbeat, now.monotonic_s)
+        elif member.apply_heartbeat(message.heartbeat, now.monotonic_s):
+            self.detector.on_record_changed(member.id)
 
     def _is_removed_disk(self, sender: str, uuid: str) -> bool:
         if uuid not in self.gossip.removed:
@@ -392,14 +395,22 @@ class MembershipService:
         self, sender: str, message: GossipDeltas | GossipReply, now: Instant
     ) -> None:
         """Apply deltas that a peer sent as part of an exchange or pushed unsolicited."""
+        with_state = {delta.member for delta in message.deltas if delta.values}
         for member in self.gossip.on_deltas(message.deltas, now.monotonic_s):
-            epoch, uuid = member.get_int(StateKey.ACTOR_EPOCH), member.storage_uuid
-            self._epochs_seen[member.id] = max(self._epochs_seen.get(member.id, 0), epoch)
-            before = self._disks.get(member.id, uuid)
-            if before != uuid:
-                self._outbox.record("member_new_disk", member=member.name, before=before, now=uuid)
-            self._disks[member.id] = uuid
-        self._evaluate(self.detector.not_up, now)
+            self.detector.on_record_changed(member.id)
+            if member.id in with_state:
+                self._remember_disk(member)
+        if affected := self.detector.affected_suspects(now):
+            self._evaluate(affected, now)
+
+    def _remember_disk(self, member: Member) -> None:
+        """Record a member's actor epoch and disk, and log a change of disk."""
+        epoch, uuid = member.get_int(StateKey.ACTOR_EPOCH), member.storage_uuid
+        self._epochs_seen[member.id] = max(self._epochs_seen.get(member.id, 0), epoch)
+        before = self._disks.get(member.id, uuid)
+        if before != uuid:
+            self._outbox.record("member_new_disk", member=member.name, before=before, now=uuid)
+        self._disks[member.id] = uuid
 
     # ------------------------------------------------------------ local record
 
@@ -459,8 +470,11 @@ class MembershipService:
         events = self.detector.evaluate(names, self.liveness.reachable, now)
         for kind, fields in events:
             self._outbox.record(kind, **fields)
+        if self.detector.suspicions_version == self._published_suspicions:
+            return
         suspicions = self.detector.suspicions()
         if events or suspicions:
+            self._published_suspicions = self.detector.suspicions_version
             self._publish_observations(suspicions, now)
 
     def _publish_observations(self, suspicions: Mapping[str, int], now: Instant) -> None:

@@ -136,7 +136,7 @@ def test_down_requires_local_silence_and_fresh_second_observer(steps) -> None:
         window_s = watcher.detector.window_s
         for name in (name for name, state in liveness.items() if state == DOWN):
             assert now_s - heard_s[name] >= window_s
-            others = watcher.detector.members[name].observers
+            others = watcher.detector.observers_of(name)[1:]
             assert others and name not in others
             assert all(now_s - heard_s[other] < 2 * window_s for other in others)
 
