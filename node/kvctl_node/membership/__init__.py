@@ -9,6 +9,7 @@
       gossip_targets       selection of the peers to gossip with and to probe
       failure_detector     up, suspect or down, from heartbeats and other nodes' observations
         phi_accrual        the phi suspicion level, for display only
+      local_health         longer timeouts while this node is running late
       cluster_clock        the wall-clock time that the members agree on
       feature_gate         enables a new kind of data once every member supports it
 

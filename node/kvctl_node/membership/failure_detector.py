@@ -16,7 +16,8 @@
   Neither does an isolated node, because the other members' observations go stale along with their
   heartbeats.
 * A node that was stalled has missed all updates. It restarts every window and reports no
-  observation until a full window has passed (Cassandra's local-pause check).
+  observation until a full window has passed (Cassandra's local-pause check). A node that keeps
+  running late waits for several windows (see `local_health`).
 
 With up to `WINDOW_MEMBERS` members, every peer is probed in each round and the window is fixed at
 `suspect_after_ms`. In larger clusters, gossip spreads updates in O(log M) rounds, and the window
@@ -116,6 +117,8 @@ class FailureDetector:
         self.left: dict[str, int] = {}
         """The last known generation of each member that has left the ring."""
         self.window_s = suspect_after_ms / 1000
+        self.multiplier = 1
+        """The number of windows after which a silent member becomes stale."""
         self.not_up: set[str] = set()
         """The members that are suspect or down, whose state can change at any moment."""
         self.suspicions_version = 0
@@ -221,8 +224,8 @@ class FailureDetector:
         self._collect_evidence(now_s)
         events: list[tuple[str, dict[str, Any]]] = []
         for name in ordered:
-            is_stale = now_s - self.members[name].fresh_s >= self.window_s
-            if is_stale or name in self.not_up or name not in reachable:
+            is_silent = now_s - self.members[name].fresh_s >= self.window_s
+            if is_silent or name in self.not_up or name not in reachable:
                 events += self._evaluate_member(name, reachable, now_s)
         self._affected.difference_update(ordered)
         return events
@@ -235,13 +238,15 @@ class FailureDetector:
 
     def _weigh_evidence(self, name: str, health: MemberHealth, now_s: float) -> None:
         """Determine whether a member is stale, who confirms that, and when to check again."""
-        was_stale, health.stale = health.stale, now_s - health.fresh_s >= self.window_s
+        # Only a heartbeat refutes a suspicion, so a higher multiplier must not withdraw one.
+        timeout_s = self.window_s * (1 if health.stale else self.multiplier)
+        was_stale, health.stale = health.stale, now_s - health.fresh_s >= timeout_s
         self.suspicions_version += health.stale != was_stale
         grace_s = OBSERVER_GRACE_WINDOWS * self.window_s
         health.observed_after_s = now_s - (grace_s if health.confirmed_by else self.window_s)
         if not health.stale:
             health.confirmed_by = ""
-            self._recheck_at(health.fresh_s + self.window_s, name)
+            self._recheck_at(health.fresh_s + timeout_s, name)
         elif name in self._affected or not was_stale:
             health.confirmed_by = next(self._fresh_observers(health), "")
             if health.confirmed_by:
@@ -296,7 +301,7 @@ class FailureDetector:
 
         They need a probe before the window ends.
         """
-        oldest_s = now.monotonic_s - self.window_s / 2
+        oldest_s = now.monotonic_s - self.multiplier * self.window_s / 2
         return [name for name, health in self.members.items() if health.fresh_s <= oldest_s]
 
     def observers_of(self, member: str) -> tuple[str, ...]:

@@ -131,9 +131,9 @@ class PeerLiveness:
 
     # ------------------------------------------------------------ timeouts
 
-    def expire_overdue(self, now: Instant) -> list[str]:
-        """Mark peers with a timed-out probe as unreachable, and return them."""
-        oldest_s = now.monotonic_s - self._dead_after_s
+    def expire_overdue(self, now: Instant, multiplier: int = 1) -> list[str]:
+        """Mark peers unreachable after `multiplier` probe timeouts, and return them."""
+        oldest_s = now.monotonic_s - self._dead_after_s * multiplier
         silent = [
             peer
             for peer, since_s in self.awaiting_since_s.items()

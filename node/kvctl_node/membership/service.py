@@ -26,6 +26,7 @@ from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.membership.gossip import Gossip, is_newer
 from kvctl_node.membership.gossip_targets import SEEDS, ProbeOrder, choose_gossip_targets
 from kvctl_node.membership.identity import NodeIdentity
+from kvctl_node.membership.local_health import LocalHealth
 from kvctl_node.membership.member import Member, StateKey, encode_suspicions, member_id
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant, StorageEngine
@@ -104,6 +105,7 @@ class MembershipService:
         self._check_interval_s = self._interval_s / CHECKS_PER_ROUND
         self._stall_s = self._interval_s + timing.link_dead_after_ms / 2000
         """A local pause longer than this could be enough to make a probe look overdue."""
+        self._health = LocalHealth(self._interval_s)
         self._probes = ProbeOrder(rng)
         self._ring_members: tuple[str, ...] = ()
         self._next_round_s = self._last_tick_s = self._last_indirect_check_s = 0.0
@@ -139,8 +141,12 @@ class MembershipService:
             self.liveness.on_local_pause(now)
             self.detector.on_local_pause(now)
         self._last_tick_s = now.monotonic_s
-        lost = self.liveness.expire_overdue(now)
-        if now.monotonic_s >= self._next_round_s:
+        late_s = now.monotonic_s - self._next_round_s
+        if late_s >= 0:
+            self._health.on_round(late_s, len(self._ring_members))
+            self.detector.multiplier = self._health.multiplier
+        lost = self.liveness.expire_overdue(now, self._health.multiplier)
+        if late_s >= 0:
             self._next_round_s = now.monotonic_s + self._interval_s
             self._run_round(now)
         self._evaluate(self.detector.members, now)
@@ -265,16 +271,15 @@ class MembershipService:
         Gossip takes the place of SWIM's indirect probes: before suspecting a member that it cannot
         reach, a node asks other peers for that member's heartbeat.
         """
+        interval_s = self._interval_s * self._health.multiplier
         for peer, since_s in list(self.liveness.awaiting_since_s.items()):
-            is_recent = now.monotonic_s - since_s < self._interval_s
-            self._probe(
-                peer, now, pause_s=self._check_interval_s if is_recent else self._interval_s
-            )
+            is_recent = now.monotonic_s - since_s < interval_s
+            self._probe(peer, now, pause_s=interval_s / (CHECKS_PER_ROUND if is_recent else 1))
         silent = self.detector.probe_due(now)
         for peer in silent:
-            self._probe(peer, now, pause_s=self._interval_s)
+            self._probe(peer, now, pause_s=interval_s)
         reachable, health = self.liveness.reachable, self.detector.members
-        is_due = now.monotonic_s - self._last_indirect_check_s >= self._interval_s / 2
+        is_due = now.monotonic_s - self._last_indirect_check_s >= interval_s / 2
         if is_due and any(name not in reachable and not health[name].stale for name in silent):
             self._last_indirect_check_s = now.monotonic_s
             for peer in self._live_peers(INDIRECT_CHECK_PEERS):
@@ -485,6 +490,8 @@ class MembershipService:
         if not own.set(StateKey.ACCUSED, encode_suspicions(by_id)):
             return
         own.beat(now.monotonic_s)
+        if self._health.multiplier > 1:
+            return  # Gossip carries the change, without additional messages.
         update = GossipDeltas((own.delta_since(own.generation, version, now.monotonic_s),))
         for peer in self._live_peers(PUSH_TARGETS_MAX):
             self._outbox.send(peer, update)

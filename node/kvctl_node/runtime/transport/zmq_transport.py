@@ -46,6 +46,11 @@ from kvctl_node.runtime.transport.frame_io import Inbox, TrafficCounters, split_
 from kvctl_node.runtime.transport.peer_links import PeerLink, PeerLinks
 from kvctl_node.runtime.transport.poller import SocketPoll
 
+HANDSHAKE_TIMEOUT_MS = 30_000
+HANDSHAKE_TIMEOUT_PER_NODE_MS = 1500
+"""The handshakes of a starting cluster share the CPUs, and all finish at about the same time. In a
+large cluster, a fixed timeout would abort and repeat all of them."""
+
 # These are plain integers because combining enum flags costs as much as receiving a frame.
 _NOBLOCK = int(zmq.NOBLOCK)
 _MORE = int(zmq.SNDMORE) | _NOBLOCK
@@ -87,6 +92,8 @@ class ZmqTransport:
         )
         self._own_key = load_key(key_path(keys_dir, name))
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
+        timeout_ms = max(HANDSHAKE_TIMEOUT_MS, HANDSHAKE_TIMEOUT_PER_NODE_MS * len(config.nodes))
+        self._context.setsockopt(zmq.HANDSHAKE_IVL, timeout_ms)  # the default for every socket
         self._poll = SocketPoll()
         self._ready: set[int] = set()
         """Descriptors that the last poll reported, including those of monitors and `watch`."""
