@@ -25,13 +25,14 @@ import stat
 import struct
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 
 import msgspec
 import zmq
 from zmq.utils import z85
 
-from kvctl_node.config import NAME_PATTERN
+from kvctl_node.config import NAME_PATTERN, NODES_MAX
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ConfigError
 from kvctl_node.storage.disk import durable_file
@@ -50,7 +51,13 @@ class CurveKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def public_bytes(self) -> bytes:
         """Return the public key as 32 raw bytes, the form that ZAP uses."""
-        return bytes(z85.decode(self.public.encode("ascii")))
+        return _decode_z85(self.public)
+
+
+@lru_cache(maxsize=4 * NODES_MAX)
+def _decode_z85(text: str) -> bytes:
+    """Decode a key. The decoder is slow, and a starting node reads each peer's key file twice."""
+    return bytes(z85.decode(text.encode("ascii")))
 
 
 _DECODER = msgspec.json.Decoder(CurveKey)
@@ -138,7 +145,7 @@ def load_public_key(path: Path) -> CurveKey:
 def _validate_z85_key(path: Path, text: str) -> None:
     """Raise `ConfigError` unless `text` is 32 bytes in Z85, so libzmq never sees a bad key."""
     try:
-        if len(text) != _Z85_KEY_CHARS or len(z85.decode(text.encode("ascii"))) != 32:
+        if len(text) != _Z85_KEY_CHARS or len(_decode_z85(text)) != 32:
             raise ValueError("wrong length")
     except (ValueError, KeyError, struct.error) as error:
         raise ConfigError(f"{path} does not contain a Z85-encoded CURVE key") from error

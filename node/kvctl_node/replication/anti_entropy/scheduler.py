@@ -104,6 +104,7 @@ class AntiEntropyScheduler:
         self._context = ExchangeContext(config, ring, replica, liveness, outbox, rate)
         self._responder = AntiEntropyResponder(ring, replica, outbox, self.pair_with)
         self._pairs: dict[str, PairTree] = {}
+        self._partners = self._find_partners()
         self._running: dict[str, Exchange] = {}
         """The running exchange with each peer."""
         self._results: dict[int, ComparisonRow] = {}
@@ -135,6 +136,12 @@ class AntiEntropyScheduler:
             self._pairs[peer] = pair
         return pair
 
+    def _find_partners(self) -> list[str]:
+        """Return the peers with which this node initiates the background exchanges."""
+        name = self._ring.name
+        sharing = {peer for row in self._ring.write_replicas if name in row for peer in row}
+        return [peer for peer in self._ring.peers() if peer > name and peer in sharing]
+
     # ------------------------------------------------------------ scheduling
 
     def start(self, now: Instant) -> None:
@@ -150,6 +157,7 @@ class AntiEntropyScheduler:
         for peer in list(self._running):
             self._interrupt(peer, "the ring changed", now)
         self._pairs.clear()
+        self._partners = self._find_partners()
         self._retry_s.clear()
         self._next_poll_s = 0.0
 
@@ -215,7 +223,7 @@ class AntiEntropyScheduler:
             if peer:
                 self._start_exchange(ExchangePlan(peer, ExchangeMode.REPAIR, trigger), now)
         # Only one background exchange runs at a time, so start with the most overdue peer.
-        for peer in sorted(self._ring.peers(), key=lambda item: self._due_s.get(item, 0.0)):
+        for peer in sorted(self._partners, key=lambda item: self._due_s.get(item, 0.0)):
             if self._liveness.can_reach(peer):
                 self._maybe_start_background(peer, now)
             else:
@@ -231,7 +239,7 @@ class AntiEntropyScheduler:
 
     def _maybe_start_background(self, peer: str, now: Instant) -> None:
         interval_s = self._config.compare_interval_ms / 1000
-        if not interval_s or peer < self._ring.name or not self.pair_with(peer).partitions:
+        if not interval_s:
             return
         if self._ring.moving:
             return  # incoming replicas are already streaming the data
