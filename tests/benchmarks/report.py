@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import platform
 import re
+import sys
+import sysconfig
 import textwrap
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
@@ -44,7 +46,7 @@ def format_report(
     conditions = (
         f"Each figure is the median of {rounds} runs of {seconds:g} s, after a warm-up of "
         f"{warm_up_s:g} s per row. Measured on {datetime.now(UTC):%Y-%m-%d}. "
-        f"Hardware: {_describe_machine()}."
+        f"Hardware: {describe_machine()}."
     )
     note = textwrap.fill(conditions, 100, break_on_hyphens=False)
     return "\n".join([*_HEADER, *rows, "", note, ""])
@@ -58,7 +60,20 @@ def update_page(page: str, report: str) -> str:
     return page[: section.start()] + report + page[section.end() :]
 
 
-def _describe_machine() -> str:
+def _describe_python() -> str:
+    """Name the Python build, because one without profile-guided optimization is much slower."""
+    options = sysconfig.get_config_var("CONFIG_ARGS") or ""
+    if "conda-forge" in sys.version:
+        build = "conda-forge's build"
+    elif sys.platform == "linux" and sys.base_prefix == "/usr":
+        build = f"the build in {platform.freedesktop_os_release()['PRETTY_NAME']}"
+    else:
+        build = "an optimized build" if "--enable-optimizations" in options else "not optimized"
+    return f"Python {platform.python_version()}, {build}"
+
+
+def describe_machine() -> str:
+    """Describe the hardware, the operating system and the Python build."""
     cpuinfo = Path("/proc/cpuinfo")
     model = re.search(
         r"^model name\s*: (.+)", cpuinfo.read_text() if cpuinfo.exists() else "", re.M
@@ -66,5 +81,5 @@ def _describe_machine() -> str:
     return (
         f"{psutil.cpu_count()} CPUs ({model[1] if model else platform.machine()}), "
         f"{psutil.virtual_memory().total / 2**30:.0f} GiB of memory, {platform.system()}, "
-        f"Python {platform.python_version()}"
+        f"{_describe_python()}"
     )

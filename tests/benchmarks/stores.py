@@ -20,16 +20,25 @@ from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import cluster_directory
 from kvctl.stores.client_adapter import StoreClient, connect_external
 from kvctl.stores.target import RequestOptions
-from tests.benchmarks.loads import WORKLOADS, BenchLoad, Load, RedisBenchmarkLoad, SerialLoad
+from tests.benchmarks.loads import (
+    WORKLOADS,
+    BenchLoad,
+    Load,
+    RedisBenchmarkLoad,
+    RunFailedError,
+    SerialLoad,
+)
 from tests.cluster.check.external_stores import (
     etcd_cluster,
     processes_in,
     redis_cluster,
     redis_server,
+    wait_until,
 )
 
 NODES = 3
 REQUEST_TIMEOUT_S = 30.0
+REDIS_WAIT_MS = 3000
 REDIS_FAILOVER_MS = 15_000
 """Redis's default, so that the load of another store cannot cause a failover."""
 _CASSANDRA_OPTIONS = RequestOptions(timeout_s=REQUEST_TIMEOUT_S)
@@ -79,6 +88,7 @@ def start_redis(stack: ExitStack) -> list[Load]:
     port = int(url.rpartition(":")[2])
     return [
         _single_redis_load(stack),
+        _replicated_redis_load(stack),
         RedisBenchmarkLoad("Redis Cluster, C client", port, servers),
         BenchLoad("Redis Cluster", stack.enter_context(connect_external(url)), servers),
     ]
@@ -88,6 +98,32 @@ def _single_redis_load(stack: ExitStack) -> Load:
     directory = _server_directory(stack)
     redis = stack.enter_context(Redis.from_url(stack.enter_context(redis_server(directory))))
     return SerialLoad("Redis, one server", redis.set, redis.get, list(processes_in(directory)))
+
+
+def _replicated_redis_load(stack: ExitStack) -> Load:
+    """Start a master and two replicas. As with N=3 and W=2, a put waits for a second server."""
+    directory = _server_directory(stack)
+    options = "--appendonly yes --appendfsync no --repl-diskless-sync-delay 0"
+    url = stack.enter_context(redis_server(directory / "master", options))
+    options += f" --replicaof 127.0.0.1 {url.rpartition(':')[2]}"
+    for number in range(1, NODES):
+        stack.enter_context(redis_server(directory / f"replica{number}", options))
+    redis = stack.enter_context(Redis.from_url(url))
+
+    def replicate(key: str, value: bytes, replicas: int) -> bool:
+        pipeline = redis.pipeline(transaction=False).set(key, value)
+        return bool(pipeline.wait(replicas, REDIS_WAIT_MS).execute()[1] >= replicas)
+
+    def put(key: str, value: bytes) -> None:
+        if not replicate(key, value, 1):
+            raise RunFailedError(f"no Redis replica acknowledged {key}")
+
+    wait_until(lambda: replicate("ready", b"", NODES - 1))
+    # A replica briefly has a child process, which rewrites its append-only file.
+    servers = [
+        server for server in processes_in(directory) if server in psutil.Process().children()
+    ]
+    return SerialLoad("Redis, two replicas, `WAIT 1`", put, redis.get, servers)
 
 
 def start_etcd(stack: ExitStack) -> list[Load]:
