@@ -13,7 +13,7 @@ import inspect
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import ExitStack
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Annotated, Any, Concatenate, ParamSpec, get_type_hints
 
@@ -30,6 +30,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import open_engine
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.terminal.output import DIAGRAM_FORMATS, Output, OutputFormat
+from kvctl.terminal.progress import delayed_progress
 from kvctl.text.command_hints import kvctl_command
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -169,7 +170,14 @@ class Invocation:
     def open_engine(self, name: str | None = None) -> Engine:
         """Open the selected cluster with the engine `name`, which defaults to the cluster's own."""
         self.close()
-        caller = Caller("", self.wait_timeout_s, self.out.note, self.out.warn)
+        caller = Caller(
+            "",
+            self.wait_timeout_s,
+            self.out.note,
+            self.out.warn,
+            partial(delayed_progress, enabled=not self.options.quiet),
+            extends_timeout=not self.options.timeout,
+        )
         options = EngineOptions(self.options.cluster, self.wait_timeout_s, caller)
         self._engine, self._owns_engine = open_engine(options, name), True
         return self._engine

@@ -30,6 +30,7 @@ from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult
 from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.paths import open_cluster
+from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import ConfigError, InvalidRequestError
@@ -228,7 +229,7 @@ class BaseClient:
             if pending.via not in connections:
                 raise InvalidRequestError(
                     f"unknown node {pending.via!r}",
-                    hint=f"use one of these nodes: {', '.join(sorted(connections))}",
+                    hint=f"use one of these nodes: {summarize_list(sorted(connections))}",
                 )
         self._request_count += 1
         if self._request_count == _REQUESTS_BEFORE_TOPOLOGY:

@@ -34,6 +34,7 @@ from typing import TYPE_CHECKING
 
 from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.request import Pending
+from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import ConsistencyLevel, unknown_dc_error
 from kvctl_node.protocol.client_messages import ClientPut
@@ -188,7 +189,7 @@ class Router:
         """Describe the connection state of each eligible node, for an error message."""
         ordered = sorted(self._candidates(pending), key=attrgetter("name"))
         if ordered:
-            return ", ".join(map(_describe, ordered))
+            return summarize_list(map(_describe, ordered))
         return f"{pending.via} is not a cluster member" if pending.via else "no node is eligible"
 
     def _candidates(self, pending: Pending) -> list[Connection]:

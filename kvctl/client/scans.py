@@ -16,6 +16,7 @@ from kvctl.client.operations import wrong_type_error
 from kvctl.client.request import Page, PendingGet, ScanCursor
 from kvctl.client.results import GetResult, KeyOnlyResult
 from kvctl.errors import ClusterUnreachableError
+from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import OverloadedError, StoreError, UnavailableError
@@ -52,7 +53,7 @@ class ScanGaps:
         text = f"no read quorum for {count} of {self.total_ranges} ranges"
         if self.unreachable:
             names = sorted(self.unreachable, key=lambda name: (len(name), name))
-            text += f" ({self.coordinator} cannot reach {', '.join(names)})"
+            text += f" ({self.coordinator} cannot reach {summarize_list(names)})"
         return text
 
 

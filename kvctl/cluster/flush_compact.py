@@ -8,6 +8,7 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl.processes.polling import poll
 from kvctl.schemas.storage import NodeStorage, StorageDocument
+from kvctl.text.node_names import summarize_list
 from kvctl_node.protocol.admin_messages import AdminCommand, StorageProgress, StorageRequest
 
 POLL_INTERVAL_S = 0.02
@@ -27,7 +28,7 @@ def run_storage_command(
     first = admin.query(dict.fromkeys(names, StorageRequest()), command)
     if not first:
         raise ClusterUnreachableError(
-            f"no response from {', '.join(names)}", hint="run `kvctl status` to see why"
+            f"no response from {summarize_list(names)}", hint="run `kvctl status` to see why"
         )
     latest = dict(first)
 
@@ -46,7 +47,7 @@ def run_storage_command(
             silent = tuple(name for name in names if name not in first)
             return StorageDocument(nodes=tuple(rows), silent=silent)
     raise WaitTimeoutError(
-        f"`{command.name}` did not finish on {', '.join(unfinished())} within {timeout_s:g}s",
+        f"`{command.name}` did not finish on {summarize_list(unfinished())} within {timeout_s:g}s",
         hint="run the command again with a longer timeout",
     )
 

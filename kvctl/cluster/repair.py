@@ -19,7 +19,7 @@ from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.polling import poll
 from kvctl.schemas.replication import HintsDocument
-from kvctl.text.node_names import split_list
+from kvctl.text.node_names import split_list, summarize_list
 from kvctl.transfer.loader import delete_scanned
 from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.errors import InvalidRequestError
@@ -71,7 +71,7 @@ class Replicas:
             if not responses:
                 verb = "is" if len(names) == 1 else "are"
                 raise ClusterUnreachableError(
-                    f"{', '.join(names)} {verb} not responding",
+                    f"{summarize_list(names)} {verb} not responding",
                     hint="run `kvctl status` to see why",
                 )
             for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):

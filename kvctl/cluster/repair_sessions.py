@@ -16,6 +16,7 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.engine.reports import Rows
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl.processes.polling import poll
+from kvctl.text.node_names import summarize_list
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (
     MERKLE,
@@ -122,7 +123,7 @@ def _repair_pairs(
     )
     if pairs and not responses:
         raise ClusterUnreachableError(
-            f"cannot start the repair: no response from {', '.join(pairs)}",
+            f"cannot start the repair: no response from {summarize_list(pairs)}",
             hint="run `kvctl status` to see why",
         )
     sessions = {name: dict(response.sessions) for name, response in responses.items()}
@@ -162,7 +163,8 @@ class _SessionTracker:
                 return
         open_pairs = [f"{a}-{b}" for a, peers in self._sessions.items() for b in peers]
         raise WaitTimeoutError(
-            f"timed out after {timeout_s:g}s waiting for these node pairs: {', '.join(open_pairs)}",
+            f"timed out after {timeout_s:g}s waiting for these node pairs: "
+            f"{summarize_list(open_pairs)}",
             hint="the nodes continue in the background; repeat this command to follow the progress",
         )
 

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import NamedTuple
 
 
 def ignore_message(message: str) -> None:
     """Discard a message. This is the default for `notify` and `warn`."""
+
+
+def ignore_progress(description: str, fraction: float) -> None:
+    """Discard a progress update."""
+
+
+def _no_indicator() -> AbstractContextManager[Callable[[str, float], None]]:
+    return nullcontext(ignore_progress)
 
 
 class Caller(NamedTuple):
@@ -22,6 +30,10 @@ class Caller(NamedTuple):
     """The callback for progress messages, such as what the operation is waiting for."""
     warn: Callable[[str], None] = ignore_message
     """The callback for warnings, such as that an operation upgraded the data format."""
+    progress: Callable[[], AbstractContextManager[Callable[[str, float], None]]] = _no_indicator
+    """The factory of a progress indicator, which takes a description and the completed fraction."""
+    extends_timeout: bool = False
+    """Whether to keep waiting for starting nodes after the timeout, while they make progress."""
 
     def lock(self, path: Path) -> AbstractContextManager[None]:
         """Return a context manager that holds the lock at `path`. See `hold_lock`."""

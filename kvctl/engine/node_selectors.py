@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kvctl.text.node_names import split_list
+from kvctl.text.node_names import split_list, summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.errors import InvalidRequestError
@@ -46,7 +46,7 @@ def check_names(names: Sequence[str], given: Iterable[str]) -> None:
     for name in given:
         if name not in names:
             raise InvalidRequestError(
-                f"unknown node {name!r}", hint=f"valid nodes: {', '.join(names)}"
+                f"unknown node {name!r}", hint=f"valid nodes: {summarize_list(names)}"
             )
 
 

@@ -27,6 +27,7 @@ from kvctl.engine.config_diff import (
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError
 from kvctl.text.command_hints import quote_prefixes
+from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
 from kvctl_node.config.data_centers import default_dc_replicas, majority, quorum_size
 from kvctl_node.errors import ConfigError
@@ -68,7 +69,7 @@ def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str,
         if options.nodes is not None and options.nodes != len(base.nodes):
             raise ContradictionError(
                 f"-n {options.nodes} does not match the nodes in the configuration file: "
-                f"{', '.join(base.names)}",
+                f"{summarize_list(base.names)}",
                 hint="omit -n, or edit the file",
             )
         if options.dc:

@@ -37,6 +37,7 @@ from kvctl.processes.discovery import (
     terminate_processes,
     wait_for_state,
 )
+from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 
 RUNNING = "running"
@@ -115,7 +116,7 @@ def set_paused(cluster: Supervised, selectors: Sequence[str], *, paused: bool) -
     processes = cluster.processes(names)
     if missing := [name for name in names if selectors and name not in processes]:
         raise ContradictionError(
-            f"cannot {verb} {', '.join(missing)}: not running",
+            f"cannot {verb} {summarize_list(missing)}: not running",
             hint=f"run `kvctl start {' '.join(missing)}`",
         )
     target = ProcessState.PAUSED if paused else ProcessState.RUNNING
@@ -136,7 +137,7 @@ def reject_paused(names: Sequence[str], processes: Mapping[str, ProcessIdentity]
     paused = [name for name in names if process_state(processes.get(name)) is ProcessState.PAUSED]
     if paused:
         raise ContradictionError(
-            f"cannot start {', '.join(paused)}: paused, not stopped",
+            f"cannot start {summarize_list(paused)}: paused, not stopped",
             hint=f"run `kvctl resume {' '.join(paused)}` instead",
         )
 

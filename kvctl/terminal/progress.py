@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from kvctl.terminal.output import load_renderer
 
 REDRAW_INTERVAL_S = 0.1
+APPEAR_AFTER_S = 1.0
 
 
 class Progress:
@@ -54,3 +57,19 @@ class Progress:
         """Redraw the indicator immediately with a custom description."""
         if self._bar is not None:
             self._bar.show(description, done)
+
+
+@contextmanager
+def delayed_progress(*, enabled: bool) -> Iterator[Callable[[str, float], None]]:
+    """Yield a function that shows a description and a completed fraction, if the wait is long."""
+    appears_s = time.monotonic() + APPEAR_AFTER_S
+    progress: Progress | None = None
+    with ExitStack() as stack:
+
+        def show(description: str, fraction: float) -> None:
+            nonlocal progress
+            if time.monotonic() >= appears_s:
+                progress = progress or stack.enter_context(Progress("", total=1, enabled=enabled))
+                progress.show(description, fraction)
+
+        yield show

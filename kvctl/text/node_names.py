@@ -27,6 +27,7 @@ def split_list(values: str | Iterable[str] | None) -> list[str]:
 
 LISTED_MAX = 6
 """The maximum number of names to list individually. Longer lists use ranges."""
+_EXAMPLES = 5
 
 
 def natural_order(name: str) -> tuple[str, int, str]:
@@ -48,6 +49,14 @@ def format_names(names: Iterable[str]) -> str:
         else:
             runs.append([name])
     return ",".join(f"{run[0]}..{run[-1]}" if len(run) > 2 else ",".join(run) for run in runs)
+
+
+def summarize_list(items: Iterable[str], separator: str = ", ") -> str:
+    """Join items for a message, shortening a long list to `n1, n2, n3, n4, n5 and 95 more`."""
+    listed = list(items)
+    if len(listed) <= 2 * _EXAMPLES:
+        return separator.join(listed)
+    return f"{separator.join(listed[:_EXAMPLES])} and {len(listed) - _EXAMPLES:,} more"
 
 
 def describe_outdated_nodes(versions: Mapping[str, str]) -> str:

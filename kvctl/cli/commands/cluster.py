@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from datetime import datetime
 from pathlib import Path
 from typing import Annotated, Literal
@@ -32,7 +33,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import inventory_of
 from kvctl.engine.reports import DoctorFinding, UpReport
 from kvctl.engine.up_options import UpOptions
-from kvctl.errors import ExitCode
+from kvctl.errors import ClusterNotFoundError, ExitCode, NodeStartError, WaitTimeoutError
 from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.settings import GatewaySettings, read_settings
 from kvctl.paths import cluster_directory, cluster_names
@@ -40,6 +41,7 @@ from kvctl.processes.discovery import GRACE_S
 from kvctl.schemas.cluster import UpDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.durations import format_duration
+from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 
@@ -186,6 +188,7 @@ def up(
 
     This command is idempotent: running nodes are left alone, and options that you omit keep their
     current values. It returns when every node serves requests and can reach every other node.
+    Without --timeout, the built-in engine waits for as long as the nodes make progress.
     Injected faults survive a restart, and the command lists any that are still active.
 
     Examples:
@@ -204,7 +207,7 @@ def up(
         engine.require(Capability.GATEWAY, "`kvctl up --redis`")
 
     def start() -> None:
-        with nullcontext() if fg else report_nodes_on_interrupt(run):
+        with nullcontext() if fg else _report_running_nodes(run):
             report = engine.up(options, wait=not no_wait)
         _show_up(run, report, waited=not no_wait)
         if report.in_force:
@@ -228,6 +231,21 @@ def up(
         )
     else:
         start()
+
+
+@contextmanager
+def _report_running_nodes(run: Invocation) -> Iterator[None]:
+    """Say which nodes are left running if `up` is interrupted or gives up."""
+    try:
+        with report_nodes_on_interrupt(run):
+            yield
+    except (NodeStartError, WaitTimeoutError) as error:
+        with suppress(ClusterNotFoundError):  # The cluster may not have been created.
+            if running := len(run.engine.running_nodes() or ()):
+                nodes = pluralize(running, "node is", "nodes are")
+                note = f"{nodes} still running, and `kvctl down` stops the cluster"
+                error.hint = f"{error.hint}; {note}" if error.hint else note
+        raise
 
 
 def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
@@ -270,7 +288,9 @@ def down(
     """
     report = run.engine.down(purge=purge, grace_s=run.options.timeout or 10.0)
     if report.killed:
-        run.out.warn(f"killed {', '.join(report.killed)} after the graceful shutdown timed out")
+        run.out.warn(
+            f"killed {summarize_list(report.killed)} after the graceful shutdown timed out"
+        )
     if run.out.is_json:
         run.out.json_line(report)
     elif report.purged:

@@ -22,6 +22,8 @@ from kvctl.processes.logs import read_events
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, WaitDocument
 from kvctl.terminal.output import Table
 from kvctl.text.durations import format_duration
+from kvctl.text.node_names import summarize_list
+from kvctl_node.membership.failure_detector import window_ms
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import MemberBelief
@@ -85,11 +87,15 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
         details = partial(_explain_suspicion, run.engine.status(timeout_s=1.0), suspicions)
         uses_fallbacks = config.quorum.mode == "sloppy" and len(config.nodes) > config.quorum.n
         explanation = explain_gossip(
-            document, config.timing.suspect_after_ms, silent, details, uses_fallbacks=uses_fallbacks
+            document,
+            window_ms(config.timing.suspect_after_ms, len(config.nodes)),
+            silent,
+            details,
+            uses_fallbacks=uses_fallbacks,
         )
         run.out.explain(explanation)
     if silent:
-        run.out.note(f"no response from {', '.join(silent)}")
+        run.out.note(f"no response from {summarize_list(silent)}")
     can_explain = Capability.EXPLAIN in run.engine.capabilities
     if can_explain and not explain and group_suspicions(document):
         run.out.note_if_table(

@@ -18,6 +18,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterNotFoundError
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
+from kvctl.text.node_names import summarize_list
 from kvctl_node.errors import InvalidRequestError
 
 Nodes = Annotated[
@@ -224,7 +225,7 @@ def _interrupt_summary(engine: Engine) -> list[str]:
         "not running": [node for node in names if node not in running],
     }
     states = [
-        f"{', '.join(group)} {'is' if len(group) == 1 else 'are'} {state}"
+        f"{summarize_list(group)} {'is' if len(group) == 1 else 'are'} {state}"
         for state, group in groups.items()
         if group
     ]

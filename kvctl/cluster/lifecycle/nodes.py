@@ -40,6 +40,8 @@ ACTOR_EPOCH_MARGIN = 1 << 20
 
 It exceeds the number of epochs that a node can start between two status queries.
 """
+_NODES_PER_GRACE = 25
+"""Stopping nodes share the CPUs, so the default grace period grows beyond this number."""
 
 
 def start_nodes(
@@ -63,14 +65,17 @@ def start_nodes(
         if timeout_s is None:
             return tuple(started)
         try:
-            snapshots = wait_until_ready(
-                state.directory,
-                state.config,
-                processes,
-                names,
-                timeout_s=timeout_s,
-                warn=state.caller.warn,
-            )
+            with state.caller.progress() as show_progress:
+                snapshots = wait_until_ready(
+                    state.directory,
+                    state.config,
+                    processes,
+                    names,
+                    timeout_s=timeout_s,
+                    warn=state.caller.warn,
+                    show_progress=show_progress,
+                    extends_timeout=state.caller.extends_timeout,
+                )
         except NodeStartError:
             # A node that was just killed may have appeared to be running, so start it too.
             gone = {name for name in names if process_state(processes[name]) is ProcessState.GONE}
@@ -135,6 +140,8 @@ def stop_nodes(
     """Stop nodes gracefully. Return the nodes that were running, and those that needed SIGKILL."""
     names = state.select_nodes(selectors)
     state.record_snapshots(state.query_running(names))
+    if grace_s == GRACE_S:  # Only the default grows, because the caller chose any other value.
+        grace_s *= max(1.0, len(names) / _NODES_PER_GRACE)
     stopped = terminate_nodes(state, names, grace_s=grace_s, desired_state=desired_state)
     state.record_exited(names)
     return stopped

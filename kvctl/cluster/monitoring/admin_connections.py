@@ -32,9 +32,23 @@ from kvctl_node.runtime.fd_limits import client_fd_budget, ensure_fd_limit
 
 _RETRY_INTERVAL_S = 0.05
 """The interval between attempts to reach a node that is not listening yet."""
+_SMALL_QUERY_NODES = 20
+_ALLOWANCE_PER_NODE_S = 0.03
+"""The additional time for each node beyond `_SMALL_QUERY_NODES`.
+
+The nodes share this machine's CPUs, so the last healthy node responds only after all the others.
+"""
 
 Snapshots = dict[str, NodeSnapshot]
 """Status snapshots by node name. Nodes that did not respond are omitted."""
+
+
+def poll_interval_s(base_s: float, nodes: int) -> float:
+    """Return the pause between queries of all nodes, which is `base_s` in a small cluster.
+
+    Each response describes every node, so frequent queries would slow down a large cluster.
+    """
+    return base_s * max(1.0, nodes / _SMALL_QUERY_NODES) ** 2
 
 
 class PendingAdminRequest(Pending):
@@ -78,6 +92,7 @@ class AdminConnections:
         Returns the reply for each node, or None if no readable reply arrived in time. With
         `waits_for_start`, a node that is not listening yet is retried until the timeout.
         """
+        timeout_s += _ALLOWANCE_PER_NODE_S * max(0, len(requests) - _SMALL_QUERY_NODES)
         ends_at = monotonic() + timeout_s
         replies: dict[str, ClientReply | None] = dict.fromkeys(requests)
         for _ in poll(timeout_s if waits_for_start else 0.0, every_s=_RETRY_INTERVAL_S):

@@ -17,11 +17,13 @@ from collections.abc import Callable, Iterable, Mapping
 from itertools import combinations
 
 from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import poll_interval_s
 from kvctl.cluster.processes.readiness import can_reach
 from kvctl.engine.node_selectors import check_names
 from kvctl.engine.wait_syntax import parse_seen, validate_condition
 from kvctl.errors import WaitTimeoutError
 from kvctl.paths import ClusterDirectory
+from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.admin_messages import (
@@ -62,7 +64,7 @@ def wait_for(
                         f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: {missing}",
                         hint=timeout_hint(text, missing),
                     )
-                time.sleep(_POLL_INTERVAL_S)
+                time.sleep(poll_interval_s(_POLL_INTERVAL_S, len(config.nodes)))
                 newest = directory.load()
                 if newest.nodes != config.nodes:
                     config = newest
@@ -110,12 +112,13 @@ def check_no_hints(nodes: AdminClient) -> str:
     responses = nodes.broadcast(HINTS)
     if missing := _describe_unresponsive(nodes, responses):
         return missing
-    return "; ".join(
+    queues = (
         f"{holder} has {pluralize(queue.count, 'hint')} for {queue.target}"
         for holder, response in responses.items()
         for queue in response.queues
         if queue.count
     )
+    return summarize_list(queues, "; ")
 
 
 def check_seen(nodes: AdminClient, member: str, liveness: str) -> str:
@@ -132,7 +135,7 @@ def check_seen(nodes: AdminClient, member: str, liveness: str) -> str:
     wrong = [
         f"{name} sees {member} as {state}" for name, state in others.items() if state != liveness
     ]
-    return ", ".join(wrong)
+    return summarize_list(wrong)
 
 
 def check_noticed(nodes: AdminClient) -> str:
@@ -176,9 +179,9 @@ def check_membership_stable(responses: Mapping[str, ChangesAnswer], nodes: Admin
     if any(response.pending for response in responses.values()):
         return "a membership change is in progress"
     if gone := [name for name, response in responses.items() if response.removed]:
-        return f"{', '.join(gone)} {_LEFT}"
+        return f"{summarize_list(gone)} {_LEFT}"
     unclean = [name for name, response in responses.items() if not response.clean]
-    return f"{', '.join(unclean)} may still hold data for other nodes" if unclean else ""
+    return f"{summarize_list(unclean)} may still hold data for other nodes" if unclean else ""
 
 
 def check_views_agree(rows: Mapping[str, LivenessView], nodes: AdminClient) -> str:
@@ -187,7 +190,8 @@ def check_views_agree(rows: Mapping[str, LivenessView], nodes: AdminClient) -> s
         return missing
     for member in nodes.names:
         views = {name: _liveness_state(rows[name], member) for name in nodes.names}
-        for node, other in combinations(nodes.names, 2):
+        node, *others = nodes.names
+        for other in others:
             if views[node] != views[other]:
                 return (
                     f"{node} sees {member} as {views[node]} but {other} sees it as {views[other]}"
@@ -220,4 +224,5 @@ def _describe_unresponsive(nodes: AdminClient, responses: Iterable[str]) -> str:
     unresponsive = nodes.unresponsive(responses)
     if not unresponsive:
         return ""
-    return f"{', '.join(unresponsive)} {'is' if len(unresponsive) == 1 else 'are'} not responding"
+    verb = "is" if len(unresponsive) == 1 else "are"
+    return f"{summarize_list(unresponsive)} {verb} not responding"

@@ -1,6 +1,7 @@
 """The built-in engine's node processes, on top of `kvctl.processes`.
 
 * `spawn`: starts processes, and reads why a node exited.
+* `sizing`: sets the timing of a large cluster, and checks that it fits on this machine.
 * `readiness`: waits until started nodes are serving.
 * `version_skew`: detects nodes that still run another kvctl release.
 * `orphans`: handles processes whose cluster directory was deleted or moved.

@@ -31,6 +31,7 @@ from kvctl.processes.discovery import (
     wait_for_state,
 )
 from kvctl.text.escaping import shell_join, shell_quote
+from kvctl.text.node_names import summarize_list
 from kvctl_node.errors import StoreError
 
 _EXIT_TIMEOUT_S = 5.0
@@ -102,7 +103,7 @@ def stop_orphans(directory: ClusterDirectory) -> str:
     terminate_processes([node.identity for node in orphans])
     if not orphans:
         return ""
-    named = ", ".join(f"{node.name} (process {node.identity.pid})" for node in orphans)
+    named = summarize_list(f"{node.name} (process {node.identity.pid})" for node in orphans)
     return f"stopped {named}, left over from a deleted cluster in this directory"
 
 

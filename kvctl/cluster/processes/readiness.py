@@ -8,18 +8,19 @@ the process exits during the wait, its own error message is raised.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from kvctl.cluster.membership.restore_votes import stranded_nodes
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.monitoring.admin_connections import Snapshots
+from kvctl.cluster.monitoring.admin_connections import Snapshots, poll_interval_s
 from kvctl.cluster.processes.spawn import read_exit_reason
-from kvctl.engine.caller import ignore_message
+from kvctl.engine.caller import ignore_message, ignore_progress
 from kvctl.engine.reports import JOINING, LEAVING
 from kvctl.errors import NodeStartError, PortTakenError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.polling import poll
+from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import EXIT_PORT_TAKEN
 from kvctl_node.protocol.admin_messages import CHANGES
@@ -30,8 +31,46 @@ _REQUEST_TIMEOUT_S = 0.25
 _TIMEOUT_PER_NODE_S = 0.05
 """Many starting nodes get a longer round, because all of them must respond within the same one."""
 _POLL_INTERVAL_S = 0.02
+_STALL_PER_NODE_S = 0.5
+"""Starting nodes report no progress until most of their handshakes are done."""
 _UNSYNCED_STATES = ("rebuilding", JOINING)
 """The states in which a node may not know the current membership."""
+
+
+class _StartupProgress:
+    """The most peers that each node has reported as reachable, which never decreases."""
+
+    def __init__(self) -> None:
+        self._links: dict[str, int] = {}
+
+    @property
+    def steps(self) -> int:
+        """The number of nodes that have responded, plus the number of their links."""
+        return len(self._links) + sum(self._links.values())
+
+    def update(self, snapshots: Snapshots) -> None:
+        for name, snapshot in snapshots.items():
+            links = sum(peer.reachable for peer in snapshot.peers.values())
+            self._links[name] = max(links, self._links.get(name, 0))
+
+    def describe(self, nodes: int) -> tuple[str, float]:
+        """Return a description and the completed fraction, given the number of running nodes."""
+        text = (
+            f"starting: {len(self._links)}/{nodes} nodes, "
+            f"{sum(self._links.values()):,}/{nodes * (nodes - 1):,} links"
+        )
+        return text, self.steps / nodes**2
+
+    def poll_until_stalled(self, timeout_s: float, *, every_s: float) -> Iterator[None]:
+        """Yield like `poll`, but restart the timeout whenever there is progress."""
+        steps = -1
+        while steps < self.steps:
+            steps = self.steps
+            for round_number, _ in enumerate(poll(timeout_s, every_s=every_s)):
+                if round_number or not steps:  # After a restart, pause before the next round.
+                    yield
+                if steps < self.steps:
+                    break
 
 
 def wait_until_ready(
@@ -42,11 +81,14 @@ def wait_until_ready(
     *,
     timeout_s: float,
     warn: Callable[[str], None] = ignore_message,
+    show_progress: Callable[[str, float], None] = ignore_progress,
+    extends_timeout: bool = False,
 ) -> Snapshots:
     """Wait until the awaited nodes are serving and linked to all other running nodes.
 
     This also waits until rebuilds have progressed enough for every read to reach its quorum. A
-    node that needs stopped nodes to become ready is not waited for, and is reported to `warn`.
+    node that needs stopped nodes to become ready is not waited for, and is reported to `warn`. With
+    `extends_timeout`, the timeout counts from the last progress.
 
     `processes` contains all running nodes, including the awaited ones. Other nodes are ignored if
     they are paused or unresponsive. Returns the last snapshots. Raises `NodeStartError` if an
@@ -56,8 +98,16 @@ def wait_until_ready(
     # Do not shorten the last round, because busy nodes would then appear unresponsive.
     round_s = max(_REQUEST_TIMEOUT_S, _TIMEOUT_PER_NODE_S * len(awaited_names))
     round_s = min(round_s, max(0.01, timeout_s))
+    progress, every_s = _StartupProgress(), poll_interval_s(_POLL_INTERVAL_S, len(processes))
+    if extends_timeout:
+        timeout_s = max(timeout_s, _STALL_PER_NODE_S * len(processes))
+        rounds = progress.poll_until_stalled(timeout_s, every_s=every_s)
+        problem = f"is not ready and made no progress for {timeout_s:g} s"
+    else:
+        rounds = poll(timeout_s, every_s=every_s)
+        problem = f"was not ready within {timeout_s:g} s"
     with AdminClient(directory, config) as nodes:
-        for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
+        for _ in rounds:
             running = _running(directory, processes, awaited_names)
             snapshots = nodes.connections.query_status(running, timeout_s=round_s)
             # Until the first membership change, a node takes its ring from the configuration.
@@ -68,8 +118,10 @@ def wait_until_ready(
                 if stranded:
                     warn(_stranded_warning(stranded, nodes.unresponsive(processes)))
                 return snapshots
+            progress.update(snapshots)
+            show_progress(*progress.describe(len(running)))
     raise WaitTimeoutError(
-        f"cluster {config.name!r} was not ready within {timeout_s:g} s: {missing}",
+        f"cluster {config.name!r} {problem}: {missing}",
         hint="run `kvctl status`, `kvctl doctor` and `kvctl logs` for details, or `kvctl faults` "
         "to check for injected faults",
     )
@@ -125,12 +177,11 @@ def check_readiness(
 
     Links are not required for a node that is `stranded`, has left or never joined.
     """
-    awaited_names = list(awaited)
+    awaited_names = dict.fromkeys(awaited)
+    if silent := [name for name in awaited_names if name not in snapshots]:
+        return f"{summarize_list(silent)} {'is' if len(silent) == 1 else 'are'} not responding"
     for name in awaited_names:
-        snapshot = snapshots.get(name)
-        if snapshot is None:
-            return f"{name} is not responding"
-        if snapshot.nonce != processes[name].nonce:
+        if snapshots[name].nonce != processes[name].nonce:
             return f"an unexpected process is responding as {name}"
     members = [name for name in _members(snapshots) if name not in stranded]
     for node in members:
@@ -155,7 +206,7 @@ def check_read_quorums(config: ClusterConfig, snapshots: Snapshots) -> str:
     rebuilding = sorted(name for name in _members(snapshots) if snapshots[name].rebuilding)
     if len(rebuilding) <= config.quorum.n - config.quorum.r:
         return ""
-    return f"reads cannot reach a quorum until the rebuild of {', '.join(rebuilding)} finishes"
+    return f"reads cannot reach a quorum until the rebuild of {summarize_list(rebuilding)} finishes"
 
 
 def _members(snapshots: Snapshots) -> list[str]:

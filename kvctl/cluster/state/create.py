@@ -12,6 +12,7 @@ import msgspec
 
 from kvctl.cluster.lifecycle.nodes import check_open_files, start_nodes, stop_nodes
 from kvctl.cluster.lifecycle.upgrade import check_disk_space, with_origin
+from kvctl.cluster.processes.sizing import inspect_machine, shortage_warning, with_scaled_timing
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.caller import Caller
 from kvctl.engine.config_diff import apply_at_start
@@ -20,6 +21,7 @@ from kvctl.engine.up_options import UpOptions
 from kvctl.errors import AlreadyRunningError, HomeError, PortTakenError
 from kvctl.paths import ClusterDirectory, MadeAt, make_private_directory
 from kvctl.processes.ports import assigned_ports, check_ports, find_ports
+from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
 
@@ -53,7 +55,7 @@ def adopt_copy(state: LockedState) -> str:
     if running:
         raise AlreadyRunningError(
             f"{directory.path} is a copy of another cluster directory and has running nodes: "
-            f"{', '.join(running)}",
+            f"{summarize_list(running)}",
             hint=f"run `kvctl -c {directory.name} down`, then `kvctl -c {directory.name} up`",
         )
     source = MadeAt.parse(config.made_at).path
@@ -95,6 +97,9 @@ def create_cluster(
     `HomeError`, in which case no cluster is created.
     """
     config, announcements = new_config(directory.name, options)
+    if options.config is None:  # A configuration file determines its own timing.
+        config, timing_messages = with_scaled_timing(config)
+        announcements += timing_messages
     check_open_files(config)
     config = msgspec.structs.replace(
         config,
@@ -144,7 +149,12 @@ def start_all(state: LockedState, *, timeout_s: float | None) -> tuple[tuple[str
     ports are then chosen, unless the user set the ports or some nodes are still running on them.
     Raises the same errors as `start_nodes`.
     """
-    can_reassign = state.config.ports_chosen and not state.processes()
+    running = len(state.processes())
+    if running < len(state.config.nodes) and (
+        warning := shortage_warning(state.config, running, inspect_machine())
+    ):
+        state.caller.warn(warning)
+    can_reassign = state.config.ports_chosen and not running
     conflict = ""
     for attempt in range(1, _PORT_ATTEMPTS + 1):
         try:

@@ -192,3 +192,42 @@ def test_wiped_node_is_waited_for_unless_it_needs_a_stopped_node(
             cluster_directory("shop"), config, running, ["n1"], timeout_s=1, warn=warnings.append
         )
     assert any("`kvctl start n2`" in warning for warning in warnings) == is_stranded
+
+
+@pytest.mark.parametrize(
+    ("extends", "last_link", "error"),
+    [(True, 3, ""), (True, 2, "no progress for 30 s"), (False, 3, "not ready within 30 s")],
+)
+def test_wait_outlasts_the_timeout_only_while_links_come_up(
+    monkeypatch: pytest.MonkeyPatch, extends: bool, last_link: int, error: str
+) -> None:
+    nodes = BusyNodes()
+
+    def query_status(*_: object, **__: object) -> Snapshots:
+        nodes.sleep(5)
+        assert nodes.now < 200
+        linked = NAMES[: min(int(nodes.now // 20), last_link)]
+        flaps = int(nodes.now) % 2
+        return {name: snapshot(name, *linked[flaps:]) for name in NAMES}
+
+    monkeypatch.setattr(nodes, "query_status", query_status)
+    monkeypatch.setattr(polling, "time", nodes)
+    monkeypatch.setattr(admin_client, "AdminConnections", lambda *_: nodes)
+    monkeypatch.setattr(readiness, "_running", lambda *_: NAMES)
+    fractions: list[float] = []
+    with pytest.raises(WaitTimeoutError, match=error) if error else nullcontext():
+        readiness.wait_until_ready(
+            cluster_directory("shop"),
+            ClusterConfig(tuple(map(NodeSpec, NAMES))),
+            PROCESSES,
+            NAMES,
+            timeout_s=30,
+            show_progress=lambda _, fraction: fractions.append(fraction),
+            extends_timeout=extends,
+        )
+    assert fractions == sorted(fractions) and 0 < fractions[0] < fractions[-1] < 1
+
+
+def test_many_silent_nodes_are_counted_instead_of_listed() -> None:
+    reason = check_readiness([f"n{number}" for number in range(1, 101)], {}, {})
+    assert reason == "n1, n2, n3, n4, n5 and 95 more are not responding"
