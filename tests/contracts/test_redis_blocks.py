@@ -65,7 +65,9 @@ def random_script(rng: random.Random) -> list[str]:
         rng.choice(STATEMENTS) % ", ".join(map(repr, random_command(rng)))
         for _ in range(rng.randrange(5))
     ]
-    source = "\n".join(["local r = {}", *lines, f"return {{r, {rng.choice(EXPRESSIONS)}}}"])
+    # The parentheses prevent a tail call, whose errors have no line number in the gateway.
+    result = rng.choice(["{r, %s}", "(%s)"]) % rng.choice(EXPRESSIONS)
+    source = "\n".join(["local r = {}", *lines, f"return {result}"])
     return ["EVAL", source, "1", "lin", rng.choice(WORDS["V"])]
 
 

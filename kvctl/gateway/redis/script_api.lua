@@ -270,7 +270,8 @@ local function run(source, keys, argv, ...)
 
   debug.sethook(on_instruction_limit, "", instructions_max)
   local ok, result = globals.xpcall(script, describe)
-  local reply = encode((ok or type(result) == "table") and result or describe(result), 1)
+  if not ok and type(result) ~= "table" then result = describe(result) end
+  local reply = encode(result, 1)
   debug.sethook()
   globals.KEYS, globals.ARGV, execute, result = false, false, nil, nil
   -- Lua 5.1 does not collect garbage when an allocation fails.

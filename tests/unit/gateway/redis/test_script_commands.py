@@ -27,6 +27,11 @@ def evaluate(gateway: MemoryGateway, source: str, keys: bytes = b"1 lin") -> str
     return gateway.read_responses(session).decode().strip()
 
 
+@pytest.mark.parametrize("source", ["", "return nil", "return redis.call('get', KEYS[1])"])
+def test_a_script_can_return_nothing(gateway: MemoryGateway, source: str) -> None:
+    assert evaluate(gateway, source) == "$-1"
+
+
 def test_an_ordinary_error_commits_earlier_writes(gateway: MemoryGateway) -> None:
     assert evaluate(gateway, f"{WRITE} error('oops')").startswith("-ERR user_script:1: oops")
     assert evaluate(gateway, f"return {WRITE}") == ":2"
