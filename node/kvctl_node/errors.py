@@ -148,6 +148,9 @@ class CorruptRecordError(StorageError):
     count toward a quorum, confirm a garbage collection, complete a transfer or release a hint, and
     the work that needed it is retried. Replacing it is a data loss, after which the key counts
     again only once it has been verified against the other replicas (`Replica.read_for_update`).
+
+    The stale-disk scrub is the one exception, because the node serves nothing while it waits. It
+    skips data that a salvage could not read, and drops an obsolete record without rereading it.
     """
 
     kind = "corrupt"

@@ -185,6 +185,8 @@ class ScrubQuery(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=95)
 
     id: int
     copies: tuple[tuple[bytes, bytes], ...]
+    consented_through_ms: int = 0
+    """The disk's consent mark (see `kvctl_node.replication.replica.reap_watermark`)."""
 
 
 class ScrubReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=96):
@@ -220,6 +222,8 @@ class ReapAnswer(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=92)
 
     id: int
     clear: tuple[bool, ...]
+    consented_through_ms: int = 0
+    """The receiver's new consent mark, or 0 if it consented to nothing."""
 
 
 class ReapOrder(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=93):
@@ -231,6 +235,8 @@ class ReapOrder(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=93):
     id: int
     keys: tuple[tuple[bytes, bytes], ...]
     deadline_ms: int
+    through_ms: int = 0
+    """The reap watermark from the second query."""
 
 
 class ReapDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=94):

@@ -22,7 +22,7 @@ therefore dropped only after every member has confirmed that no older copy remai
 * The initiator drops last, and drops only what all other primaries have dropped. If a response is
   lost, the initiator keeps its tombstone, anti-entropy restores it on the others, and a later sweep
   retries.
-* Each primary records a watermark for the newest tombstone that it has reaped. The stale-disk
+* Each primary records a watermark for the newest tombstone that it may have reaped. The stale-disk
   scrub checks restored disks against it (`bootstrap.stale_disk_scrub`).
 
 Expired versions count as tombstones. The grace period then runs from the later of the last write
@@ -45,8 +45,6 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from msgspec.structs import replace
-
 from kvctl_node.causality.dvvset import StoredObject, decode_object, is_deleted
 from kvctl_node.causality.expiry import last_expiry_ms, may_expire
 from kvctl_node.config import ClusterConfig
@@ -59,6 +57,7 @@ from kvctl_node.protocol.repair_messages import ReapAnswer, ReapDone, ReapOrder,
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.reap_watermark import (
+    advance_consent,
     advance_reap_watermark,
     newest_stamp_ms,
     record_reap_consent,
@@ -135,6 +134,8 @@ class TombstoneGC:
         """The batches between their two queries, oldest first."""
         self._waiting_keys: set[bytes] = set()
         """The keys in those batches, which the next sweep skips."""
+        self._through_ms = 0
+        """The watermark in this node's last query, which the order that follows it repeats."""
         self.on_new_ring()
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
@@ -244,7 +245,7 @@ class TombstoneGC:
         yield batch.due_s
         tombstones = yield from self._run_round(ReapQuestion, batch.tombstones)
         tombstones = yield from self._run_round(ReapOrder, tombstones)
-        self._drop(tombstones, self._runner.now)
+        self._drop(tombstones, self._runner.now, self._through_ms)
 
     def _run_round(
         self, kind: type[ReapQuestion | ReapOrder], tombstones: list[Tombstone]
@@ -254,12 +255,10 @@ class TombstoneGC:
         if not tombstones or not self._can_reap():
             return []
         deadline_ms = self._runner.now.wall_ms + self._timing.replica_timeout_ms
-        request = kind(self._outbox.next_id(), tuple(tombstones), deadline_ms)
-        if isinstance(request, ReapQuestion):
-            records = filter(None, (self._examine(tombstone)[1] for tombstone in tombstones))
-            through_ms = max(map(self._watermark_for, records), default=0)
-            record_reap_consent(self._storage, through_ms)
-            request = replace(request, through_ms=through_ms)
+        if kind is ReapQuestion:
+            cutoff_ms = self._runner.now.wall_ms - self._config.reap_grace_ms
+            self._through_ms = record_reap_consent(self._storage, cutoff_ms)
+        request = kind(self._outbox.next_id(), tuple(tombstones), deadline_ms, self._through_ms)
         expected: type[ReapAnswer | ReapDone] = ReapAnswer if kind is ReapQuestion else ReapDone
         responses = yield from self._runner.request(
             dict.fromkeys(self._ring.peers(), request), expected
@@ -267,8 +266,12 @@ class TombstoneGC:
         unconfirmed: set[int] = set()
         for node in self._ring.peers():
             results: tuple[bool, ...] = ()
-            if (response := responses.get(node)) is not None:
-                results = response.clear if isinstance(response, ReapAnswer) else response.dropped
+            response = responses.get(node)
+            if isinstance(response, ReapAnswer):
+                results = response.clear
+                advance_consent(self._storage, response.consented_through_ms)
+            elif response is not None:
+                results = response.dropped
             unconfirmed.update(
                 index
                 for index, tombstone in enumerate(tombstones)
@@ -276,11 +279,6 @@ class TombstoneGC:
                 and self._must_confirm(node, kind, tombstone.key)
             )
         return [tombstone for index, tombstone in enumerate(tombstones) if index not in unconfirmed]
-
-    def _watermark_for(self, record: Record) -> int:
-        """Return a time that bounds all writes in the history of a tombstone."""
-        last_write_ms = newest_stamp_ms(decode_object(record.content).context)
-        return last_write_ms + min(2 * self._timing.clock_skew_ms, self._config.reap_grace_ms // 2)
 
     def _must_confirm(self, node: str, kind: type[ReapQuestion | ReapOrder], key: bytes) -> bool:
         """Return whether a round needs the node: queries need all members, orders the replicas."""
@@ -291,13 +289,12 @@ class TombstoneGC:
     def on_reap_question(self, sender: str, message: ReapQuestion, now: Instant) -> None:
         """Report which of the tombstones this node confirms as safe to reap."""
         clear = tuple(self._is_safe_to_reap(Tombstone(*entry)) for entry in message.keys)
-        if any(clear):
-            record_reap_consent(self._storage, message.through_ms)
-        self._outbox.send(sender, ReapAnswer(message.id, clear))
+        consented_ms = record_reap_consent(self._storage, message.through_ms) if any(clear) else 0
+        self._outbox.send(sender, ReapAnswer(message.id, clear, consented_ms))
 
     def on_reap_order(self, sender: str, message: ReapOrder, now: Instant) -> None:
         """Drop the eligible tombstones durably, and report which ones were dropped."""
-        dropped = self._drop([Tombstone(*entry) for entry in message.keys], now)
+        dropped = self._drop([Tombstone(*entry) for entry in message.keys], now, message.through_ms)
         self._outbox.send(sender, ReapDone(message.id, tuple(dropped)))
 
     def _is_safe_to_reap(self, tombstone: Tombstone) -> bool:
@@ -332,10 +329,13 @@ class TombstoneGC:
         grace_ms = self._config.reap_grace_ms - 2 * self._timing.clock_skew_ms
         return now_ms - last_expiry_ms(stored) > max(0, grace_ms)
 
-    def _drop(self, tombstones: list[Tombstone], now: Instant) -> list[bool]:
-        """Drop the tombstones by compare-and-delete, and return whether each one was dropped."""
+    def _drop(self, tombstones: list[Tombstone], now: Instant, through_ms: int) -> list[bool]:
+        """Drop the tombstones by compare-and-delete, and return whether each one was dropped.
+
+        `through_ms` is the new watermark, or 0 in an order from a release before 0.7.0.
+        """
         grace_ms = self._config.reap_grace_ms - 2 * self._timing.clock_skew_ms
-        dropped, through_ms = [], 0
+        dropped = []
         for tombstone in tombstones:
             is_safe, record = self._examine(tombstone)
             # Check the age as well, so that no order can drop anything but an old tombstone.
@@ -344,8 +344,7 @@ class TombstoneGC:
                 and record is not None
                 and is_reapable(decode_object(record.content), now, grace_ms)
             )
-            if was_dropped and record is not None:
-                through_ms = max(through_ms, self._watermark_for(record))
+            if was_dropped:
                 self._replica.drop(self._ring.map.partition_of(tombstone.key), tombstone.key)
             dropped.append(was_dropped)
         if any(dropped):
@@ -355,7 +354,7 @@ class TombstoneGC:
                 if was_dropped
             ]
             self._outbox.record("tombstone_reaped", count=len(keys), keys=format_event_keys(keys))
-            advance_reap_watermark(self._storage, through_ms)
+            advance_reap_watermark(self._storage, through_ms or now.wall_ms - grace_ms)
         return dropped
 
     def _replicas_for(self, key: bytes) -> tuple[str, ...]:

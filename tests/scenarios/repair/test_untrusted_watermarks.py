@@ -5,8 +5,9 @@ from msgspec.structs import replace
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.protocol.client_messages import PutDone
+from kvctl_node.protocol.peer_messages import PingAck
 from kvctl_node.replication.replica import reap_watermark
-from tests.scenarios.repair.helpers import events
+from tests.scenarios.repair.helpers import events, restart
 from tests.scenarios.repair.test_old_backups import (
     await_healthy,
     backup_disks,
@@ -47,7 +48,11 @@ def write_without_n3(cluster, skew_ms=0):
 
 
 def assert_writes_survive_a_scrub(cluster, *, kept):
-    restore_disks(cluster, backup_disks(cluster, "n1", "n2"))
+    """Make n1 and n2 look stale. With `kept`, they also seem to have missed every reap."""
+    images = backup_disks(cluster, "n1", "n2")
+    for image in images.values() if kept else ():
+        image.metadata.pop("reap_consented_through", None)
+    restore_disks(cluster, images)
     cluster.start("n3")
     await_healthy(cluster)
     skew_all(cluster, 0)
@@ -93,6 +98,48 @@ def test_future_watermark_from_an_earlier_release_is_not_trusted(cluster, names)
     assert_writes_survive_a_scrub(cluster, kept=True)
 
 
+def test_intact_disks_keep_a_write_that_their_witness_missed_before_a_reap(cluster):
+    cluster.put("n1", "gone", "v", expires_ms=cluster.wall_ms + 5000, w=3)
+    cluster.hosts["n3"].storage.full = True
+    for key in KEYS:
+        put(cluster, key, "acknowledged")
+    assert cluster.run_until(lambda: is_reaped(cluster, "gone"), 60)
+    cluster.kill("n3")
+    cluster.hosts["n3"].storage.full = False
+    assert_writes_survive_a_scrub(cluster, kept=False)
+
+
+def assert_scrub_drops(cluster, images):
+    restore_disks(cluster, images)
+    await_healthy(cluster)
+    assert is_reaped(cluster, "k")
+
+
+@pytest.mark.parametrize("name", ["n1", "n2", "n3"])
+def test_reap_outranks_a_consent_mark_that_only_one_member_has(cluster, name):
+    cluster.put("n1", "k", "brief", expires_ms=cluster.wall_ms + 1000, w=3)
+    reap_watermark.advance_consent(cluster.hosts[name].storage, cluster.wall_ms + WEEK_MS)
+    cluster.run_for(1)
+    images = backup_disks(cluster, name)
+    assert cluster.run_until(lambda: is_reaped(cluster, "k"), 60)
+    assert_scrub_drops(cluster, images)
+    assert events(cluster, "forgotten_copies_dropped")
+
+
+def test_one_node_that_starts_with_a_slow_clock_does_not_disable_the_scrub(cluster):
+    cluster.put("n1", "k", "v", w=3)
+    images = backup_disks(cluster, "n2")
+    delete_and_reap(cluster, "k")
+    cluster.hosts["n1"].wall_ahead_ms = -WEEK_MS
+    cluster.tap = lambda _, to, message: not (to == "n1" and isinstance(message, PingAck))
+    restart(cluster, "n1")
+    cluster.run_for(0.5)
+    assert isinstance(cluster.put("n2", "other", "v", w=3), PutDone)
+    cluster.tap = None
+    skew_all(cluster, 0)
+    assert_scrub_drops(cluster, images)
+
+
 def test_scrub_still_drops_keys_that_were_written_after_the_untrusted_period(cluster):
     put(cluster, "gone", "v")
     delete_and_reap(cluster, "gone")
@@ -102,6 +149,4 @@ def test_scrub_still_drops_keys_that_were_written_after_the_untrusted_period(clu
     cluster.put("n1", "k", "v", w=3)
     images = backup_disks(cluster, "n2")
     delete_and_reap(cluster, "k")
-    restore_disks(cluster, images)
-    await_healthy(cluster)
-    assert is_reaped(cluster, "k")
+    assert_scrub_drops(cluster, images)

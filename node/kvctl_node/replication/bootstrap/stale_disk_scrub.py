@@ -9,6 +9,7 @@ therefore scrubs the disk before it uses it:
 
 A witness reports a record as *obsolete* if all of these conditions hold:
 
+* The disk has missed a reap, according to its consent mark (see `replica.reap_watermark`).
 * No write in the record is newer than the witness's durable reap watermark (`reaped_through_ms`).
 * The witness's causal context for the key, if it has one, does not include the record's. Otherwise,
   an ordinary merge removes whatever was superseded.
@@ -75,6 +76,7 @@ from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.reap_watermark import (
+    consented_through_ms,
     distrust_timestamps,
     newest_stamp_ms,
     oldest_stamp_ms,
@@ -263,6 +265,7 @@ class StaleDiskScrub:
             node: ScrubQuery(
                 message_id,
                 tuple((candidate.key, encode_context(candidate.context)) for candidate in batch),
+                consented_through_ms(self._storage),
             )
             for node, batch in by_witness.items()
         }
@@ -326,10 +329,11 @@ class StaleDiskScrub:
     def on_query(self, sender: str, message: ScrubQuery, now: Instant) -> None:
         """Report which records on the sender's stale disk have been reaped or pruned here."""
         reaped_ms = reaped_through_ms(self._storage)
+        missed_ms = reaped_ms if reaped_ms > message.consented_through_ms else 0
         is_witness = self._authority.may_witness
         try:
             obsolete = [
-                self._is_obsolete(key, decode_context(context), reaped_ms)
+                self._is_obsolete(key, decode_context(context), missed_ms)
                 for key, context in (message.copies if is_witness else ())
             ]
         except CorruptRecordError:

@@ -7,11 +7,18 @@ A record that only the discarded history superseded would reappear as a new vers
 scrub (`bootstrap.stale_disk_scrub`) uses these watermarks to remove such records from a restored
 disk.
 
-A watermark is a timestamp, so it assumes that later writes get later timestamps. Setting the
-cluster clock back breaks this, and the scrub would take a new write for a deleted one. Every member
-takes part in each GC round, so it knows a bound on all watermarks. If it stores a record while its
-clock is behind that bound, it durably marks all timestamps up to the bound as *untrusted*. The
-scrub never drops a record with such a timestamp.
+**A disk that has missed no reap.** The reap watermark is also a Lamport clock. Each member raises
+its *consent mark* whenever it confirms a tombstone, and reports the new value. The second query
+carries a value above all responses to the first, which the members adopt, and which becomes the
+watermark. An image from before the first query thus has a mark below the watermark, and an image
+from after the second does not. An intact disk that is wrongly taken for stale therefore loses no
+record to the reap watermark, whatever the clocks did and whatever its witness has missed.
+
+**Untrusted timestamps.** In all other cases, the scrub assumes that later writes have later
+timestamps. Setting the cluster clock back breaks this, so a new write would look like a deleted
+one. Every member takes part in each GC round, so it knows a bound on all watermarks. If it stores a
+new write while its clock is behind that bound, it durably marks all timestamps up to the bound as
+untrusted. The scrub never drops a record with such a timestamp.
 """
 
 from __future__ import annotations
@@ -49,15 +56,27 @@ def reaped_through_ms(storage: StorageEngine) -> int:
 def advance_reap_watermark(storage: StorageEngine, through_ms: int) -> None:
     """Record that keys last written up to `through_ms` may be reaped, durably with this turn."""
     _advance(storage, _REAPED_THROUGH, through_ms)
+    advance_consent(storage, through_ms)
 
 
-def record_reap_consent(storage: StorageEngine, through_ms: int) -> None:
-    """Record that other nodes may advance their reap watermarks to `through_ms`.
+def consented_through_ms(storage: StorageEngine) -> int:
+    """Return the consent mark. This disk reflects every reap whose watermark is no higher."""
+    return _read(storage, _CONSENTED_THROUGH)
+
+
+def advance_consent(storage: StorageEngine, through_ms: int) -> None:
+    """Raise the consent mark to `through_ms`, durably with this turn."""
+    _advance(storage, _CONSENTED_THROUGH, through_ms)
+
+
+def record_reap_consent(storage: StorageEngine, through_ms: int) -> int:
+    """Raise the consent mark by at least one and to at least `through_ms`, and return it.
 
     The turn is synced, so that a power failure cannot bring back what a tombstone replaced.
     """
-    _advance(storage, _CONSENTED_THROUGH, through_ms)
+    advance_consent(storage, max(through_ms, consented_through_ms(storage) + 1))
     storage.sync()
+    return consented_through_ms(storage)
 
 
 def pruned_through_ms(storage: StorageEngine) -> int:
@@ -113,7 +132,7 @@ def untrusted_through_ms(storage: StorageEngine) -> int:
 def future_watermark_ms(storage: StorageEngine, now_ms: int, timing: TimingConfig) -> int:
     """Return the highest watermark of any member if it is later than `now_ms`, or else 0."""
     exact_ms = max(
-        reaped_through_ms(storage), obsolete_through_ms(storage), _read(storage, _CONSENTED_THROUGH)
+        reaped_through_ms(storage), obsolete_through_ms(storage), consented_through_ms(storage)
     )
     estimate_ms = _read(storage, _PRUNED_THROUGH)  # This can be a peer's current time.
     is_ahead = exact_ms > now_ms or estimate_ms > now_ms + 2 * timing.clock_skew_ms
