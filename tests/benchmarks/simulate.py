@@ -1,4 +1,4 @@
-"""Measure `kvctl.simulate`: how soon it finds six classic bugs, and the cost of a passing run."""
+"""Measure `kvctl.simulate`: how soon it finds classic bugs, and the cost of a passing run."""
 
 import argparse
 import gc
@@ -11,7 +11,13 @@ from contextlib import redirect_stdout
 import psutil
 
 import kvctl
-from tests.support.buggy_programs import PROGRAMS, search
+from tests.support import buggy_programs, redis_programs
+
+PROGRAMS = {name: module for module in (buggy_programs, redis_programs) for name in module.PROGRAMS}
+
+
+def search(name, **options):
+    return PROGRAMS[name].search(name, **options)
 
 
 def measure_detection(name, seeds):

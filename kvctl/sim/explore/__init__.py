@@ -10,6 +10,9 @@ The search draws the faults while a run executes, and shrinks a failure by repla
 * `cluster`: node crashes, network partitions, the wait for convergence, and idle time.
 * `traced_client`: the real client, with each request reported to the run.
 * `traced_async_client`: the same for the asyncio client.
+* `redis_server`: the Redis gateway, behaving like a single Redis server.
+* `redis_connection`: a connection to that server, with each request reported to the run.
+* `redis_patches`: simulated sockets for redis-py.
 * `event_loop`: asyncio on simulated time.
 * `network_guard`: detection of real network I/O.
 * `timeline`: the report of a failed run.

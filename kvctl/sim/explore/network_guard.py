@@ -21,8 +21,8 @@ __tracebackhide__ = True
 
 NetworkPolicy = Literal["warn", "deny", "allow"]
 _HINT = (
-    "reach the simulated cluster with `kvctl.connect()`, and replace other services with in-memory "
-    'fakes; if this I/O is intended, pass `network="allow"`'
+    "reach the simulated cluster with `kvctl.connect()` or `redis=True`, and replace other "
+    'services with in-memory fakes; if this I/O is intended, pass `network="allow"`'
 )
 
 

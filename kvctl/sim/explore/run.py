@@ -79,6 +79,9 @@ class Run:
         self.escapes: dict[str, Escape] = {}
         """The first escape of each kind."""
         self.has_requests = self.has_read_wall_clock = False
+        self.drain_redis: Callable[[], None] = lambda: None
+        """Waits for the Redis commands in flight."""
+        self.is_redis_outage: Callable[[BaseException], bool] = lambda _: False
         self.cluster = FaultyCluster(config, schedule, self.record_fault)
         self.driver = Driver(self.cluster, schedule.seed, stall_s=limits.stall_s)
         rng = random.Random(f"timing {schedule.seed}")
@@ -193,7 +196,9 @@ class Actor:
         """Return whether `error` is an outcome of the function, and not a failure of the test."""
         if isinstance(error, BaseExceptionGroup):
             return all(map(self.tolerates, error.exceptions))
-        return isinstance(error, self.tolerated)
+        return isinstance(error, self.tolerated) or (
+            self.number > 0 and self.run.is_redis_outage(error)
+        )
 
     def report_escape(self, kind: str, message: str, hint: str) -> None:
         """Have the search warn about the calling line, once for each `kind`."""

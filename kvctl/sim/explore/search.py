@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import random
 import warnings
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
+from importlib.util import find_spec
 from itertools import zip_longest
 from typing import Any
 
@@ -47,6 +49,9 @@ __tracebackhide__ = True
 
 overrides: ContextVar[Mapping[str, int]] = ContextVar("overrides")
 """The values of `runs` and `seed` from pytest's command line."""
+_REDIS_FAULTS = (Kind.LOST_REQUEST, Kind.LOST_REPLY, Kind.APP_PAUSE, Kind.APP_CRASH)
+"""The faults that the client of a single Redis server can suffer."""
+ServeRedis = Callable[[Run], AbstractContextManager[object]]
 
 
 @with_checked_arguments
@@ -61,6 +66,7 @@ def simulate(
     mode: str | None = None,
     linearizable: Sequence[str] = (),
     faults: Sequence[str] | None = None,
+    redis: bool = False,
     network: NetworkPolicy | None = None,
     runs: int = 200,
     seed: int = 0,
@@ -79,6 +85,8 @@ def simulate(
         test: The test, if the decorator is used without parentheses.
         faults: The kinds of fault to inject, out of `"lost-request"`, `"lost-reply"`,
             `"node-crash"`, `"partition"`, `"app-pause"` and `"app-crash"`. The default is all.
+        redis: Connect redis-py to the simulated cluster. By default, all keys are then
+            linearizable, nodes do not fail, and `network` is `"deny"` (see `kvctl help redis`).
         network: What to do about real network I/O: `"deny"` it, `"allow"` it, or by default,
             `"warn"` once, and fail if the test makes no simulated request.
         runs: The number of runs.
@@ -96,24 +104,37 @@ def simulate(
     limits = Limits(timeout_s, steps_max, stall_s)
     _check_range(runs=runs, **limits._asdict())
     prefixes = [linearizable] if isinstance(linearizable, str) else linearizable
+    prefixes = [""] if redis and not prefixes else prefixes
     config = _cluster_config(UpOptions(nodes, replicas, r, w, mode, linearizable=prefixes))
-    kinds = parse_kinds(faults)
+    kinds = parse_kinds(_REDIS_FAULTS if redis and faults is None else faults)
     pinned = None if replay is None else parse_schedule(replay, config.names)
 
     def search(test: Callable[[Simulation], object]) -> None:
         if current_actor.get() is not None:
             raise SimulationError("a simulated test cannot call another one")
         with (
+            _simulated_redis(kinds) if redis else nullcontext() as serve_redis,
             simulated_stdlib(),
-            guard_network(network or "warn"),
+            guard_network(network or ("deny" if redis else "warn")),
             failing_subtests(),
             simulated_clocks() as reset_clocks,
             output_marker() as mark_output,
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
-            Search(test, config, limits, reset_clocks, mark_output).explore(kinds, pinned, **budget)
+            searcher = Search(test, config, limits, reset_clocks, mark_output, serve_redis)
+            searcher.explore(kinds, pinned, **budget)
 
     return partial(wrap_test, search=search) if test is None else wrap_test(test, search)
+
+
+@contextmanager
+def _simulated_redis(kinds: Sequence[Kind]) -> Iterator[ServeRedis]:
+    if find_spec("redis") is None:
+        raise SimulationError("`redis=True` requires redis-py", hint="run `pip install redis`")
+    from kvctl.sim.explore.redis_patches import SimulatedRedis  # noqa: PLC0415 - optional
+
+    with SimulatedRedis(has_node_faults=not set(kinds) <= set(_REDIS_FAULTS)) as patches:
+        yield patches.serve
 
 
 def _check_range(**arguments: float | None) -> None:
@@ -137,6 +158,7 @@ class Search:
     limits: Limits
     reset_clocks: Callable[[], None]
     mark_output: Callable[[str], None]
+    serve_redis: ServeRedis | None
     _has_requests: bool = field(default=False, init=False)
     _reported_escapes: set[str] = field(default_factory=set, init=False)
 
@@ -184,7 +206,8 @@ class Search:
             simulated_connect_async.set(partial(TracedAsyncClient, run))
             complete(run.actors[0], self.test(sim))
 
-        run.execute(test)
+        with self.serve_redis(run) if self.serve_redis else nullcontext():
+            run.execute(test)
         if run.failure and not is_failure(run.failure.error):
             raise run.failure.error
         self._report_escapes(run)

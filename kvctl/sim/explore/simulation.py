@@ -33,7 +33,8 @@ class RunOutcome:
     value: Any = None
     """The function's return value, or None if it did not return."""
     error: BaseException | None = None
-    """The `UnavailableError`, `IndeterminateError` or `ClusterUnreachableError` that it raised."""
+    """The `UnavailableError`, `IndeterminateError` or `ClusterUnreachableError` that it raised,
+    or redis-py's equivalent."""
     crashed: bool = False
     """Whether the simulator crashed the function."""
 
@@ -116,6 +117,7 @@ class Simulation:
 
     def _converge(self) -> None:
         run = self._run
+        run.drain_redis()
         left_s = run.deadline_s - run.cluster.time_s
         run.deadline_s += 2 * CONVERGENCE_TIMEOUT_S
         if not run.cluster.converge(run.driver.sleep):

@@ -87,6 +87,12 @@ def test_pipeline(kvctl_env):
     with pytest.raises(redis.ResponseError):
         redis.from_url(kvctl_env["REDIS_URL"]).pipeline().incr("n").execute()
 """
+RUNS_A_SCRIPT = """
+import redis
+
+def test_script(kvctl_env):
+    assert redis.from_url(kvctl_env["REDIS_URL"]).eval("return 1", 0) == 1
+"""
 CHECKS_THE_SETTINGS = """
 def test_settings(kvctl_proc, kvctl_cluster_factory):
     assert kvctl_proc.timeout_s == {seconds}
@@ -131,6 +137,13 @@ def test_the_command_line_overrides_the_ini_file(project):
         *("--kvctl-start-timeout", "2m", "--kvctl-transactions", "reject"),
         *("--kvctl-linearizable", "lock:", "--kvctl-linearizable", "job:"),
     )
+    assert code == 0, output
+
+
+def test_scripts_can_be_enabled(project):
+    pytest.importorskip("lupa")
+    project.write("tests/test_script.py", RUNS_A_SCRIPT)
+    code, output = project.pytest("--kvctl-nodes", "1", "--kvctl-scripts")
     assert code == 0, output
 
 
