@@ -59,7 +59,7 @@ class BuiltinHook(ModuleType):
         super().__init__(module.__name__)
         self._function, self._handler = find_builtin(module, name), handler
         address = id(self._function) + object.__basicsize__
-        self._fields: Any = (ctypes.c_void_p * 2).from_address(address)
+        self._fields: Any = (ctypes.c_size_t * 2).from_address(address)
         m_ml, m_self = self._fields
         if m_self != id(module) or _MethodDef.from_address(m_ml).ml_flags not in _CALLERS:
             raise SimulationError(

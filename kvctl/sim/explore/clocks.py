@@ -64,6 +64,8 @@ _BUILTINS = {
     name: find_builtin(time, name)
     for name in (*_HOOKED, "time", "time_ns", "gmtime", "localtime", "strftime")
 }
+_CLASSES = {cls.__name__: cls for cls in _datetime.datetime.__mro__ if cls.__module__ == "datetime"}
+"""The real `datetime` and `date`, which freezegun replaces with subclasses in every module."""
 
 
 def _dispatch(simulated: Function, real: Function, *arguments: Any) -> Any:
@@ -86,7 +88,7 @@ def _hooks() -> list[BuiltinHook]:
 
 def _remove_mocks() -> None:
     vars(time).update(_BUILTINS)
-    vars(datetime).update(datetime=_datetime.datetime, date=_datetime.date)
+    vars(datetime).update(_CLASSES)
 
 
 @contextmanager
@@ -103,7 +105,7 @@ def simulated_clocks() -> Iterator[Callable[[], None]]:
         _remove_mocks()  # A `monkeypatch` in the test outlives its run.
         traveler.move_to(0)  # This makes `uuid` forget its latest timestamp.
 
-    if datetime.datetime is not _datetime.datetime:
+    if datetime.datetime is not _CLASSES["datetime"]:
         warnings.warn(
             "`datetime` is mocked, so it may not follow simulated time\n"
             "hint: do not use freezegun or a similar mock in a simulated test",
@@ -111,7 +113,7 @@ def simulated_clocks() -> Iterator[Callable[[], None]]:
             stacklevel=1,
         )
     with ExitStack() as stack:
-        for module, names in (time, _BUILTINS), (datetime, ("datetime", "date")):
+        for module, names in (time, _BUILTINS), (datetime, _CLASSES):
             stack.callback(vars(module).update, {name: getattr(module, name) for name in names})
         _remove_mocks()
         real_offset_ns = time.time_ns() - time.monotonic_ns()

@@ -80,7 +80,7 @@ class SimulatedEventLoop(asyncio.SelectorEventLoop):
         if context is None and asyncio._get_running_loop() is not self:
             context = self._context.copy()
         self._signal.notify()
-        return super().call_soon(callback, *arguments, context=context)
+        return super().call_soon(self._call_unless_crashed, callback, *arguments, context=context)
 
     call_soon_threadsafe = call_soon  # type: ignore[assignment]
 
@@ -115,6 +115,10 @@ class SimulatedEventLoop(asyncio.SelectorEventLoop):
                 message = "Task exception was never retrieved"
                 self.call_exception_handler({"message": message, "exception": task.exception()})
         super().close()
+
+    def _call_unless_crashed(self, callback: Callable[..., object], *arguments: Any) -> None:
+        if not self._actor.task.crashed:
+            callback(*arguments)
 
     def _wait(self, timeout_s: float) -> None:
         try:

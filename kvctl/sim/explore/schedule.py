@@ -30,6 +30,8 @@ INITIAL_FAULT_PROBABILITY = 0.3
 UNIFORM_SHARE = 0.4
 """The share of runs whose first fault is at a uniformly chosen step."""
 PAUSES_S = (0.1, 0.3, 1, 3, 12)
+STARTUP_MS = 100
+"""The time from the start of the cluster to that of the test, which is what a replay shows."""
 _SEED = re.compile(r"(\d{1,20})(?:@(2\d{3}-[\d-]{5}T[\d:.]{8,12}Z))?")
 _FAULT = re.compile(r"(\d{1,9})\.(\d{1,9}):([a-z-]+)(?::(\d{1,4}(?:\.\d+)?)s)?(?::([n\d,]+))?")
 
@@ -94,8 +96,10 @@ class Schedule:
         self.faults = list(faults)
 
     def __str__(self) -> str:
-        start = "" if self.start_ms == WALL_START_MS else f"@{format_time(self.start_ms)}"
-        return " ".join((f"{self.seed}{start}", *map(str, self.faults)))
+        head = str(self.seed)
+        if self.start_ms != WALL_START_MS:
+            head += f"@{format_time(self.start_ms + STARTUP_MS)}"
+        return " ".join((head, *map(str, self.faults)))
 
     def with_faults(self, faults: Sequence[Fault]) -> Schedule:
         """Return a schedule with the same seed and start time."""
@@ -216,12 +220,12 @@ def parse_schedule(text: str, nodes: Sequence[str]) -> Schedule:
     if (head := _SEED.fullmatch(first)) is None:
         raise invalid
     seed, start = head.groups()
-    try:
-        start_ms = (
-            round(datetime.fromisoformat(start).timestamp() * 1e3) if start else WALL_START_MS
-        )
-    except ValueError:
-        raise invalid from None
+    start_ms = WALL_START_MS
+    if start:
+        try:
+            start_ms = round(datetime.fromisoformat(start).timestamp() * 1000) - STARTUP_MS
+        except ValueError:
+            raise invalid from None
     faults = []
     for word in words:
         match = _FAULT.fullmatch(word)

@@ -114,6 +114,15 @@ def test_simulated_time_overrides_the_mock_of_a_fixture(monkeypatch) -> None:
     assert time.time() == 7
 
 
+def test_replaced_datetime_class_warns(monkeypatch) -> None:
+    kvctl.simulate()  # Import the simulator before the class is replaced.
+    fake = type("FakeDatetime", (datetime,), {})
+    for module in "datetime", "_datetime":
+        monkeypatch.setattr(f"{module}.datetime", fake)
+    with pytest.warns(RuntimeWarning, match="`datetime` is mocked"):
+        assert round(simulate(lambda: Order().wall_s)[0].value) == START_S
+
+
 @pytest.mark.slow
 def test_pause_across_a_minute_boundary_is_found_and_replayed() -> None:
     def count(client):
@@ -127,7 +136,8 @@ def test_pause_across_a_minute_boundary_is_found_and_replayed() -> None:
     with pytest.raises(LookupError) as failure:
         simulate(count, runs=30, faults=["app-pause"])
     report = failure.value.__notes__[0]
-    assert "with 1 fault, starting at 2023-11-" in report
+    start = report.rpartition("@")[2].split()[0]
+    assert f"with 1 fault, starting at {start}:" in report
     with pytest.raises(LookupError):
         simulate(count, replay=report.split('"')[-2])
 

@@ -86,6 +86,19 @@ def test_crash_unwinds_every_task_before_run_returns(fault, caplog) -> None:
     assert not caplog.records
 
 
+def test_tasks_that_are_ready_do_not_run_after_a_crash() -> None:
+    async def work(number):
+        started.append(number)
+        await asyncio.sleep(1)
+
+    async def handle():
+        await asyncio.gather(*map(work, range(3)))
+
+    started = []
+    simulate(handle, replay="0 1.2:app-crash")
+    assert started[:5] == [0, 1, 0, 1, 2]
+
+
 def test_availability_error_in_a_task_group_is_an_outcome() -> None:
     async def handle(client):
         async with asyncio.TaskGroup() as group:
