@@ -184,12 +184,12 @@ def check_directory_path(directory: Path, hint: str) -> None:
         raise InvalidRequestError(f"{existing} is a file, not a directory", hint=hint)
 
 
-def read_config_file(file: Path) -> ClusterConfig:
+def read_config_file(file: Path, warn: Callable[[str], None] | None = None) -> ClusterConfig:
     """Read a configuration from a file, a pipe, or standard input if `file` is `-`.
 
     Raises `ConfigError`, or `InvalidRequestError` if standard input is closed or a terminal.
     """
     if file != STDIN_PATH:
-        return load_config(file)
+        return load_config(file, warn=warn)
     stdin = open_stdin("no configuration on standard input", "pipe one in, or specify a file")
-    return read_config(stdin, "stdin")
+    return read_config(stdin, "stdin", warn=warn)

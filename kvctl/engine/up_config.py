@@ -6,8 +6,9 @@ cluster is rejected before anything changes, with a hint that names the command 
 
 from __future__ import annotations
 
+import dataclasses
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
 
 import msgspec
@@ -78,6 +79,8 @@ def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str,
                 hint="omit --dc and set the data center of each node in the file, such as "
                 '`dc = "a"`',
             )
+        if base.replicas and options.replicas and {*base.replicas.values()} != {options.replicas}:
+            announcements = ("--replicas is ignored; set [replicas] in a file with data centers",)
     config = msgspec.structs.replace(overlay(base, options), name=name)
     config.validate()
     return config, announcements
@@ -169,6 +172,31 @@ def number_ports(nodes: tuple[NodeSpec, ...], base_port: int) -> tuple[NodeSpec,
         )
         for index, spec in enumerate(nodes)
     )
+
+
+def keep_stored_quorums(
+    config: ClusterConfig, options: UpOptions, warn: Callable[[str], None]
+) -> UpOptions:
+    """Return options with which a file still starts the cluster that an earlier release made of it.
+
+    With data centers, releases up to 0.6.0 replaced an explicit `r = 2` or `w = 2` with a majority.
+    """
+    if options.config is None or not config.replicas:
+        return options
+    stored, requested = config.quorum, overlay(options.config, options).quorum
+    for name in ("r", "w"):
+        size, in_file = getattr(stored, name), getattr(requested, name)
+        if (
+            getattr(options, name) is None
+            and in_file == 2
+            and in_file != size == majority(stored.n)
+        ):
+            warn(
+                f"cluster {config.name!r} keeps {name.upper()}={size}, although the file sets "
+                f"{name} = 2; run `kvctl config set {name}=2` to change it"
+            )
+            options = dataclasses.replace(options, **{name: size})
+    return options
 
 
 def check_contradictions(config: ClusterConfig, options: UpOptions, *, ephemeral: bool) -> None:

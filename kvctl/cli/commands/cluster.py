@@ -146,7 +146,7 @@ _REPLICAS = Parameter("replicas", Annotated[int, "N", "", Between(1)], None)
 _DC_REPLICAS = Parameter("replicas", Annotated[dict[str, int], "a=3,b=3", "", Between(1)], None)
 
 
-def _to_up_options(options: ClusterOptions) -> UpOptions:
+def _to_up_options(run: Invocation, options: ClusterOptions) -> UpOptions:
     """Convert command-line options to `UpOptions`.
 
     Raises `InvalidRequestError` for an invalid value, or `ConfigError` for an invalid file.
@@ -158,7 +158,7 @@ def _to_up_options(options: ClusterOptions) -> UpOptions:
             "replicas": _REPLICAS.parse([options.replicas])
             if options.replicas and not has_dcs
             else None,
-            "config": read_config_file(options.config) if options.config else None,
+            "config": read_config_file(options.config, run.out.warn) if options.config else None,
             "ephemeral": options.ephemeral or None,
             "linearizable": tuple(options.linearizable),
             "settings": split_settings(options.settings),
@@ -201,7 +201,7 @@ def up(
       kvctl up -c shop --config shop.toml      settings from a configuration file
     """
     check_mutually_exclusive(fg=fg, no_wait=no_wait)
-    options = _to_up_options(requested)
+    options = _to_up_options(run, requested)
     engine = run.engine if engine_name is None else run.open_engine(engine_name)
     if redis:
         engine.require(Capability.GATEWAY, "`kvctl up --redis`")

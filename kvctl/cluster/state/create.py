@@ -16,7 +16,7 @@ from kvctl.cluster.processes.sizing import inspect_machine, shortage_warning, wi
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.caller import Caller
 from kvctl.engine.config_diff import apply_at_start
-from kvctl.engine.up_config import check_contradictions, new_config, overlay
+from kvctl.engine.up_config import check_contradictions, keep_stored_quorums, new_config, overlay
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import AlreadyRunningError, HomeError, PortTakenError
 from kvctl.paths import ClusterDirectory, MadeAt, make_private_directory
@@ -131,6 +131,7 @@ def open_existing(
     check_disk_space(directory, config.names)
     state = LockedState(directory, with_origin(directory, config), caller)
     announcements = (adopt_copy(state),) if directory.is_copy(state.config) else ()
+    options = keep_stored_quorums(state.config, options, caller.warn)
     check_contradictions(state.config, options, ephemeral=state.run.ephemeral)
     if options.config is None:
         return state, announcements

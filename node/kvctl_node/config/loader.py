@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
 import msgspec
 
-from kvctl_node.config import ClusterConfig, QuorumConfig
-from kvctl_node.config.data_centers import default_dc_replicas, majority
+from kvctl_node.config import ClusterConfig
+from kvctl_node.config.dc_defaults import ExplicitSettings, apply_dc_defaults
 from kvctl_node.config.parsing import (
     DECODE_ERRORS,
     describe_decode_error,
@@ -26,14 +27,21 @@ _JSON_DECODER = msgspec.json.Decoder(ClusterConfig)
 """
 
 
-def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
+def parse_config(
+    text: bytes, *, toml: bool, source: str, warn: Callable[[str], None] | None = None
+) -> ClusterConfig:
     """Decode and validate a TOML or JSON configuration.
 
-    Raises `ConfigError`, whose message identifies the input as `source`.
+    `warn` receives the warnings about a valid configuration. Raises `ConfigError`. Both kinds of
+    message identify the input as `source`.
     """
+    warnings: list[str] = []
     try:
         if toml:
-            config = _apply_dc_defaults(read_toml(text, ClusterConfig))
+            config = read_toml(text, ClusterConfig)
+            if any(spec.dc for spec in config.nodes):
+                explicit = read_toml(text, ExplicitSettings)
+                config = apply_dc_defaults(config, explicit, warnings.append)
         else:
             config = read_json(text, _JSON_DECODER)
     except DECODE_ERRORS as error:
@@ -51,31 +59,24 @@ def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
         config.validate()
     except ConfigError as error:
         raise ConfigError(f"{source}: {error.message}", hint=error.hint) from error
+    if warn is not None:
+        for warning in warnings:
+            warn(f"{source}: {warning}")
     return config
 
 
-def _apply_dc_defaults(config: ClusterConfig) -> ClusterConfig:
-    """Derive the replication factors and quorums from the data centers, unless they are set."""
-    node_dcs = [spec.dc for spec in config.nodes]
-    if not any(node_dcs):
-        return config
-    replicas, quorum = config.replicas or default_dc_replicas(node_dcs), config.quorum
-    if (quorum.n, quorum.r, quorum.w) == (3, 2, 2):
-        n = sum(replicas.values())
-        quorum = QuorumConfig(n, majority(n), majority(n), quorum.mode)
-    return msgspec.structs.replace(config, replicas=replicas, quorum=quorum)
-
-
-def load_config(path: Path) -> ClusterConfig:
+def load_config(path: Path, *, warn: Callable[[str], None] | None = None) -> ClusterConfig:
     """Read a TOML or JSON configuration file. Raises `ConfigError`."""
     try:
         with path.open("rb") as file:
-            return read_config(file, str(path))
+            return read_config(file, str(path), warn=warn)
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from error
 
 
-def read_config(stream: IO[bytes], source: str) -> ClusterConfig:
+def read_config(
+    stream: IO[bytes], source: str, *, warn: Callable[[str], None] | None = None
+) -> ClusterConfig:
     """Read a configuration from a file or a pipe. Raises `ConfigError` or `OSError`.
 
     It is JSON if `source` ends in `.json` or the text starts with a brace, which TOML never does.
@@ -86,7 +87,7 @@ def read_config(stream: IO[bytes], source: str) -> ClusterConfig:
     is_json = source.lower().endswith(".json")
     with suppress(*DECODE_ERRORS):  # `parse_config` reports it.
         is_json = is_json or normalize_text(text).lstrip().startswith(b"{")
-    return parse_config(text, toml=not is_json, source=source)
+    return parse_config(text, toml=not is_json, source=source, warn=warn)
 
 
 def encode_config(config: ClusterConfig) -> bytes:

@@ -63,6 +63,12 @@ _JSON_EXTENSIONS = rb'(?s)("[^"\\]*+(?:\\.[^"\\]*+)*+")|,(?=\s*[}\]])|\bNaN\b'
 _LINE = r"\(at line (\d+), column \d+\)$"
 _LOOKALIKES = {"\u00a0": "a non-breaking space"} | dict.fromkeys("“”„‘’«»", "a typographic quote")
 _INVALID = r"invalid character \(byte (\d+)\)$"
+_TOML_STRING_OR_COMMENT = (
+    rb'(?s)"""(?:[^"\\]++|\\.|"(?!""))*+"*|"(?:[^"\\\n]++|\\.)*+"?'
+    rb"|'''(?:[^']++|'(?!''))*+'*|'[^'\n]*+'?|#[^\n]*+"
+)
+_KEY_DOTS_MAX = 32
+_FILE_DOTS_MAX = 100_000
 _ESCAPE = rb"(?s)\\(?:u([0-9a-fA-F]{4})|.)"
 
 
@@ -123,10 +129,20 @@ def read_json(data: bytes, decoder: msgspec.json.Decoder[T]) -> T:
 def read_toml(data: bytes, type: type[T]) -> T:
     """Decode TOML as `type`, falling back to lenient parsing. Raises one of `DECODE_ERRORS`."""
     text = normalize_text(data)
+    _check_dotted_keys(text)
     try:
         return msgspec.toml.decode(text, type=type)
     except msgspec.DecodeError as error:
         return _retry_leniently(lambda: msgspec.toml.decode(text, type=type, strict=False), error)
+
+
+def _check_dotted_keys(text: bytes) -> None:
+    """Reject TOML keys that would exhaust memory: `tomllib` stores every prefix of a dotted key."""
+    syntax = re.sub(_TOML_STRING_OR_COMMENT, b"", text)
+    if syntax.count(b".") > _FILE_DOTS_MAX:
+        raise msgspec.DecodeError("too many dotted keys")
+    if re.search(rb"(?:\.[\w \t-]*+){%d}" % _KEY_DOTS_MAX, syntax):
+        raise msgspec.DecodeError(f"a dotted key has more than {_KEY_DOTS_MAX} parts")
 
 
 def _retry_leniently(read: Callable[[], T], error: msgspec.DecodeError) -> T:

@@ -1,0 +1,50 @@
+"""Tests for the defaults and limits of TOML files."""
+
+import pytest
+
+from kvctl_node.config import QuorumConfig
+from kvctl_node.config.loader import parse_config
+from kvctl_node.config.parsing import read_toml
+from kvctl_node.errors import ConfigError
+
+
+def dc_file(quorum, dcs="aaabbb"):
+    nodes = [f'[[nodes]]\nname = "n{number}"\ndc = "{dc}"' for number, dc in enumerate(dcs, 1)]
+    return "\n".join([f"quorum = {{{quorum}}}", *nodes]).encode()
+
+
+@pytest.mark.parametrize(
+    ("quorum", "r", "w", "warning"),
+    [
+        ("", 4, 4, ""),
+        ("w = 3", 4, 3, ""),
+        ("r = 2, w = 2", 2, 2, "do not overlap"),
+        ("n = 6", 2, 2, "do not overlap"),
+        ("n = 3, r = 2, w = 2", 4, 4, "using N=6 R=4 W=4"),
+    ],
+)
+def test_an_explicit_quorum_is_honored_or_reported(quorum, r, w, warning):
+    assert parse_config(dc_file(quorum), toml=True, source="f").quorum == QuorumConfig(6, r, w)
+    warnings = []
+    parse_config(dc_file(quorum), toml=True, source="f", warn=warnings.append)
+    assert [warning in text for text in warnings] == [True] * bool(warning)
+
+
+def test_only_an_omitted_clock_limit_follows_n():
+    text = dc_file("", "aaabbbccc")
+    assert parse_config(text, toml=True, source="f").limits.clock_entries == 22
+    with pytest.raises(ConfigError, match="clock_entries"):
+        parse_config(text + b"\n[limits]\nclock_entries = 20", toml=True, source="f")
+
+
+@pytest.mark.parametrize("part", ["a.", '"#" . ', "'\"'."])
+@pytest.mark.parametrize("line", ["{}b = 1", "[{}b]", 'x = """a""""\n{}b = 1'])
+def test_a_long_dotted_key_is_rejected_before_it_is_parsed(line, part):
+    with pytest.raises(ConfigError, match="dotted key"):
+        parse_config(line.format(part * 100).encode(), toml=True, source="f")
+
+
+@pytest.mark.parametrize("value", ['"\\"{}"', "'{}'", '"""\n"\n{}"""', "'''\n{}'''", "1 # {}"])
+def test_dots_outside_keys_are_not_limited(value):
+    text = f"x = {value.format('a.' * 100)}\ny = {[0.5] * 100}"
+    assert read_toml(text.encode(), dict).keys() == {"x", "y"}
