@@ -25,6 +25,7 @@ from kvctl.errors import ExitCode
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import ReaderGoneError, print_error_lines
 from kvctl.text.command_hints import wants_json
+from kvctl.text.dashes import find_substituted_dash
 from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
 
@@ -92,6 +93,7 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
         return "", []
     name, *rest = [*ALIASES.get(rest[0], (rest[0],)), *rest[1:]]
     if name not in COMMANDS:
+        _reject_dash(name)
         hint = hint_for_command(name, *rest)
         raise InvalidRequestError(f"unknown command {name!r}", hint=hint)
     entry = COMMANDS[name]
@@ -104,11 +106,19 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
     if not rest:
         return name, []
     if rest[0] not in commands:
+        _reject_dash(rest[0])
         raise InvalidRequestError(
             f"unknown command {f'{name} {rest[0]}'!r}",
             hint=hint_for_subcommand(name, rest[0], commands),
         )
     return commands[rest[0]], rest[1:]
+
+
+def _reject_dash(word: str) -> None:
+    """Raise `InvalidRequestError` if an unknown command is a global option with the wrong dash."""
+    flags = [flag for option in group_parameters(GlobalOptions) for flag in option.flags]
+    if dash := find_substituted_dash([word], flags):
+        raise InvalidRequestError(dash.message, hint=dash.hint)
 
 
 def check_options(words: Sequence[str]) -> None:

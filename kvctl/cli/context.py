@@ -10,6 +10,7 @@ Global options may come before or after the command name (`kvctl -o json get k` 
 from __future__ import annotations
 
 import inspect
+import os
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import ExitStack
@@ -32,6 +33,7 @@ from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.terminal.output import DIAGRAM_FORMATS, Output, OutputFormat
 from kvctl.terminal.progress import delayed_progress
 from kvctl.text.command_hints import kvctl_command
+from kvctl.text.dashes import SubstitutedDash, find_substituted_dash
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -248,6 +250,28 @@ class Invocation:
                 words += [str(param)] if param.kind is bool else [str(param), shown]
         return kvctl_command(name, *operands, options=words)
 
+    def raw_values(self, name: str) -> Sequence[str]:
+        """Return a parameter's values as they were typed, or none if it has its default."""
+        return self._given.get(name, ())
+
+    def warn_if_pattern(self, name: str, prefix: bytes, flag: str = "") -> None:
+        """Warn if the prefix of the command `name` contains `*`, and suggest what works.
+
+        `flag` is the option that takes the prefix, if it is not a positional argument.
+        """
+        text = os.fsdecode(prefix)
+        literal = text.rstrip("*")
+        if "*" not in text:
+            return
+        if "*" in literal or (flag and not literal):  # No prefix matches the same keys.
+            scan = kvctl_command("scan", text.partition("*")[0], options=["--keys-only"])
+            hint = f"run `{scan}` to list the candidates"
+        elif flag:
+            hint = f"run `{self.suggest(name, options=[flag, literal])}` instead"
+        else:
+            hint = f"run `{self.suggest(name, *filter(None, [literal]))}` instead"
+        self.out.warn("wildcards are not supported: `*` in a prefix matches only itself", hint)
+
     def note_if_stopped(self) -> None:
         """Print a note if no nodes are running, so that a waiting command does not seem to hang."""
         running = self.engine.running_nodes()
@@ -372,10 +396,19 @@ class Command:
 
     def parse_arguments(self, words: list[str], given: RawValues) -> dict[str, Any]:
         """Like `parse_values`, but collect the options of each group into its Struct."""
-        values = self.parse_values(words, given)
+        try:
+            values = self.parse_values(words, given)
+        except InvalidRequestError as error:
+            if dash := self._find_dash(words):
+                raise InvalidRequestError(dash.message, hint=dash.hint) from error
+            raise
         for name, group in self._groups.items():
             values[name] = group(**{field: values.pop(field) for field in group.__struct_fields__})
         return values
+
+    def _find_dash(self, words: list[str]) -> SubstitutedDash | None:
+        flags = [flag for param in self.parameters for flag in param.flags]
+        return find_substituted_dash(words, flags)
 
     def check_capabilities(self, engine: Engine, given: Container[str]) -> None:
         """Raise `UnsupportedError` if the engine cannot run this command with these parameters."""
@@ -402,6 +435,8 @@ class Command:
             engine=engine,
             given=given,
         )
+        if dash := self._find_dash(words):  # It may really be a key or a value.
+            invocation.out.warn(dash.message, dash.hint)
         try:
             if self.needs is not None and self.unless not in given:
                 self.check_capabilities(invocation.engine, given)

@@ -18,6 +18,8 @@ from kvctl_node.config.suggestions import closest_matches, did_you_mean
 # These patterns are compiled on first use, because every command imports this module.
 _CODE = r"`([^`]+)`"
 _OPTION = r"(?<![\w-])--?[A-Za-z][\w-]*"
+_PREFIX_COMMANDS = ("scan", "watch", "dump", "conflicts")
+"""The commands whose argument is always a prefix."""
 _TYPO_CUTOFF = 0.8
 """Minimum similarity for a typo: one wrong letter, or two in a long word."""
 _SIMILARITY_CUTOFF = 0.7
@@ -78,6 +80,9 @@ def hint_for_option(command: str, unknown: str, known: Iterable[str], words: Seq
 
     `words` is the command line after the command's name.
     """
+    if unknown == "--prefix" and command in _PREFIX_COMMANDS:
+        others = [word.removeprefix("--prefix=") for word in words if word != unknown]
+        return hint_for_prefix_flag(command, others)
     known = list(known)
     general = equivalent_hint(unknown)
     if command and not set(re.findall(_OPTION, general)).intersection(known):
@@ -95,6 +100,11 @@ def hint_for_option(command: str, unknown: str, known: Iterable[str], words: Seq
     return (_may_be_value(unknown, words) and equivalent_hint(command, "-...")) or usage_hint(
         command
     )
+
+
+def hint_for_prefix_flag(command: str, words: Sequence[str]) -> str:
+    """Return the hint for etcdctl's `--prefix` flag. `words` are the arguments that work."""
+    return f"run `{shell_join('kvctl', command, *map(redact_url, words))}` to match keys by prefix"
 
 
 def _may_be_value(unknown: str, words: Sequence[str]) -> bool:

@@ -17,7 +17,8 @@ from typer.core import TyperCommand
 from typer.main import get_command
 
 from kvctl.cli.parameters import Parameter, RawValues, Seconds
-from kvctl.cli.suggestions import hint_for_option, usage_hint
+from kvctl.cli.suggestions import hint_for_option, hint_for_prefix_flag, usage_hint
+from kvctl.text.dashes import find_substituted_dash
 from kvctl.text.durations import format_duration
 from kvctl_node.errors import InvalidRequestError
 
@@ -147,8 +148,18 @@ def _usage_error(
     """Return the error for an option that Typer rejected."""
     by_flag = {flag: option for option in options for flag in option.flags}
     if name not in by_flag:
+        if dash := find_substituted_dash(
+            [word for word in words if word.startswith(name)], by_flag
+        ):
+            return InvalidRequestError(dash.message, hint=dash.hint)
         hint = hint_for_option(command, name, by_flag, words)
         return InvalidRequestError(f"unknown option {name}", hint=hint)
     if by_flag[name].kind is bool:
         return InvalidRequestError(f"{name} does not take a value")
-    return InvalidRequestError(f"{name} requires a value", hint=usage_hint(command))
+    hint = usage_hint(command)
+    if (command, name) == ("del", "--prefix"):
+        keys = read_options(command, [*words[:-1]], options, {}, interspersed=True)
+        if len(keys) == 1 and words.count(keys[0]) == 1:
+            others = [word for word in words[:-1] if word not in keys]
+            hint = hint_for_prefix_flag(command, [name, *keys, *others])
+    return InvalidRequestError(f"{name} requires a value", hint=hint)

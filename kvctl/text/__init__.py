@@ -5,6 +5,7 @@
 * `wrap`: word-wraps messages and commands for narrow terminals.
 * `command_hints`: builds the kvctl commands that hints suggest.
 * `shell_split`: splits a command line into arguments.
+* `dashes`: recognizes an option whose hyphens were replaced with a dash.
 * `node_names`: parses, sorts and abbreviates lists of node names.
 * `durations`: parses and formats durations such as `1h30m`, and parses percentages.
 * `plural`: formats a count with its noun, such as `2 keys`.

@@ -24,7 +24,7 @@ from kvctl.transfer.backup import (
     write_backup,
 )
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
-from kvctl_node.errors import UnavailableError
+from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.client_messages import SCAN_INCOMPLETE
 
 
@@ -53,6 +53,11 @@ def backup(
       kvctl backup monday
       kvctl backup /mnt/kv-$(date +%F) --timeout 1m
     """
+    if "-" in run.raw_values("directory"):
+        raise InvalidRequestError(
+            "a backup is a directory, so it cannot be written to standard output",
+            hint="run `kvctl dump` to print all records, or specify a directory",
+        )
     check_directory_path(directory, "specify a directory; it is created if it does not exist")
     require_no_backup(directory)
     cluster, config = run.builtin().open()
@@ -112,6 +117,8 @@ def restore(
     if directory.name in (RECORDS_FILE, MANIFEST_FILE):
         restore_command = run.suggest("restore", str(directory.parent))
         hint = f"run `{restore_command}` to restore the backup that contains this file"
+    if "-" in run.raw_values("directory") and not directory.exists():
+        raise InvalidRequestError("a backup cannot be read from standard input", hint=hint)
     check_directory_path(directory, hint)
     summary, reporter = read_manifest(directory), LoadReporter(run)
     with (

@@ -22,7 +22,7 @@ from kvctl.check import History, Result, Verdict
 from kvctl.check import check as check_history
 from kvctl.check.guarantees import GUARANTEES
 from kvctl.check.verdict import result_labels, summary_lines, tolerated_note
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation, command, group_parameters
 from kvctl.cli.options import (
     Level,
     Mode,
@@ -165,10 +165,21 @@ def check(
             hint="remove the extra options, or start a new run without --replay, --analyse "
             "or --import",
         )
+    _warn_about_ignored(run, new, is_recorded=any((replay, analyse, import_)))
     if analyse is not None or import_ is not None:
         return _check_recorded(run, analyse, import_, workload, demand, out, edn=edn)
     plan = RunDirectory(replay).read_plan() if replay else _build_plan(run, new, workload, demand)
     return _run(run, plan, out, edn=edn)
+
+
+def _warn_about_ignored(run: Invocation, new: NewRunOptions, *, is_recorded: bool) -> None:
+    """Warn about options that would be rejected if they did not have their default values."""
+    for option in group_parameters(NewRunOptions):
+        if run.raw_values(option.name) and getattr(new, option.name) == option.default:
+            if is_recorded:
+                run.out.warn(f"{option} has no effect on a recorded run")
+            elif option.name == "nodes" and (run.options.cluster or new.target):
+                run.out.warn(f"{option} has no effect with -c or --target")
 
 
 def _build_plan(

@@ -96,6 +96,8 @@ def conflicts(
     else:
         matching = f" with prefix '{prefix.decode(errors='replace')}'" if prefix else ""
         run.out.note_if_table(f"no {'reachable ' if gaps else ''}keys{matching} have siblings")
+    if not count:
+        run.warn_if_pattern("conflicts", prefix)
 
 
 class _ConflictListing:

@@ -109,6 +109,8 @@ def delete_prefix(
             ) from error
         run.out.warn(deletion.summary())
         raise error
+    if not deletion.matched:
+        run.warn_if_pattern("del", prefix, "--prefix")
 
 
 def preview_prefix(run: Invocation, client: KeyValueClient, prefix: bytes, via: str | None) -> None:
@@ -123,3 +125,5 @@ def preview_prefix(run: Invocation, client: KeyValueClient, prefix: bytes, via: 
         run.out.json_line(DeletePrefixDocument(matched, 0, 0, scan_complete=True))
     else:
         run.out.note(f"dry run: would delete {pluralize(matched, 'key')}")
+    if not matched:
+        run.warn_if_pattern("del", prefix, "--prefix")

@@ -213,6 +213,8 @@ def dump(
                 run.out.json_line(record_document(result))
             progress.advance()
     run.out.note(f"exported {pluralize(progress.records, 'record')}")
+    if not progress.records:
+        run.warn_if_pattern("dump", prefix)
     skipped: dict[str, int] = client.skipped if isinstance(client, StoreClient) else {}
     for template, count in skipped.items():
         run.out.warn(f"skipped {template.format(pluralize(count, 'key'))}")

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING, Annotated
 
 from kvctl.cli.context import Invocation, command
@@ -168,7 +169,11 @@ def delete(
     check_mutually_exclusive(prefix=key_prefix, trace=trace)
     if key_prefix is not None:
         if key is not None:
-            raise InvalidRequestError("KEY and --prefix cannot be used together")
+            hint = ""
+            if key_prefix.startswith(b"-"):  # In `del tmp/ --prefix -q`, -q became the prefix.
+                options = ["--prefix", os.fsdecode(key), os.fsdecode(key_prefix)]
+                hint = f"run `{run.suggest('del', options=options)}` to match keys by prefix"
+            raise InvalidRequestError("KEY and --prefix cannot be used together", hint=hint)
         _delete_prefix(run, key_prefix, at, {"w": w, "mode": mode, "via": via}, dry_run=dry_run)
         return
     if key is None:

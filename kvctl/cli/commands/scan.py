@@ -64,6 +64,7 @@ def scan(
         prefix_text = prefix.decode(errors="replace")
         message = "no reachable keys found" if gaps else "no keys found"
         run.out.note_if_table(f"{message} with prefix '{prefix_text}'" if prefix else message)
+        run.warn_if_pattern("scan", prefix)
     if conflicts:
         keys = pluralize(conflicts, "key has", "keys have")
         operands = [prefix.decode(errors="surrogateescape")] if prefix else []

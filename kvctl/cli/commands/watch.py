@@ -28,11 +28,11 @@ from typing import Annotated
 from kvctl.analysis.cluster_view.event_sequence import EventPosition
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import Prefix
-from kvctl.cli.parameters import Between
+from kvctl.cli.parameters import Between, Seconds
 from kvctl.cli.render.siblings import format_content
 from kvctl.client import GetResult, KeyValueClient
 from kvctl.engine.capabilities import Capability
-from kvctl.errors import MissedChangesError
+from kvctl.errors import MissedChangesError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.log_tail import LogTail
 from kvctl.processes.logs import NodeLogTails
@@ -65,6 +65,9 @@ def watch(
         "`kvctl watch -o jsonl`.",
     ] = None,
     limit: Annotated[int | None, "Exit after this many changes.", Between(1)] = None,
+    for_: Annotated[
+        Seconds | None, "Time after which to exit, with code 124 if --limit was not reached."
+    ] = None,
     keys_only: Annotated[bool, "Print changed keys without reading their values."] = False,
 ) -> None:
     """Stream changes to keys as they happen.
@@ -72,7 +75,7 @@ def watch(
     A change is reported when the write is acknowledged. The value is read a moment later, so two
     writes in quick succession may both show the newer value. On a terminal, a value that has
     already been overwritten is marked as such. An update of a counter or a set is reported as a
-    put, with the current total or elements.
+    put, with the current total or elements. The expiry of a value is not reported.
 
     Under heavy load, only a sample of the writes is reported, unless the nodes were started with
     `limits.writes_told_per_s=0`. The number of unreported writes appears in a warning on stderr
@@ -82,25 +85,50 @@ def watch(
     Examples:
       kvctl watch                           print changes until Ctrl-C
       kvctl watch user: -o jsonl            machine-readable output for one prefix
-      kvctl watch --limit 1 job:done        wait for a key to change
+      kvctl watch job:1 --limit 1 --for 1m  wait up to a minute for a change
     """
     directory, config = run.builtin().open()
     if config.limits.writes_told_per_s:
         run.out.note(f"writes are sampled under heavy load; {_RECORD_ALL_HINT}")
     run.note_if_stopped()
+    run.warn_if_pattern("watch", prefix)
+    if run.options.timeout is not None and for_ is None:
+        run.out.note("--timeout limits each read of a value; use --for DURATION to end the watch")
     feed = ChangeFeed(directory, None if after is None else parse_position(after))
+    count = _print_changes(run, feed, prefix, limit, for_, keys_only=keys_only)
+    if for_ is not None and limit is not None and count < limit:
+        raise WaitTimeoutError(
+            f"timed out after {for_:g}s with {count} of {pluralize(limit, 'change')}",
+            hint="increase --for to wait longer",
+        )
+
+
+def _print_changes(
+    run: Invocation,
+    feed: ChangeFeed,
+    prefix: bytes,
+    limit: int | None,
+    for_s: float | None,
+    *,
+    keys_only: bool,
+) -> int:
+    """Print changes until either limit is reached, and return their number."""
     prefix_text = prefix.decode("utf-8", "replace")
     gaps = _MissedWrites(run.out, has_prefix=bool(prefix))
+    until_s = math.inf if for_s is None else time.monotonic() + for_s
     changes = (
         event
-        for event in gaps.counting(feed.events(after_poll=gaps.warn_if_due))
+        for event in gaps.counting(feed.events(after_poll=gaps.warn_if_due, until_s=until_s))
         if event.kind == "key_written" and str(event.fields.get("key")).startswith(prefix_text)
     )
+    count = 0
     with closing(feed), closing(gaps), run.connect() as client:
         for event in islice(changes, limit):
             current = None if keys_only else _read_current(run, client, str(event.fields["key"]))
             _show(run, event, current, feed.position, gaps.take())
+            count += 1
     run.out.end_items()
+    return count
 
 
 class _MissedWrites:
@@ -230,13 +258,15 @@ class ChangeFeed:
             f"{name}:{last[0]}:{last[1]}" for name, last in sorted(self._positions.items())
         )
 
-    def events(self, after_poll: Callable[[], None] = lambda: None) -> Iterator[NodeEvent]:
-        """Yield each event once, and keep polling for more until stdout is closed.
+    def events(
+        self, after_poll: Callable[[], None] = lambda: None, until_s: float = math.inf
+    ) -> Iterator[NodeEvent]:
+        """Yield each event once, and poll for more until stdout is closed or `until_s` passes.
 
         The events of each poll are merged by timestamp, and `after_poll` is called once they have
         been yielded. Raises `MissedChangesError` if events were deleted before they could be read.
         """
-        while True:
+        while time.monotonic() < until_s:
             departed = tuple(self._nodes.departed)
             for event in merge(
                 *(self._new_events(name, file) for name, file in self._nodes.by_name.items()),
@@ -244,6 +274,8 @@ class ChangeFeed:
             ):
                 self._positions[event.node] = EventPosition(event.generation, event.seq)
                 yield event
+                if time.monotonic() >= until_s:
+                    return
             for name in departed:
                 self._nodes.close_node(name)
                 self._positions.pop(name, None)

@@ -13,6 +13,7 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from kvctl.text.dashes import find_substituted_dash
 from kvctl_node.config.data_centers import CONSISTENCY_LEVELS, ConsistencyLevel
 from kvctl_node.errors import InvalidRequestError
 
@@ -75,6 +76,11 @@ def parse_args(usage: str, argv: Sequence[str]) -> ParsedArgs:
                 raise StepError(f"option {token} requires a value", hint=f"usage: {usage}")
             args.options[name] = value
     min_count, max_count = _positional_bounds(usage)
+    if "--" not in argv:
+        # A required argument may really be a key or a value that starts with a dash.
+        _reject_dash(
+            args.positional[min_count if len(args.positional) <= max_count else 0 :], usage
+        )
     if len(args.positional) < min_count:
         raise StepError("missing argument", hint=f"usage: {usage}")
     if len(args.positional) > max_count:
@@ -82,6 +88,12 @@ def parse_args(usage: str, argv: Sequence[str]) -> ParsedArgs:
             f"unexpected argument {args.positional[max_count]!r}", hint=f"usage: {usage}"
         )
     return args
+
+
+def _reject_dash(words: Sequence[str], usage: str) -> None:
+    """Raise `StepError` if a word is an option whose hyphens were replaced with a dash."""
+    if words and (dash := find_substituted_dash(words, re.findall(r"\[(-[\w-]+)", usage))):
+        raise StepError(dash.message, hint=dash.hint)
 
 
 def _split_attached_value(token: str, options: dict[str, bool], usage: str) -> tuple[str, str]:
@@ -92,6 +104,7 @@ def _split_attached_value(token: str, options: dict[str, bool], usage: str) -> t
         name, value = token[1], token[2:]
     hint = f"usage: {usage}"
     if name not in options:
+        _reject_dash([token], usage)
         raise StepError(f"unknown option {token!r}", hint)
     if not options[name]:
         raise StepError(f"option --{name} does not take a value", hint)
