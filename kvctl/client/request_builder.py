@@ -369,20 +369,26 @@ class RequestBuilder:
     ) -> PendingPut:
         """Build a put that replaces the versions covered by `context` with those from a backup."""
         # Imported here because only a restore needs it, and `kvctl get` must start quickly.
-        from kvctl_node.causality.backup_restore import encode_backup_object  # noqa: PLC0415
+        from kvctl_node.causality.backup_restore import (  # noqa: PLC0415
+            encode_backup_object,
+            restored_bytes_max,
+            restored_siblings_max,
+        )
 
         values = [value for _, _, value in kept.siblings]
         types = zip_longest(values, kept.types[: len(values)])
-        self.check_siblings([value for value, kind in types if not kind])
+        plain, plain_max = sum(not kind for _, kind in types), restored_siblings_max(self._limits)
+        if plain > plain_max:
+            raise TooLargeError(f"the key would have {plain} siblings (the limit is {plain_max})")
         for value in filter(None, values):
             self.value_bytes(value)
         times_ms = [check_expires_ms(at_ms) for at_ms in kept.expires_ms if at_ms is not None]
         content = encode_backup_object(kept)
+        if len(content) > (bytes_max := restored_bytes_max(self._limits)):
+            raise TooLargeError(
+                f"the record is too large: {len(content)} bytes (the limit is {bytes_max})"
+            )
         if any(kept.types):
-            if len(content) > (bytes_max := self._limits.record_bytes_max):
-                raise TooLargeError(
-                    f"the record is too large: {len(content)} bytes (the limit is {bytes_max})"
-                )
             self._require_data_types()
         options = {"context": context, "w": w, "expires_ms": max(times_ms, default=None)}
         pending = self.write(key, b"", self.encode_write(PUT, options))

@@ -34,6 +34,7 @@ from kvctl_node.causality.dvvset import (
 )
 from kvctl_node.causality.expiry import EXPIRES_MS_MAX
 from kvctl_node.config import NODES_MAX, LimitsConfig
+from kvctl_node.config.sections import PARTITION_SIDES_MAX
 from kvctl_node.errors import InvalidRequestError
 
 COUNT_MAX: Final = 1 << 48
@@ -65,6 +66,19 @@ class BackupObject(msgspec.Struct, array_like=True, frozen=True):
 
 encode_backup_object: Callable[[BackupObject], bytes] = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(BackupObject)
+
+
+def restored_bytes_max(limits: LimitsConfig) -> int:
+    """Return the maximum size of a restored record, which merges may have taken past its limit.
+
+    The other half of a message is left for later merges.
+    """
+    return limits.message_bytes_max // 2
+
+
+def restored_siblings_max(limits: LimitsConfig) -> int:
+    """Return the maximum number of plain siblings in a restored record."""
+    return limits.siblings_max * PARTITION_SIDES_MAX // 2
 
 
 def has_data_types(content: bytes | None) -> bool:
@@ -151,7 +165,7 @@ def _find_problems(backup: BackupObject, limits: LimitsConfig) -> Iterator[str]:
         yield "a counter's value is not an integer"
     if len(typed) > TYPED_SIBLINGS_MAX:
         yield f"it has {len(typed)} elements or subtotals (the limit is {TYPED_SIBLINGS_MAX})"
-    if len(siblings) - len(typed) > limits.siblings_max:
-        yield f"it has {len(siblings) - len(typed)} siblings (the limit is {limits.siblings_max})"
+    if (plain := len(siblings) - len(typed)) > restored_siblings_max(limits):
+        yield f"it has {plain} siblings (the limit is {restored_siblings_max(limits)})"
     if any(len(value or b"") > limits.value_bytes_max for _, _, value in siblings):
         yield f"a value exceeds the limit of {limits.value_bytes_max} bytes"

@@ -5,7 +5,7 @@ These checks run before any work is done, so their failures are definite: nothin
 
 from __future__ import annotations
 
-from kvctl_node.causality.backup_restore import has_data_types
+from kvctl_node.causality.backup_restore import has_data_types, restored_bytes_max
 from kvctl_node.causality.crdt import INTEGER_MAX, INTEGER_MIN
 from kvctl_node.causality.expiry import EXPIRES_MS_MAX
 from kvctl_node.config import QuorumMode
@@ -57,9 +57,9 @@ class RequestValidator:
             letter, requested = "W", request.w
             if request.kind not in _PUT_KINDS and type(request) is not ClientUpdate:
                 return _invalid(request, f"unknown put kind {request.kind}")
-            # A restore carries all versions of a key, so the record limit applies.
+            # A restore carries all versions of a key, so it has a limit of its own.
             is_record = request.kind == _RESTORE
-            bytes_max = limits.record_bytes_max if is_record else limits.value_bytes_max
+            bytes_max = restored_bytes_max(limits) if is_record else limits.value_bytes_max
             if request.value is not None and len(request.value) > bytes_max:
                 return _too_large(request, "value", len(request.value), bytes_max)
             if request.started_ms - now.wall_ms > here.timing.clock_skew_ms:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from kvctl.api import Cluster
 from kvctl.client import Client
+from kvctl.transfer.backup import Restorer, write_backup
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import OverloadedError, TooLargeError
 
-LIMITS = LimitsConfig(value_bytes_max=200_000, frame_bytes_max=400_000)
+LIMITS = LimitsConfig(value_bytes_max=200_000, frame_bytes_max=400_000, siblings_max=4)
 VALUE_BYTES = {"n1": LIMITS.value_bytes_max, **dict.fromkeys(("n2", "n3", "n4", "n5"), 90_000)}
 """The value size to write through each node: either the maximum, or a size of which several fit."""
 NODES = tuple(VALUE_BYTES)
@@ -29,7 +32,7 @@ def fill_record(client: Client, via: str) -> list[bytes]:
     raise AssertionError("no put was rejected")
 
 
-def test_record_filled_on_five_partitioned_nodes_is_readable_and_repairable() -> None:
+def test_record_filled_on_five_partitioned_nodes_survives_repair_and_backup(tmp_path: Path) -> None:
     """The merged record exceeds both the limit of a multi-message frame and three full records."""
     config = ClusterConfig(
         nodes=tuple(map(NodeSpec, NODES)), quorum=QuorumConfig(5, 1, 1), partitions=8, limits=LIMITS
@@ -46,6 +49,13 @@ def test_record_filled_on_five_partitioned_nodes_is_readable_and_repairable() ->
         cluster.wipe("n1")
         cluster.wait("converged")
         assert len(client.get("k", r=5).siblings) == len(accepted)
+        write_backup(client, "large", tmp_path, r=5)
+        client.delete("k", w=5)
+        Restorer(client, lambda _, __, error: pytest.fail(str(error))).restore(
+            tmp_path, replace=False
+        )
+        assert sorted(client.get("k", r=5).values) == sorted(accepted)
+        cluster.wait("converged")
         with pytest.raises(OverloadedError):
             client.put("k", b"more", via="n1", blind=True)
         client.put("k", b"settled", via="n2", w=5)

@@ -5,7 +5,11 @@ from __future__ import annotations
 import msgspec
 
 from kvctl.sim.cluster import SimulatedCluster
-from kvctl_node.causality.backup_restore import BackupObject, encode_backup_object
+from kvctl_node.causality.backup_restore import (
+    BackupObject,
+    encode_backup_object,
+    restored_bytes_max,
+)
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import encode_context
@@ -49,7 +53,7 @@ def test_invalid_restore_is_rejected_and_nothing_is_stored(cluster: SimulatedClu
     empty_token = encode_token(
         encode_context(EMPTY_CONTEXT), cluster_id=cluster.config.cluster_id, key=b"k"
     )
-    too_large = b"x" * (cluster.config.limits.record_bytes_max + 1)
+    too_large = b"x" * (restored_bytes_max(cluster.config.limits) + 1)
     for context, content, kind in (
         (b"", encode_backup_object(BACKUP), FailureKind.WRONG_CONTEXT),
         (empty_token, b"nonsense", FailureKind.INVALID),

@@ -164,7 +164,7 @@ SIBLING = ("n1", 1, b"v")
         ([{"n1": 0}, [SIBLING]], "Expected"),
         ([{"n1": COUNT_MAX + 1}, [SIBLING]], "Expected"),
         ([{"n1#1": 1}, [["n1#1", 1, b"v"]]], "Expected"),
-        ([{"n1": 9}, [["n1", number, b"v"] for number in range(1, 6)]], "5 siblings"),
+        ([{"n1": 99}, [["n1", number, b"v"] for number in range(1, 34)]], "33 siblings"),
         ([{"n1": 1}, [["n1", 1, b"v" * 101]]], "100 bytes"),
         ([{f"n{number}": 1 for number in range(CLOCK_MAX + 1)}, [SIBLING]], "1025 entries"),
         ([{"n1": 1}, [SIBLING], [5]], "requires an expiring put"),
