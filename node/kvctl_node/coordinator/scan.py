@@ -71,6 +71,9 @@ from kvctl_node.ring.partition_map import ReplicaSet
 _LIMIT_GROWTH = 8
 """The factor by which each round raises the replicas' limit. A page takes at most four rounds."""
 
+MERGED_BYTES_MAX = 4 * 1024 * 1024
+"""The size at which a page ends. The pages of many nodes could otherwise overflow a frame."""
+
 _EncodedRecord = tuple[bytes, bytes]
 """(encoded object, encoded idempotency log)."""
 
@@ -308,12 +311,14 @@ class ScanCoordinator(RequestCoordinator):
                 if horizon is None or position < horizon:
                     records.setdefault(position, set()).add((entry.content, entry.recent))
         page: list[tuple[bytes, bytes]] = []
+        size_bytes = 0
         for position in sorted(records):
-            if len(page) == self._limit:
+            if len(page) == self._limit or size_bytes >= MERGED_BYTES_MAX:
                 return page, position
             content = self._merge_and_filter(records[position])
             if content:
                 page.append((position.key, content))
+                size_bytes += len(content)
         return page, horizon
 
     def _merge_and_filter(self, records: set[_EncodedRecord]) -> bytes:

@@ -159,8 +159,11 @@ def test_keys_only_scan_merges_the_replicas_without_moving_values(cluster):
     assert pages and large not in repr(pages)
 
 
-def test_keys_only_scan_continues_after_a_page_of_large_clocks(cluster, monkeypatch):
-    monkeypatch.setattr("kvctl_node.replication.replica.range_scan.PAGE_BYTES_MAX", 50)
+@pytest.mark.parametrize(
+    "limit", ["replication.replica.range_scan.PAGE_BYTES_MAX", "coordinator.scan.MERGED_BYTES_MAX"]
+)
+def test_scan_continues_after_a_page_that_reached_a_size_limit(cluster, monkeypatch, limit):
+    monkeypatch.setattr(f"kvctl_node.{limit}", 50)
     keys = [f"k{number}" for number in range(10)]
     for key in keys:
         cluster.put("n1", key, "v", w=3)
