@@ -65,7 +65,8 @@ from kvctl_node.protocol.link_fault import (
 from kvctl_node.runtime.faults.shared_counts import SharedCounts
 from kvctl_node.storage.disk import durable_file
 
-_CLOCK_TIMEOUT_S = 10.0
+_CLOCK_ROUNDS_MIN = 10
+"""The gossip rounds that `heal` waits for the cluster time. Large clusters get one per node."""
 
 
 class Network:
@@ -174,9 +175,11 @@ class Network:
             return
         running = running_nodes(locate_processes(self._directory, self._run, config.names))
         if len(running) >= majority(len(config.names)):
+            rounds = max(_CLOCK_ROUNDS_MIN, len(running))
+            round_s = max(1.0, config.timing.gossip_interval_ms / 1000)
             try:
                 with AdminClient(self._directory, config) as nodes:
-                    wait_for_clocks(nodes, running, timeout_s=_CLOCK_TIMEOUT_S)
+                    wait_for_clocks(nodes, running, timeout_s=rounds * round_s)
             except WaitTimeoutError as error:  # The fault itself has been healed.
                 self._caller.warn(error.message)
 
