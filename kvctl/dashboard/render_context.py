@@ -6,26 +6,19 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from kvctl.analysis.availability import (
-    RangeAvailability,
-    RangeHealth,
-    ReadAvailability,
-    predict_availability,
-    ring_availability,
-)
+from kvctl.analysis.availability import request_model, ring_availability
 from kvctl.analysis.cluster_view.connectivity import (
     Sides,
     broken_links,
     median_phis,
     network_sides,
     node_conditions,
-    rebuilding_ranges,
 )
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.request_model import AVAILABLE, RangeAvailability, RangeHealth
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
 from kvctl.dashboard.model.fault_summary import link_problems, name_sides
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress, estimate_rebalance
-from kvctl.schemas.faults import ClusterOutlook
 
 
 @dataclass(frozen=True)
@@ -92,11 +85,6 @@ class RenderContext:
         return bool(self.problem) or is_stale(self.kind, self.view, self.now_ms)
 
     @cached_property
-    def outlook(self) -> ClusterOutlook | None:
-        """The cluster's availability, or None until the ring is known and all nodes were polled."""
-        return predict_availability(self.view) if self.view.is_complete else None
-
-    @cached_property
     def rebalance(self) -> RebalanceProgress | None:
         """The progress of the pending topology change, or None if there is none."""
         return estimate_rebalance(self.view)
@@ -113,15 +101,12 @@ class RenderContext:
         All ranges count as available until every node has been polled. During a network partition,
         this is the availability on the largest side. No single request can combine the sides.
         """
-        view, outlook = self.view, self.outlook
-        if view.ring is None:
+        model = request_model(self.view)
+        if model is None:
             return ()
-        if outlook is None:
-            available = RangeAvailability(RangeHealth.FULL, ReadAvailability.ALL)
-            return (available,) * view.ring.partitions
-        reaches = (frozenset(side.nodes) for side in outlook.sides)
-        largest = tuple(nodes for nodes in reaches if nodes <= self.sides[0])
-        return ring_availability(view.ring, view.quorum, largest, rebuilding_ranges(view))
+        if not self.view.is_complete:
+            return (AVAILABLE,) * model.ring.partitions
+        return ring_availability(model, self.sides[0] if self.sides else None)
 
     @cached_property
     def health(self) -> tuple[RangeHealth, ...]:

@@ -16,9 +16,10 @@ from typing import NamedTuple
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition, NodeView, Onset
 from kvctl_node.protocol.link_fault import Link
-from kvctl_node.protocol.status import MemberBelief
+from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 
 Sides = tuple[frozenset[str], ...]
+RebuildingRanges = tuple[tuple[str, frozenset[int]], ...]
 
 
 def node_conditions(view: ClusterView) -> dict[str, Condition]:
@@ -99,9 +100,9 @@ def serving_nodes(view: ClusterView) -> tuple[str, ...]:
     return tuple(name for name, node in view.nodes.items() if node.answers)
 
 
-def rebuilding_ranges(view: ClusterView) -> tuple[tuple[str, frozenset[int]], ...]:
+def rebuilding_ranges(snapshots: Mapping[str, NodeSnapshot]) -> RebuildingRanges:
     """Return each rebuilding node with the ranges for which it is not yet authoritative."""
-    by_node = ((name, frozenset(node.snapshot.unproven)) for name, node in view.nodes.items())
+    by_node = ((name, frozenset(snapshot.unproven)) for name, snapshot in snapshots.items())
     return tuple((name, ranges) for name, ranges in by_node if ranges)
 
 

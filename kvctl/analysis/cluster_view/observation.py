@@ -16,6 +16,7 @@ from enum import Enum
 import msgspec
 
 from kvctl.schemas.cluster import Placement
+from kvctl_node.config.sections import TimingConfig
 from kvctl_node.protocol.admin_messages import (
     ChangesAnswer,
     ComparisonRow,
@@ -59,6 +60,7 @@ class ClusterObservation(msgspec.Struct, frozen=True, tag="cluster"):
     cluster_id: str = ""
     """The ID that distinguishes this cluster from a purged one with the same name."""
     level: str = "quorum"
+    replica_timeout_ms: int = TimingConfig().replica_timeout_ms
 
 
 class NodeResponse(msgspec.Struct, frozen=True, tag="answer"):

@@ -39,7 +39,7 @@ from kvctl.analysis.cluster_view.snapshot import (
     Rates,
 )
 from kvctl_node.config import QuorumConfig
-from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow
+from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow, OperationRow
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
 from kvctl_node.ring.ownership import replica_shares
 from kvctl_node.ring.partition_map import PartitionMap
@@ -83,6 +83,7 @@ def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
         ring=ring,
         quorum=with_data_centers(quorum, node_dcs, cluster.level),
         nodes=nodes,
+        replica_timeout_ms=cluster.replica_timeout_ms,
     )
 
 
@@ -105,7 +106,10 @@ def _on_response(view: ClusterView, response: NodeResponse) -> ClusterView:
     reported = response.snapshot.quorum
     quorum = replace(view.quorum, n=reported.n, r=reported.r, w=reported.w, mode=reported.mode)
     # Sequence numbers are only the feed's cursor, so they are cleared here.
-    traced = [replace(row, coordinator=response.node, number=0) for row in response.operations]
+    traced = [
+        replace(row, coordinator=response.node, number=0, outcome=_outcome(row, node, response))
+        for row in response.operations
+    ]
     operations = [OperationObservation(**asdict(row)) for row in traced]
     after = _with_node(_without_healed_faults(view, response), updated, response.at_ms)
     return replace(
@@ -116,6 +120,17 @@ def _on_response(view: ClusterView, response: NodeResponse) -> ClusterView:
         operations=_merge_operations(view, operations),
         fault_onsets=_update_fault_onsets(view, after),
     )
+
+
+def _outcome(row: OperationRow, node: NodeView, response: NodeResponse) -> str:
+    """Return the outcome to display. The protocol reports a full disk as `overloaded`."""
+    if row.outcome == "overloaded" and row.op != "get":
+        for poll in (response, node.answer):  # The request ran between these two.
+            if any(fault.disk_full for fault in poll.faults):
+                return "disk full"
+            if not poll.snapshot.accepts_writes:
+                return "read-only"
+    return row.outcome
 
 
 def _on_silence(view: ClusterView, silence: NodeSilent) -> ClusterView:

@@ -26,6 +26,7 @@ from kvctl.analysis.cluster_view.observation import (
     ProcessStatus,
 )
 from kvctl_node.config import QuorumConfig
+from kvctl_node.config.sections import TimingConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow, HintQueueRow
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import Link, LinkFault, merge_fault_reports
@@ -190,6 +191,9 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     keyspace: str = ""
     """The keyspace that `ring` and `quorum` describe, or "" if the engine has none."""
     unavailable_keyspaces: tuple[str, ...] = ()
+    replica_timeout_ms: int = TimingConfig().replica_timeout_ms
+    is_last_write_wins: bool = False
+    """Whether the engine orders writes by timestamp instead of by vector clock."""
 
     @property
     def is_complete(self) -> bool:

@@ -13,8 +13,9 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.analysis.availability import cluster_outlook, describe_side
-from kvctl.analysis.cluster_view.connectivity import reachability
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
+from kvctl.analysis.impairments import Impairments
+from kvctl.analysis.request_model import RequestModel
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage
@@ -314,18 +315,22 @@ def heal(
 def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
     """Print each side's availability if `links` were cut, without cutting them.
 
-    This uses the same calculation as the dashboard's dialog, taking into account the nodes that are
-    up and the links that are already cut.
+    This uses the same calculation as the dashboard's dialog, taking into account the state of the
+    nodes and the active faults.
     """
     config, engine = run.engine.config, run.engine
     status = engine.status(timeout_s=run.request_timeout_s)
-    cut = {link for fault in engine.faults() if fault.cuts for link in fault.links}
-    serving = [node.id for node in status.nodes if node.state == "up"]
+    with run.builtin().admin_client() as admin:
+        running = [node.id for node in status.nodes if node.keys is not None]
+        snapshots = admin.connections.query_status(running, timeout_s=run.request_timeout_s)
+    impairments = Impairments.from_reports(
+        snapshots, engine.faults(), frozenset(links), config.timing.replica_timeout_ms
+    )
     with run.connect_builtin() as client:
         ring = client.describe().ring
     dc_by_node = {spec.name: spec.dc for spec in config.nodes}
     quorum = with_data_centers(status.quorum, dc_by_node, config.level)
-    outlook = cluster_outlook(ring, quorum, reachability(serving, frozenset(cut | {*links})))
+    outlook = cluster_outlook(RequestModel(ring, quorum, impairments))
     rows = [(describe_side(side),) for side in outlook.sides]
     title = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}; dry run, no links were cut"
     run.out.result(outlook, Table(("AVAILABILITY ON EACH SIDE",), rows, title), outlook.sides)

@@ -1,7 +1,7 @@
 """`Action`, a change to the cluster together with its equivalent CLI command.
 
 An action is a plain value that holds the command's arguments, the function to call, and the nodes
-or links that it takes down. The dashboard can therefore display it, predict its effect
+that it stops or faults that it adds. The dashboard can therefore display it, predict its effect
 (`predict_quorum_loss`), run it in a thread and undo it.
 """
 
@@ -10,13 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from kvctl.analysis.availability import describe_side, predict_availability
+from kvctl.analysis.availability import cluster_outlook, describe_side, request_model
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.engine.capabilities import Capability
 from kvctl.schemas.faults import ClusterOutlook
 from kvctl.text.width import stabilize_width, truncate_middle
 from kvctl_node.config import QuorumConfig
+from kvctl_node.protocol.link_fault import LinkFault
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine
@@ -72,7 +73,7 @@ class Action(NamedTuple):
     perform: Callable[[Engine], ActionResult]
     """The function that performs the action. It blocks and may raise `StoreError`."""
     downed_nodes: frozenset[str] = frozenset()
-    cut_links: frozenset[tuple[str, str]] = frozenset()
+    faults: tuple[LinkFault, ...] = ()
     quorum: QuorumConfig | None = None
     """The new quorum settings, if the action changes them."""
     preview: tuple[str, ...] = ()
@@ -108,12 +109,13 @@ def predict_quorum_loss(view: ClusterView, action: Action) -> ClusterOutlook | N
 
     Return None if no additional range would lose a quorum.
     """
-    before = predict_availability(view)
-    after = predict_availability(
-        view, without=action.downed_nodes, cut=action.cut_links, quorum=action.quorum
+    current = request_model(view)
+    changed = request_model(
+        view, without=action.downed_nodes, faults=action.faults, quorum=action.quorum
     )
-    if before is None or after is None:
+    if current is None or changed is None:
         return None
+    before, after = cluster_outlook(current), cluster_outlook(changed)
     is_worse = after.no_write > before.no_write or after.no_read > before.no_read
     return after if is_worse else None
 

@@ -33,7 +33,7 @@ def _fault_action(
     links = selector.resolve(tuple(view.nodes), view.data_centers)
     hosts = selector.resolve_hosts(tuple(view.nodes), view.data_centers)
     fault = new_fault(options, "new", selector.kind, links, hosts)
-    cut = frozenset(fault.node_links if fault.cuts else ())
+    cut = fault.cuts and fault.node_links
     summary = "partitioned the network" if cut else f"degraded {pluralize(len(links), 'link')}"
     if hosts:
         summary = f"{format_names(hosts)}: {format_effect(fault)}"
@@ -42,7 +42,7 @@ def _fault_action(
         fault_id = engine.inject_fault(selector, options)
         return ActionResult(f"{summary} (fault {fault_id})", heal(fault_id))
 
-    return Action(line.words(args), perform, cut_links=cut)
+    return Action(line.words(args), perform, faults=(fault,))
 
 
 def partition(view: ClusterView, line: CommandLine) -> Action:

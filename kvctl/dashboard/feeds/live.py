@@ -198,6 +198,7 @@ class LiveFeed:
             quorum.mode,
             config.cluster_id,
             config.level,
+            config.timing.replica_timeout_ms,
         )
 
     def _report_cluster(self, sink: Sink, cluster: ClusterObservation) -> None:

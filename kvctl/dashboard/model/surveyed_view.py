@@ -29,6 +29,9 @@ class SurveyedView(ClusterView, frozen=True, kw_only=True, dict=True):
     """
 
     has_totals: bool = False
+    is_last_write_wins: bool = True
+    replica_timeout_ms: int = 5000
+    """The longer of Cassandra's default read and write timeouts."""
     surveys: tuple[Survey, ...] = ()
     """The recent surveys, oldest first."""
 

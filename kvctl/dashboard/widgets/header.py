@@ -6,8 +6,9 @@ from collections.abc import Sequence
 
 from rich.text import Text
 
-from kvctl.analysis.availability import RangeState, count_range_states
+from kvctl.analysis.availability import count_range_states
 from kvctl.analysis.cluster_view.snapshot import Condition
+from kvctl.analysis.request_model import RangeState
 from kvctl.dashboard.feeds.base import FeedKind, polled_ms
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress
 from kvctl.dashboard.render_context import RenderContext
@@ -132,7 +133,7 @@ def _ranges_text(context: RenderContext, wide: bool, side_label: str) -> Text:
     """Count the ranges in each state. In a partition, name the side that the counts apply to."""
     if context.problem and context.view.ring is not None:
         return Text("ranges unknown", DIM)
-    if context.outlook is None:
+    if context.view.ring is None or not context.view.is_complete:
         return Text("no ring yet" if context.view.ring is None else "polling nodes", DIM)
     counts = count_range_states(context.availability)
     parts = (

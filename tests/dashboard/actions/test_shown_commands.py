@@ -127,7 +127,11 @@ def test_node_selectors_expand_at_the_prompt(line: str, same: str) -> None:
     view = view_after(replace(observation, nodes=nodes))
     actual, expected = (parse_command(text, view, ()) for text in (line, same))
     assert isinstance(actual, Action) and isinstance(expected, Action)
-    assert (actual.downed_nodes, actual.cut_links) == (expected.downed_nodes, expected.cut_links)
+    assert (actual.downed_nodes, cut_links(actual)) == (expected.downed_nodes, cut_links(expected))
+
+
+def cut_links(action: Action) -> set[tuple[str, str]]:
+    return {link for fault in action.faults if fault.cuts for link in fault.links}
 
 
 @pytest.mark.parametrize(
@@ -138,13 +142,13 @@ def test_node_selectors_expand_at_the_prompt(line: str, same: str) -> None:
         ("link n1>n2 --loss 100%", {"loss": 1.0}, {("n1", "n2")}),
     ],
 )
-def test_link_options_reach_the_cluster_and_only_a_cut_is_previewed(
+def test_link_options_reach_the_cluster_and_the_preview(
     line: str, options: dict[str, object], cut: set[tuple[str, str]]
 ) -> None:
     action, cluster = action_for(*line.split()), FakeCluster()
     undo = action.perform(cluster).undo
     assert cluster.calls == [("link", "n1>n2", options)]
-    assert action.cut_links == cut
+    assert cut_links(action) == cut
     assert undo is not None and undo.words == ("heal", "f1")
 
 

@@ -7,7 +7,7 @@ import asyncio
 from textual.app import App, ComposeResult
 from wcwidth import wcswidth
 
-from kvctl.analysis.availability import RangeHealth
+from kvctl.analysis.request_model import RangeHealth
 from kvctl.dashboard.charts.ring_raster import layout_arcs
 from kvctl.dashboard.pages.overview import clip
 from kvctl.dashboard.widgets.ring_pane import Label, RingOverlay, RingPane, RingPicture

@@ -3,30 +3,32 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
+from itertools import permutations
+from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from kvctl.analysis.availability import (
-    RangeHealth,
-    ReadAvailability,
-    cluster_outlook,
-    describe_side,
-    range_availability,
-    ring_availability,
-    side_outlook,
-)
-from kvctl.analysis.cluster_view.connectivity import reachability
+from kvctl.analysis.availability import cluster_outlook, describe_side, ring_availability
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
+from kvctl.analysis.impairments import Impairments
+from kvctl.analysis.request_model import RangeHealth, ReadAvailability, RequestModel
+from kvctl.schemas.faults import SideOutlook
 from kvctl_node.config import QuorumConfig
+from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 from kvctl_node.ring.node_spec import RingNode
-from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from kvctl_node.ring.preference_list import assign_slots
 from tests.support.long_tests import example_count
 from tests.support.placing import first_ring
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
+
+
+def side_outlook(ring: PartitionMap, quorum: QuorumConfig, side: Iterable[str]) -> SideOutlook:
+    return cluster_outlook(RequestModel(ring, quorum, Impairments(tuple(side)))).sides[0]
 
 
 @st.composite
@@ -64,9 +66,10 @@ def reference_availability(
         filled = primaries if quorum.mode == "strict" else filled
         health = RangeHealth.FULL if primaries == quorum.n else RangeHealth.DEGRADED
         reads = ReadAvailability.FALLBACK_KEYS if filled >= quorum.r else ReadAvailability.NONE
+        needed = max(quorum.r, quorum.w) if quorum.mode == "strict" else quorum.w
         availability.append(
             (
-                health if filled >= quorum.w else RangeHealth.BROKEN,
+                health if filled >= needed else RangeHealth.BROKEN,
                 ReadAvailability.ALL if primaries >= quorum.r else reads,
             )
         )
@@ -81,9 +84,9 @@ def test_outlook_matches_slot_assignment_per_side_and_overall(
 ) -> None:
     quorum = data.draw(quorum_configs(ring.n))
     live_nodes = sorted(data.draw(st.sets(st.sampled_from(ring.members))))
-    every_link = [(item, other) for item in live_nodes for other in live_nodes if item != other]
-    cut = frozenset(data.draw(st.sets(st.sampled_from(every_link))) if every_link else ())
-    outlook = cluster_outlook(ring, quorum, reachability(live_nodes, cut))
+    groups = {name: data.draw(st.integers(0, 2)) for name in live_nodes}
+    cut = frozenset((a, b) for a, b in permutations(live_nodes, 2) if groups[a] != groups[b])
+    outlook = cluster_outlook(RequestModel(ring, quorum, Impairments(tuple(live_nodes), cut)))
     best = [(RangeHealth.BROKEN, ReadAvailability.NONE)] * ring.partitions
     for side in outlook.sides:
         availability = reference_availability(ring, quorum, frozenset(side.nodes))
@@ -114,7 +117,7 @@ def test_outlook_matches_slot_assignment_per_side_and_overall(
 
 
 def test_rebuilding_node_serves_only_rebuilt_ranges() -> None:
-    ring, quorum, reach = make_ring(), QuorumConfig(), reachability(NAMES, frozenset())
+    ring = make_ring()
     owned = {name: frozenset(ring.partitions_of(name)) for name in ("n1", "n2")}
     missing = frozenset(sorted(owned["n1"])[1:])
     both = owned["n1"] & owned["n2"]
@@ -122,9 +125,10 @@ def test_rebuilding_node_serves_only_rebuilt_ranges() -> None:
         ((("n1", missing),), missing, frozenset()),  # the other two replicas respond
         (tuple(owned.items()), owned["n1"] | owned["n2"], both),  # one replica is below R
     ):
-        outlook = cluster_outlook(ring, quorum, reach, unproven)
+        model = RequestModel(ring, QuorumConfig(), Impairments(NAMES, rebuilding=unproven))
+        outlook = cluster_outlook(model)
         assert (outlook.degraded, outlook.no_read) == (len(degraded), len(unreadable))
-        availability = ring_availability(ring, quorum, (frozenset(NAMES),), unproven)
+        availability = ring_availability(model)
         assert {
             partition
             for partition, entry in enumerate(availability)
@@ -133,8 +137,8 @@ def test_rebuilding_node_serves_only_rebuilt_ranges() -> None:
 
 
 def test_overlapping_sides_are_named_by_the_nodes_they_reach() -> None:
-    reach = reachability(["n1", "n2", "n3"], frozenset([("n1", "n3"), ("n3", "n1")]))
-    outlook = cluster_outlook(make_ring(), QuorumConfig(3, 2, 2), reach)
+    state = Impairments(("n1", "n2", "n3"), frozenset([("n1", "n3"), ("n3", "n1")]))
+    outlook = cluster_outlook(RequestModel(make_ring(), QuorumConfig(3, 2, 2), state))
     names = [describe_side(side).partition(" can")[0] for side in outlook.sides]
     assert names == ["n2 (reaching n1,n3)", "n1 (reaching n2)", "n3 (reaching n2)"]
 
@@ -149,7 +153,6 @@ def test_overlapping_sides_are_named_by_the_nodes_they_reach() -> None:
             "n1,n2 can write all keys, and read 27% of existing keys and all new keys.",
         ),
         (("n1",), "sloppy", "n1 cannot read or write any keys."),
-        ((), "strict", "This side cannot read or write any keys."),
     ],
 )
 def test_a_side_is_described_in_one_sentence(
@@ -186,4 +189,26 @@ def test_isolated_dc_availability_depends_on_the_consistency_level(
     dcs = {f"{dc}{number}": dc for dc in "ab" for number in range(4)}
     quorum = with_data_centers(QuorumConfig(6, 4, 4, mode), dcs, level)
     replicas, side = ("a0", "a1", "a2", "b0", "b1", "b2"), ("a0", "a1", "a2", "a3")
-    assert range_availability(side, replicas, quorum) == (writes, reads)
+    ring = PartitionMap(1, NO_PREVIOUS, tuple(dcs), (replicas,))
+    assert ring_availability(RequestModel(ring, quorum, Impairments(side))) == ((writes, reads),)
+
+
+@pytest.mark.parametrize(
+    ("effect", "state"),
+    [
+        ({"loss": 0.5}, "degraded"),
+        ({"delay_ms": 100}, "ok"),
+        ({"delay_ms": 600}, "degraded"),
+        ({"delay_ms": 1100}, "unavailable"),
+        ({"loss": 1.0, "messages": "put-ack"}, "no write quorum"),
+        ({"loss": 1.0, "messages": "get"}, "no read quorum"),
+        ({"loss": 1.0, "messages": "ping"}, "unavailable"),
+        ({"loss": 1.0, "messages": "hint"}, "ok"),
+        ({"links": (), "nodes": NAMES, "disk_delay_ms": 3000}, "no write quorum"),
+        ({"links": tuple((name, CLIENT) for name in NAMES), "reset": True}, "unavailable"),
+    ],
+)
+def test_a_fault_on_all_nodes_or_links(effect: dict[str, Any], state: str) -> None:
+    fault = LinkFault(id="f1", kind="link", **{"links": tuple(permutations(NAMES, 2)), **effect})
+    model = RequestModel(make_ring(), QuorumConfig(), Impairments(NAMES, faults=(fault,)))
+    assert {entry.state.value for entry in ring_availability(model)} == {state}

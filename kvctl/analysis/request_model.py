@@ -1,0 +1,233 @@
+"""A model of the plain gets and puts for one token range, which predicts whether they succeed.
+
+A node fills the N slots of the range's preference list from the nodes that it can reach. In strict
+mode, only primary replicas fill slots. In sloppy mode, the next reachable node clockwise is the
+fallback for each missing primary (DeCandia et al., "Dynamo", SOSP 2007, sections 4.5 and 4.6). The
+node coordinates the request if it fills a slot itself, and otherwise forwards it to one that does.
+
+* A put needs W nodes that store it in time. A node that answers probes keeps its slot even if its
+  disk is full or the put never reaches it. The put must also learn which versions it replaces,
+  from R primaries or, in sloppy mode, from every node that fills a slot.
+* Every key is readable if R primaries respond. If R is reached only with the help of fallback
+  nodes, just the keys on those nodes are readable, because a key's absence from a fallback node
+  does not prove that the key does not exist. A rebuilding primary is like a fallback node in this.
+
+With several data centers, a fallback node must be in the same data center as its primary, and the
+consistency level determines which data centers need a quorum.
+
+`tests/dashboard/end_to_end/test_predictions.py` compares the model with real requests.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from enum import Enum, IntEnum
+from typing import NamedTuple
+
+from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
+from kvctl.analysis.impairments import Impairments
+from kvctl_node.config import QuorumConfig
+from kvctl_node.config.data_centers import majority
+from kvctl_node.ring.partition_map import PartitionMap
+
+
+class ReadAvailability(IntEnum):
+    """The keys of a range that can be read. Each value includes the lower ones."""
+
+    NONE = 0
+    FALLBACK_KEYS = 1
+    """Only the keys that are stored on enough fallback nodes."""
+    ALL = 2
+
+
+class RangeHealth(IntEnum):
+    """The health of a range. Higher values are healthier."""
+
+    BROKEN = 0
+    """Writes fail."""
+    DEGRADED = 1
+    """Writes can succeed, but a primary replica is unreachable, rebuilding or impaired."""
+    FULL = 2
+
+
+class RangeState(Enum):
+    """A summary of a range's availability. Every range is in exactly one state."""
+
+    OK = "ok"
+    DEGRADED = "degraded"
+    NO_READ_QUORUM = "no read quorum"
+    NO_WRITE_QUORUM = "no write quorum"
+    UNAVAILABLE = "unavailable"
+    """The range has neither a read quorum nor a write quorum."""
+
+
+class RangeAvailability(NamedTuple):
+    """The write and read availability of a range."""
+
+    writes: RangeHealth
+    reads: ReadAvailability
+
+    @property
+    def health(self) -> RangeHealth:
+        """The overall health, which is `BROKEN` unless every key is readable."""
+        return self.writes if self.reads is ReadAvailability.ALL else RangeHealth.BROKEN
+
+    @property
+    def state(self) -> RangeState:
+        """The one state under which the range is counted."""
+        can_read = self.reads is ReadAvailability.ALL
+        if self.writes is RangeHealth.BROKEN:
+            return RangeState.NO_WRITE_QUORUM if can_read else RangeState.UNAVAILABLE
+        if not can_read:
+            return RangeState.NO_READ_QUORUM
+        return RangeState.OK if self.writes is RangeHealth.FULL else RangeState.DEGRADED
+
+
+UNAVAILABLE = RangeAvailability(RangeHealth.BROKEN, ReadAvailability.NONE)
+AVAILABLE = RangeAvailability(RangeHealth.FULL, ReadAvailability.ALL)
+
+
+def best_of(results: Iterable[RangeAvailability]) -> RangeAvailability:
+    """Return the best write availability and the best read availability among `results`."""
+    writes, reads = zip(UNAVAILABLE, *results, strict=True)
+    return RangeAvailability(max(writes), max(reads))
+
+
+class RequestModel(NamedTuple):
+    """The inputs of a prediction."""
+
+    ring: PartitionMap
+    quorum: QuorumConfig
+    impairments: Impairments
+    is_last_write_wins: bool = False
+    """Whether any node can coordinate, and a write reads nothing, as in Cassandra."""
+
+
+def range_availability(
+    model: RequestModel, partition: int, through: Collection[str]
+) -> RangeAvailability:
+    """Return the best that a client can get from the nodes `through`, which have the same reach."""
+    return _Range(model, partition).availability(through)
+
+
+class _Range:
+    """The requests for one token range."""
+
+    def __init__(self, model: RequestModel, partition: int) -> None:
+        self._model, self._partition = model, partition
+        self._quorum, self._state = model.quorum, model.impairments
+        self._primaries = model.ring.owners[partition]
+        rebuilding = (name for name, ranges in self._state.rebuilding if partition in ranges)
+        self._authoritative = frozenset(self._primaries).difference(rebuilding)
+        self._dcs: tuple[Collection[str], ...] = ()
+        self._level = "quorum"
+        if isinstance(model.quorum, MultiDcQuorum):
+            self._dcs, self._level = model.quorum.centers, model.quorum.level
+        self._plans: dict[frozenset[str], list[str]] = {}
+
+    def availability(self, through: Collection[str]) -> RangeAvailability:
+        state, best = self._state, UNAVAILABLE
+        is_intact = (
+            len(self._authoritative) == len(self._primaries)
+            and state.read_only.isdisjoint(self._primaries)
+            and state.is_reliable(self._primaries)
+            and all(state.reach[name].issuperset(self._primaries) for name in self._primaries)
+        )
+        health = RangeHealth.FULL if is_intact else RangeHealth.DEGRADED
+        tried = set(state.not_coordinating)
+        for coordinator in self._coordinators(through):
+            if coordinator in tried:
+                continue
+            tried.add(coordinator)
+            writes = RangeHealth.BROKEN
+            if self._can_write(coordinator):
+                has_all = state.reach[coordinator].issuperset(self._primaries)
+                writes = health if has_all else RangeHealth.DEGRADED
+            best = best_of((best, RangeAvailability(writes, self._reads(coordinator))))
+            if best == (health, ReadAvailability.ALL):
+                break
+        return best
+
+    def _coordinators(self, through: Collection[str]) -> Iterator[str]:
+        """Yield the nodes that may coordinate a request sent to one of `through`."""
+        state = self._state
+        entries = state.open_to_clients.intersection(through)
+        if self._model.is_last_write_wins or not entries:
+            yield from entries
+            return
+        plan = self._plan(next(iter(entries)))
+        yield from entries.intersection(plan)
+        if entries.issuperset(plan):
+            return
+        for entry in entries.difference(plan):
+            nodes = plan if self._level == "quorum" else self._near(entry, plan)
+            nodes = [name for name in nodes if name in self._primaries] or nodes
+            for target in self._near(entry, nodes) or nodes:
+                if state.can_forward(entry, target) and target in self._plan(target):
+                    yield target
+
+    def _near(self, node: str, names: Iterable[str]) -> list[str]:
+        """Return those of `names` that are in the data center of `node`."""
+        for dc in self._dcs:
+            if node in dc:
+                return [name for name in names if name in dc]
+        return list(names)
+
+    def _plan(self, node: str) -> list[str]:
+        """Return the nodes with which `node` fills the slots, starting with the primaries."""
+        reach = self._state.reach[node]
+        if reach not in self._plans:
+            plan = self._plans[reach] = [name for name in self._primaries if name in reach]
+            if self._quorum.mode != "strict" and len(plan) < min(len(reach), len(self._primaries)):
+                fallbacks = self._model.ring.preference_list(self._partition).fallbacks
+                spare = list(filter(reach.__contains__, fallbacks))
+                for missing in set(self._primaries) - reach:
+                    plan += [name for name in self._near(missing, spare) if name not in plan][:1]
+        return self._plans[reach]
+
+    def _has_quorum(
+        self, coordinator: str, nodes: Collection[str], needed: int, *, reads: bool = False
+    ) -> bool:
+        """Return whether `nodes` are enough in each data center that the level requires."""
+        if self._level == "quorum":
+            return len(nodes) >= needed
+        anchors = self._primaries if self._level == "each" and not reads else (coordinator,)
+        return all(
+            len(self._near(name, nodes)) >= majority(len(self._near(name, self._primaries)))
+            for name in anchors
+        )
+
+    def _readers(self, coordinator: str) -> set[str]:
+        plan = self._plan(coordinator)
+        return {name for name in plan if self._state.answers_get(coordinator, name)}
+
+    def _reads(self, coordinator: str) -> ReadAvailability:
+        readers, r = self._readers(coordinator), self._quorum.r
+        if self._has_quorum(coordinator, readers & self._authoritative, r, reads=True):
+            return ReadAvailability.ALL
+        if self._has_quorum(coordinator, readers, r, reads=True):
+            return ReadAvailability.FALLBACK_KEYS
+        return ReadAvailability.NONE
+
+    def _can_write(self, coordinator: str) -> bool:
+        state, quorum, plan = self._state, self._quorum, self._plan(coordinator)
+        responded = {name for name in plan if state.answers_put(*self._path(coordinator, name))}
+        stored = responded - state.read_only
+        has_quorum = self._has_quorum(coordinator, stored, quorum.w)
+        if self._model.is_last_write_wins or not has_quorum:
+            return has_quorum
+        reported = stored
+        if not (
+            coordinator in self._authoritative and self._has_quorum(coordinator, plan, quorum.r)
+        ):
+            responded = reported = self._readers(coordinator)  # The put has to read first.
+        return coordinator in stored and (
+            self._has_quorum(coordinator, reported & self._authoritative, quorum.r)
+            or (quorum.mode != "strict" and len(responded) == len(plan))
+        )
+
+    def _path(self, coordinator: str, replica: str) -> tuple[str, ...]:
+        """Return the route of a put. One primary relays it within each remote data center."""
+        if self._dcs and replica in self._primaries and not self._near(coordinator, [replica]):
+            return coordinator, self._near(replica, self._plan(coordinator))[0], replica
+        return coordinator, replica

@@ -1,0 +1,242 @@
+"""Tests that the predicted availability matches real gets and puts under combinations of faults.
+
+Each command is entered in a dashboard on a real cluster. Once the cluster has settled, every node
+receives a get and a put for every range. Their outcomes must match the header, the rim, the
+confirmation that preceded the command, and its `--dry-run`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from collections import Counter
+from collections.abc import Collection, Sequence
+from itertools import count, product
+from random import Random
+from typing import Any, NamedTuple
+
+import pytest
+
+import kvctl
+from kvctl.analysis.request_model import RangeHealth
+from kvctl.cli.app import find_command
+from kvctl.cli.registry import COMMANDS
+from kvctl.dashboard.actions.action import Action
+from kvctl.dashboard.actions.commands import resolve_command
+from kvctl.dashboard.dialogs.common import ConfirmDialog
+from kvctl.dashboard.widgets.ring_pane import RingPane
+from kvctl.engine.capabilities import Capability
+from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config.sections import TimingConfig
+from kvctl_node.errors import StoreError
+from kvctl_node.protocol.link_fault import MESSAGE_KINDS, LinkFault
+from tests.cli.cli_run import Command
+from tests.dashboard.dashboard_pilot import Dashboard, run_app
+from tests.dashboard.make_pictures import open_dashboard
+from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, all_up, view_after
+
+RANGES = range(16)
+TIMING = TimingConfig(
+    gossip_interval_ms=150, link_dead_after_ms=600, suspect_after_ms=900, replica_timeout_ms=300
+)
+REQUEST_TIMEOUT_S = 0.8
+SETTLE_TIMEOUT_S = 15.0
+SPLITS = ("partition {0},{1}", "partition {0},{1} {2},{3}", "isolate {0}", "isolate {0} --in")
+FAULTS = (
+    *SPLITS,
+    *(f"{verb} {{0}}" for verb in ("kill", "stop", "pause", "wipe")),
+    "disk {0} --full",
+    "disk {0} {1} {2} --full",
+    "disk {0} --delay 2ms",
+    "clock {0} --skew 1h",
+    "link {0}>{1} {2}>{1} --drop",
+    "link {0}>* --loss 100%",
+    "link {0}>* --delay 20ms --jitter 10ms --dup 50%",
+    "link {0}>* {1}>* --delay 400ms",
+    "link *>{0} *>{1} --kind put --first 2",
+    "link client>{0} client>{1} client>{2} --drop",
+    "link {0}>client {1}>client --reset",
+    *(f"link {{0}}>* {{1}}>* {{2}}>* {{3}}>* --kind {kind}" for kind in MESSAGE_KINDS),
+)
+"""Commands with placeholders for random nodes. Partial loss has no exact prediction."""
+FAULTS_PER_SEED = 3
+SEEDS = range(-(-len(FAULTS) // FAULTS_PER_SEED))
+"""Enough seeds to use every fault. Any other seed deals the faults differently."""
+
+
+def random_commands(seed: int, names: Sequence[str]) -> list[str]:
+    """Return a quorum change, the seed's share of the shuffled faults, and a partition."""
+    deal, hand = divmod(seed, len(SEEDS))
+    faults, rng = Random(deal).sample(FAULTS, len(FAULTS))[hand :: len(SEEDS)], Random(seed)
+    r, w = rng.choices((1, 2, 2, 2, 3), k=2)
+    return [
+        f"config set r={r} w={w} mode={rng.choice(('strict', 'sloppy'))}",
+        *(fault.format(*rng.sample(names, 4)) for fault in (*faults, rng.choice(SPLITS))),
+    ]
+
+
+class Probe(NamedTuple):
+    op: str
+    node: str
+    partition: int
+
+
+class Experiment:
+    """Enters commands in a dashboard, and checks its predictions."""
+
+    def __init__(self, dashboard: Dashboard, cluster: kvctl.Cluster, cli: Command) -> None:
+        self.dashboard, self.app, self.cluster, self.cli = dashboard, dashboard.app, cluster, cli
+        self.names = cluster.nodes
+        self.probes = {Probe(*each) for each in product(("get", "put"), self.names, RANGES)}
+        self.succeeded = set(self.probes)
+        self.keys = (b"key%d" % number for number in count())
+
+    def failing(self, op: str, nodes: Collection[str]) -> set[int]:
+        """Return the ranges for which `op` succeeded through none of `nodes`."""
+        served = (probe for probe in self.succeeded if probe.op == op and probe.node in nodes)
+        return set(RANGES) - {probe.partition for probe in served}
+
+    def lost_quorums(self) -> list[int]:
+        return [len(self.failing(op, self.names)) for op in ("put", "get")]
+
+    async def send(self, client: kvctl.AsyncClient, probe: Probe) -> None:
+        """Request a new key, which no fallback node has."""
+        ring = self.app.view.ring
+        key = next(key for key in self.keys if ring.partition_of(key) == probe.partition)
+        arguments = (key, b"value") if probe.op == "put" else (key,)
+        try:
+            await getattr(client, probe.op)(*arguments, via=probe.node)
+        except StoreError:
+            return
+        self.succeeded.add(probe)
+
+    async def enter(self, words: Sequence[str]) -> list[int] | None:
+        """Run a command. Return the lost write and read quorums of its confirmation, if any."""
+        outcomes, warned = list[bool](), None
+        action = resolve_command(self.app.view, *words)
+        self.app.submit_action(action._replace(on_done=outcomes.append))
+        await self.dashboard.settle()
+        if isinstance(self.app.screen, ConfirmDialog):
+            found = re.findall(r"(\d+) of \d+ ranges would have no (\w+)", self.dashboard.text)
+            counts = {op: int(number) for number, op in found}
+            warned = [counts.get("write", 0), counts.get("read", 0)]
+            self.app.screen.dismiss(True)
+        await self.dashboard.until(lambda: outcomes)
+        assert outcomes == [True], self.dashboard.notice
+        return warned
+
+    async def check(self, command: str) -> None:
+        print(command)
+        words, before, dry_run = command.split(), self.lost_quorums(), None
+        if words[0] in ("partition", "isolate"):
+            dry_run = self.cli(*words, "--dry-run", "-o", "json").document
+        warned = await self.enter(words)
+        await asyncio.to_thread(self.cluster.wait, "noticed")
+        entered_ms, deadline_s = time.time() * 1000, time.monotonic() + SETTLE_TIMEOUT_S
+        async with self.cluster.async_client(timeout_s=REQUEST_TIMEOUT_S) as client:
+            for attempt in count():
+                # A node forwards to a random replica, so successes add up over several attempts.
+                if attempt in (0, 1, 4, 12):
+                    self.succeeded.clear()
+                remaining = sorted(self.probes - self.succeeded)
+                await asyncio.gather(*(self.send(client, probe) for probe in remaining))
+                while min(node.seen_ms for node in self.app.view.nodes.values()) < entered_ms:
+                    await asyncio.sleep(0.05)
+                await self.dashboard.settle()
+                try:
+                    self.check_screen()
+                    if words[0] != "wipe":  # Its preview is about the time before the rebuild.
+                        self.check_previews(before, warned, dry_run)
+                except AssertionError:
+                    if time.monotonic() > deadline_s:
+                        raise
+                else:
+                    if attempt:  # The first one may have overlapped with failure detection.
+                        return
+
+    def check_screen(self) -> None:
+        side_a = self.app.painter.render_context.sides[0]
+        no_writes, no_reads = self.failing("put", side_a), self.failing("get", side_a)
+        states = "no write quorum|no read quorum|unavailable"
+        header = re.findall(rf"(\d+) ({states})", self.dashboard.header)
+        assert Counter({state: int(number) for number, state in header}) == Counter(
+            {
+                "no write quorum": len(no_writes - no_reads),
+                "no read quorum": len(no_reads - no_writes),
+                "unavailable": len(no_writes & no_reads),
+            }
+        )
+        for partition, health in enumerate(self.app.query_one(RingPane).picture.health):
+            assert (health is RangeHealth.BROKEN) == (partition in no_writes | no_reads)
+            if health is RangeHealth.FULL:
+                replicas = self.app.view.ring.owners[partition]
+                assert self.succeeded.issuperset(product(("get", "put"), replicas, [partition]))
+
+    def check_previews(self, before: list[int], warned: list[int] | None, dry_run: Any) -> None:
+        after = self.lost_quorums()
+        assert warned == (after if after[0] > before[0] or after[1] > before[1] else None)
+        if dry_run is not None:
+            assert [dry_run["no_write"], dry_run["no_read"]] == after
+            for side in dry_run["sides"]:
+                assert side["no_writes"] == len(self.failing("put", side["through"])), side
+                assert len(RANGES) - side["reads"] == len(self.failing("get", side["through"]))
+
+
+def run_commands(
+    monkeypatch: pytest.MonkeyPatch, commands: Sequence[str], dcs: str = "", level: str = "quorum"
+) -> None:
+    """Check the commands on five nodes, or on one node per data center letter in `dcs`."""
+    nodes = [NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate(dcs or [""] * 5, 1)]
+    config = ClusterConfig(nodes=tuple(nodes), partitions=len(RANGES), timing=TIMING)
+    options = {"replicas": 3, "level": level} if dcs else {}
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.until(lambda: f"ranges {len(RANGES)} ok" in dashboard.header)
+        experiment = Experiment(dashboard, cluster, Command(monkeypatch))
+        for command in commands:
+            await experiment.check(command)
+
+    with kvctl.Cluster(config=config, **options) as cluster:
+        monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+        monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
+        run_app(scenario, open_dashboard(cluster), size=(200, 30))
+
+
+@pytest.mark.slow
+def test_full_disks(monkeypatch: pytest.MonkeyPatch) -> None:
+    run_commands(monkeypatch, ["disk n1 n2 n3 --full"])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", SEEDS)
+def test_random_faults(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    run_commands(monkeypatch, random_commands(seed, NAMES))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("level", ["local", "quorum", "each"])
+def test_two_data_centers(monkeypatch: pytest.MonkeyPatch, level: str) -> None:
+    commands = ["disk n1 n5 --full", "kill n2", "link n6<>n7 --drop", "partition @a @b"]
+    run_commands(monkeypatch, commands, "aaaabbb", level)
+
+
+@pytest.mark.slow
+def test_every_kind_of_fault_is_covered() -> None:
+    """A new command or effect needs an entry in `FAULTS`, and a rule in `Impairments`."""
+    lines = [line.split() for seed in SEEDS for line in random_commands(seed, NAMES)]
+    disruptive = (Capability.NETWORK_FAULTS, Capability.HOST_FAULTS, Capability.NODE_CONTROL)
+    commands = {
+        name
+        for name in COMMANDS
+        if getattr(find_command([name], {})[0], "needs", None) in disruptive
+    }
+    assert commands - {words[0] for words in lines} == {
+        *("faults", "heal", "start", "restart", "resume")
+    }
+    view = view_after(*all_up())
+    actions = [resolve_command(view, *words) for words in lines]
+    faults = [fault for action in actions if isinstance(action, Action) for fault in action.faults]
+    fields = LinkFault.__struct_fields__
+    unused = {name for name in fields if not any(getattr(fault, name) for fault in faults)}
+    assert unused == {"expires_ms", "hits"}
