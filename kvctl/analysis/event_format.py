@@ -17,6 +17,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
@@ -40,8 +41,10 @@ _SUBJECT_FIELDS = {
     "quorum_changed": "mode",
 }
 """The field that names the subject of each event kind. Unlisted kinds have no subject."""
-_GROUPED_ACROSS_KEYS = frozenset(("sibling_created", "siblings_settled"))
+_GROUPED_ACROSS_KEYS = frozenset(("sibling_created", "siblings_settled", "copies_brought_home"))
 """Event kinds that are grouped regardless of which key they refer to."""
+_COUNTED_KINDS = frozenset(("hint_stored", "hint_delivered", "copies_brought_home"))
+"""Event kinds whose groups are described by their total count."""
 
 EventGroup = list[NodeEvent]
 
@@ -100,6 +103,10 @@ def group_events(events: Iterable[NodeEvent]) -> list[EventGroup]:
     for event in events:
         if member := liveness_subject(event):
             group = outages.setdefault(member, _Outage()).group_for(event)
+            if not group:  # Hints that follow belong to this outage or recovery.
+                kind = "hint_stored" if event.kind in OUTAGE_KINDS else "hint_delivered"
+                newest.pop((kind, member), None)
+                newest.pop(("copies_brought_home", ""), None)
         else:
             subject = _grouping_key(event)
             group = newest.get(subject, []) if subject else []
@@ -124,12 +131,12 @@ def _grouping_key(event: NodeEvent) -> tuple[str, str] | None:
 
 
 def described_event(group: Sequence[NodeEvent]) -> NodeEvent:
-    """Return the event whose time goes with the sentence from `describe_events`.
+    """Return the event that best represents a group.
 
     For an outage or a recovery, it is the first report of the state that the sentence names.
     """
     if not liveness_subject(group[-1]):
-        return group[-1]
+        return group[0] if group[0].kind in _COUNTED_KINDS else group[-1]
     kinds = ("member_down", "member_suspected", "member_alive")
     return next((event for kind in kinds for event in group if event.kind == kind), group[0])
 
@@ -139,6 +146,8 @@ def describe_events(group: Sequence[NodeEvent]) -> str:
     last = group[-1]
     if len(group) > 1 and liveness_subject(last):
         return escape_unprintable(_describe_liveness_change(group))
+    if len(group) > 1 and last.kind in _COUNTED_KINDS:
+        return escape_unprintable(_describe_total(group))
     sentence = _describe_event(last)
     other_keys = {event.fields.get("key") for event in group} - {last.fields.get("key")}
     nodes = {event.node for event in group} - {last.node}
@@ -149,6 +158,19 @@ def describe_events(group: Sequence[NodeEvent]) -> str:
     elif len(group) > 1:
         sentence += f"  ({len(group)} events)"
     return escape_unprintable(sentence)
+
+
+def _describe_total(group: Sequence[NodeEvent]) -> str:
+    """Describe a group as one event, with the total count and each node's last queue length."""
+    latest = {event.node: event for event in group}
+    totals = {"count": _sum_field(group, "count"), "queued": _sum_field(latest.values(), "queued")}
+    fields = {**group[-1].fields, **totals}
+    return _describe_event(replace(group[-1], node=format_names(latest), fields=fields))
+
+
+def _sum_field(events: Iterable[NodeEvent], name: str) -> int:
+    values = (event.fields.get(name) for event in events)
+    return sum(value for value in values if isinstance(value, int))
 
 
 def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:

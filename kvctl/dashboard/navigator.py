@@ -107,15 +107,13 @@ class Navigator:
         return self._filters.get(self.page.NAME, "")
 
     def set_filter(self, text: str) -> None:
-        """Filter the current page."""
+        """Filter the current page. The cursor stays with the selected node if that has a row."""
+        selected = self.page.selected_node
         self._filters[self.page.NAME] = text
-        table = self.page.selection_table
-        # Filtering down to a node counts as selecting it deliberately.
-        if table is not None:
-            table.was_moved |= bool(text)
         self._repaint()
-        if table is not None:
-            table.cursor_drifted = False
+        if self.page.cursor_node != selected:
+            self.page.inherit_selection(selected)
+            self._repaint()
 
     def reset_lookups(self) -> None:
         """Discard the lookup results of all pages."""

@@ -113,8 +113,8 @@ class Shortcuts:
     def run_on_selected_node(self, command: str) -> None:
         """Run `command` on the selected node.
 
-        If the selection moved without user input, or the cursor is on a row about another node,
-        name the node and require a second key press.
+        If the cursor is on a row about another node, name the selected node and require a second
+        key press.
         """
         page = self._navigator.page
         name = page.selected_node
@@ -136,7 +136,7 @@ class Shortcuts:
 
     def _selection_warning(self, page: Page, command: str) -> str:
         """Return a warning, only once, if the user may have another node in mind."""
-        name, table = page.selected_node, page.selection_table
+        name = page.selected_node
         request = (page.NAME, command, name)
         warned, self._warned = self._warned, ()
         if warned == request:
@@ -144,7 +144,4 @@ class Shortcuts:
         if page.cursor_node not in ("", name):
             self._warned = request
             return f"the selected node is {name}, not {page.cursor_node}"
-        if table is not None and table.cursor_drifted and page.cursor_node:
-            table.cursor_drifted = False
-            return f"the selection moved to {name}"
         return ""

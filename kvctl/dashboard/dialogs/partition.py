@@ -31,7 +31,7 @@ from kvctl.analysis.cluster_view.connectivity import cut_links
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.dashboard.dialogs.active_faults import fault_lines
 from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
-from kvctl.dashboard.model.partition_plan import GROUPS_MAX, PRESETS, connected_plan
+from kvctl.dashboard.model.partition_plan import GROUPS_MAX, PRESETS, connected_plan, suggested_plan
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets import glyphs
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
@@ -194,7 +194,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
     def __init__(
         self, view: Callable[[], ClusterView], node: str = "", *, cluster: str = ""
     ) -> None:
-        """Create the dialog with the cursor on `node`.
+        """Create the dialog with the cursor on `node`. It suggests a split unless links are cut.
 
         `view` returns the cluster's current state. `cluster` is the cluster name to show in the
         command, or "".
@@ -204,7 +204,8 @@ class PartitionDialog(Dialog[Sequence[str]]):
         self._cluster = cluster
         names = tuple(view().nodes)
         self.pane = PlanPane()
-        self.pane.set_reactive(PlanPane.plan, connected_plan(names))
+        plan = suggested_plan(names, view().data_centers)
+        self.pane.set_reactive(PlanPane.plan, connected_plan(names) if cut_links(view()) else plan)
         self.pane.set_reactive(PlanPane.row, names.index(node) if node in names else 0)
 
     def compose(self) -> ComposeResult:

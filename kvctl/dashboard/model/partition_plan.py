@@ -87,6 +87,12 @@ def connected_plan(names: Iterable[str]) -> PartitionPlan:
     return PartitionPlan(dict.fromkeys(names, 1))
 
 
+def suggested_plan(names: Sequence[str], dcs: Mapping[str, Sequence[str]]) -> PartitionPlan:
+    """Return a plan that splits off the first data center, or else the largest minority."""
+    minority = names[: max(1, (len(names) - 1) // 2)]
+    return _split_off(names, next(iter(dcs.values())) if len(dcs) > 1 else minority)
+
+
 def _split_off(names: Iterable[str], first: Sequence[str]) -> PartitionPlan:
     return PartitionPlan({name: 1 if name in first else 2 for name in names})
 

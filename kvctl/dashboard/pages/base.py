@@ -101,7 +101,7 @@ class Page(Container):
         """
         self._last_lookup: tuple[object, int] = (None, 0)
         """The fingerprint and time of the last lookup."""
-        self._inherited_node = ""
+        self._selected_node = ""
 
     @property
     def host(self) -> PageHost:
@@ -170,15 +170,10 @@ class Page(Container):
         return self.query_one(FixedTable)
 
     @property
-    def selection_table(self) -> FixedTable | None:
-        """The table whose cursor selects the node, or None if the node is selected another way."""
-        return self.table
-
-    @property
     def cursor_node(self) -> str:
         """The node that the row under the cursor refers to, or "" if there is none."""
         nodes = self.row_nodes(self.table.cursor_key)
-        return self._inherited_node if self._inherited_node in nodes else next(iter(nodes), "")
+        return self._selected_node if self._selected_node in nodes else next(iter(nodes), "")
 
     def row_nodes(self, key: str) -> Sequence[str]:
         """Return the nodes that the row with `key` can select, starting with the default."""
@@ -188,20 +183,29 @@ class Page(Container):
     def selected_node(self) -> str:
         """The node that K, P and R act on, or "" if no node is selected.
 
-        The selection is inherited from the previous page until the user moves the cursor.
+        The first node under the cursor is selected. After that, only the user changes the
+        selection, although a filter or a new row can move the cursor away from it.
         """
-        table, candidates = self.selection_table, [self._inherited_node, self.cursor_node]
-        if table is None or table.was_moved:
-            candidates.reverse()
-        return next((name for name in candidates if name in self.host.view.nodes), "")
+        nodes = self.host.view.nodes
+        if not self._selected_node and self.cursor_node in nodes:
+            self._selected_node = self.cursor_node
+        return self._selected_node if self._selected_node in nodes else ""
+
+    def on_mount(self) -> None:
+        for table in self.query(FixedTable):
+            table.after_user_move = self.select_cursor_node
+
+    def select_cursor_node(self, table: FixedTable) -> None:
+        """Select the node under the cursor, after the user has moved it in the main table."""
+        if table is self.table and self.cursor_node in self.host.view.nodes:
+            self._selected_node = self.cursor_node
+            self.revision += 1
 
     def inherit_selection(self, name: str) -> None:
         """Select a node, and move the cursor to the node's first row if it is not on one."""
-        self._inherited_node, table = name, self.table
-        table.was_moved = False
+        self._selected_node, table = name, self.table
         keys = [row.key for row in table.rows if name in self.row_nodes(row.key)]
         if keys:
-            table.cursor_drifted = False
             table.move_to(table.cursor_key if table.cursor_key in keys else keys[0])
         self.revision += 1
 

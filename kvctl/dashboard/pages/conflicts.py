@@ -246,9 +246,9 @@ class ConflictsPage(Page):
         """Select the previous or next sibling."""
         conflict = self.conflict
         if conflict is not None:
-            self.table.was_moved = True  # The sibling determines the selected node.
             last = len(conflict.versions) - 1
             self._sibling_index = min(max(0, self._selected_index(conflict) + by), last)
+            self.select_cursor_node(self.table)
 
     # ------------------------------------------------------------ marking
 

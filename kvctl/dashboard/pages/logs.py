@@ -15,7 +15,7 @@ from kvctl.dashboard.model.log_repeats import LogEntry, Repeats, collapse_repeat
 from kvctl.dashboard.node_queries import LOG_LINES_MAX, LogLine
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
+from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, TIMES, WARN, node_color
 from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.sorted_table import TailTable
@@ -97,11 +97,6 @@ class LogsPage(Page):
         self.revision += 1
 
     @property
-    def selection_table(self) -> FixedTable | None:
-        """The log table, or None if the page is restricted to one node."""
-        return None if self._node_filter else self.table
-
-    @property
     def cursor_node(self) -> str:
         """The node that the page is restricted to, or else the node of the selected line."""
         return self._node_filter or self.table.cursor_key.partition(" ")[0]
@@ -113,6 +108,7 @@ class LogsPage(Page):
 
     def show_node(self, name: str) -> None:
         self._node_filter = name
+        self.select_cursor_node(self.table)
 
     def menu(self, context: RenderContext) -> Menu | None:
         """Return a menu that shows the selected line in full."""
@@ -126,6 +122,8 @@ class LogsPage(Page):
         choices = ("", *self._names)
         index = choices.index(self._node_filter) if self._node_filter in choices else 0
         self._node_filter = choices[(index + by) % len(choices)]
+        if self._node_filter:
+            self.select_cursor_node(self.table)
 
     def action_choose_severity(self) -> None:
         """Raise the minimum severity, wrapping around to show everything."""

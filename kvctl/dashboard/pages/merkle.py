@@ -32,6 +32,7 @@ from kvctl.dashboard.widgets.pair_rows import (
     needs_attention,
     outage_lines,
     pair_rows,
+    repair_activity,
     running_level,
 )
 from kvctl.dashboard.widgets.sorted_table import SortedTable
@@ -114,6 +115,8 @@ class MerklePage(Page):
         """The time of the view for which `_comparison` was requested."""
         self._requested: tuple[ClusterView, TreePosition] | None = None
         self._last_context: RenderContext | None = None
+        self._follows_repair = True
+        """False once the user has picked a pair during this visit to the page."""
 
     def compose(self) -> ComposeResult:
         yield panel("anti-entropy by node pair", SortedTable(id="pairs"))
@@ -133,6 +136,7 @@ class MerklePage(Page):
     def inherit_selection(self, name: str) -> None:
         """Open on a pair that needs attention, preferably one that includes the selected node."""
         super().inherit_selection(name)
+        self._follows_repair = True
         context, table = self._last_context, self.table
         keys = (table.cursor_key, *(row.key for row in table.rows))
         pairs = [key.partition(" ")[::2] for key in keys if key]
@@ -140,10 +144,22 @@ class MerklePage(Page):
             table.move_to(" ".join(min(urgent, key=lambda pair: name not in pair)))
 
     def show_pair(self, first: str, second: str) -> None:
-        self.table.cursor_drifted, self.table.was_moved = False, True
         self.table.move_to(
             " ".join(name for name in self.host.view.nodes if name in (first, second))
         )
+        self.select_cursor_node(self.table)
+
+    def select_cursor_node(self, table: FixedTable) -> None:
+        super().select_cursor_node(table)
+        self._follows_repair = False
+
+    def _follow_repair(self, view: ClusterView) -> None:
+        """Move to the pair with the most repair activity. The current pair wins a tie."""
+        if self.pair is not None and self._follows_repair and self._has_focus("#pairs"):
+            pairs = (row.key.partition(" ")[::2] for row in self.table.rows)
+            busiest = max((self.pair, *pairs), key=lambda pair: repair_activity(view, pair))
+            if busiest != self.pair:
+                self.table.move_to(" ".join(busiest))
 
     # ------------------------------------------------------------ lookups
 
@@ -296,6 +312,7 @@ class MerklePage(Page):
         age_ms = context.view.at_ms - self._compared_ms
         rows = pair_rows(context, self._comparison.roots_match if age_ms <= FRESH_MS else {})
         self.table.show(PAIR_COLUMNS, rows, context.empty_message("no node pairs to compare"))
+        self._follow_repair(context.view)
 
         target, tree = self.target, self.query_one(TreePane)
         is_offline = target is not None and not context.offline.isdisjoint(target.pair)

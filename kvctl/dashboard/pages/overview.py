@@ -150,8 +150,9 @@ OUTAGES_EXPLAINED_MAX = 2
 NO_REQUESTS = "no requests since the dashboard started"
 LINES_PER_FAULT = 7
 """The page height that allows the list of faults one more line."""
-STRIP_AND_REQUESTS_HEIGHT = 5
-"""The lines that a narrow screen reserves for the ring and the latest request."""
+REQUESTS_SHOWN_MIN = 3
+"""The number of requests for which a wide screen reserves lines, once there are that many."""
+EXPAND_HINT = " (press Tab to expand)"
 OPERATION_AGE_MAX_MS = 60_000
 """The age after which a request is not drawn, because its nodes may have recovered since."""
 
@@ -178,7 +179,7 @@ class OverviewPage(Page):
     .-low OverviewPage #overview-top { max-height: 100%; }
     .-low OverviewPage #nodes { max-height: 50vh; }
     .-wide OverviewPage #overview-top, .-vast OverviewPage #overview-top {
-        layout: horizontal; max-height: 75%;
+        layout: horizontal;
     }
     .-wide OverviewPage #ring, .-vast OverviewPage #ring {
         width: 40; height: 22; max-height: 100%;
@@ -263,7 +264,6 @@ class OverviewPage(Page):
 
     def _mirror_cursor(self, other: FixedTable) -> None:
         """Keep the cursors of the node table and the gossip matrix on the same node."""
-        other.was_moved = self.table.was_moved
         if other.cursor_key != self.table.cursor_key:
             other.move_to(self.table.cursor_key)
 
@@ -279,28 +279,35 @@ class OverviewPage(Page):
             self.screen.set_focus(main)
 
     def paint_faults(self, context: RenderContext) -> None:
-        """List the active faults. The gossip matrix gives up rows for them and for one request."""
-        pane, gossip = self.query_one(FaultPane), self.query_one("#gossip")
+        """List the active faults. The tables share the remaining lines."""
+        pane = self.query_one(FaultPane)
         page_height, is_wide = self.size.height, self.app.size.width >= WIDE_WIDTH
         pane.set_class(is_wide, "panel")  # a narrow screen has no line to spare for a title
         pane.paint(context, self.selected_node, max(1, page_height // LINES_PER_FAULT))
+        room = page_height - pane.outer_size.height * pane.display
+        ring = self.query_one(RingPane)
+        room -= 0 if is_wide else ring.outer_size.height
         if self.host.narration is not None:
-            used = pane.outer_size.height * pane.display
-            used += 0 if is_wide else self.query_one(RingPane).outer_size.height
-            self._fit_tables_to_narration(self.host.narration.subject, page_height - used)
+            self._fit_tables_to_narration(self.host.narration.subject, room)
             return
-        # The stylesheet's 35vh can be fractional, which would leave a blank line below the tables.
-        nodes, is_stacked = self.query_one("#nodes"), not (is_wide or self.screen.has_class("-low"))
-        nodes.styles.max_height = self.app.size.height * 35 // 100 if is_stacked else None
-        height_max = None
-        if pane.display or is_stacked:
-            room = page_height * 3 // 4 if is_wide else page_height - STRIP_AND_REQUESTS_HEIGHT
-            room -= nodes.outer_size.height
-            room -= pane.outer_size.height if pane.display else 0
-            if not pane.display:
-                room = min(room, self.app.size.height // 3)
-            height_max = max(room, gossip.styles.gutter.height + 2)
-        gossip.styles.max_height = height_max
+        ring.styles.max_height = page_height * 3 // 4 if is_wide else None
+        _, *notes, requests = self.children
+        room -= sum(note.outer_size.height for note in notes if note.display)
+        rows = min(len(context.view.operations), REQUESTS_SHOWN_MIN) if is_wide else 1
+        self._share_lines(room - requests.styles.gutter.height - 1 - max(1, rows))
+
+    def _share_lines(self, room: int) -> None:
+        """Give the current table the lines that it needs, but leave the other at least one row."""
+        tables = [self.query_one(name, FixedTable) for name in ("#nodes", "#gossip")]
+        main, other = tables if self.table is tables[0] else reversed(tables)
+        frame = main.styles.gutter.height + 1
+        height = min(frame + max(1, len(main.rows)), max(room - frame - 1, self.size.height // 2))
+        main.styles.max_height = height
+        other.styles.max_height = max(room - height, frame + 1)
+        is_cut_off = other is tables[1] and room - height < frame + len(other.rows)
+        title = str(tables[1].border_title).removesuffix(EXPAND_HINT) + EXPAND_HINT * is_cut_off
+        if title != tables[1].border_title:
+            tables[1].border_title = title
 
     def _ring_picture(self, context: RenderContext) -> RingPicture:
         """Return the ring, overlaid with the route of the located key or the latest request."""
@@ -345,6 +352,7 @@ class OverviewPage(Page):
             overlay,
             route,
             context.offline,
+            context.side_names,
         )
 
 

@@ -78,6 +78,7 @@ class SurveyOverviewPage(OverviewPage):
         nodes.show(columns, rows.node_rows(context, view), context.empty_message("no nodes"))
         gossip = self.query_one("#gossip", FixedTable)
         gossip.show(*rows.gossip_table(context, view, gossip.size.width or self.app.size.width))
+        self._mirror_cursor(nodes if self.table is gossip else gossip)
         HintsPage.fill(self.query_one("#pending-hints", FixedTable), context)
         caveat, lines = self.query_one("#caveat", WrappedText), _caveats(view)
         caveat.display = bool(lines)
@@ -102,6 +103,7 @@ class SurveyOverviewPage(OverviewPage):
             tuple(context.health[index] for index in indexes),
             overlay=RingOverlay(caption, labels),
             offline=context.offline,
+            sides=context.side_names,
         )
 
 

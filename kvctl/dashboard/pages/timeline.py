@@ -38,6 +38,7 @@ from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, SCROLLBAR_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, WARN, column_headings, node_color
 from kvctl.dashboard.widgets.key_hints import Key
+from kvctl.dashboard.widgets.node_rows import format_age
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.errors import HomeError
@@ -147,8 +148,6 @@ class TimelinePage(Page):
         matching = [event for event in events if _matches_filter(context, event)]
         visible = [event for event in matching if not (self._is_folded and is_routine(event))]
         groups = group_events(visible) if self._is_folded else [[event] for event in visible]
-        positions = {event_key(event): index for index, event in enumerate(visible)}
-        groups.sort(key=lambda group: positions[event_key(described_event(group))])
         hidden = len(matching) - len(visible)
         table.border_title = (
             f"events ({hidden} hidden; press f to show all)" if hidden else "events"
@@ -173,6 +172,9 @@ class TimelinePage(Page):
         heading = Text.assemble(
             heading, (f"  generation {event.generation}, event {event.seq}", DIM)
         )
+        if len(group := self.selected_events) > 1:
+            span = format_age(max(0, group[-1].at_ms - group[0].at_ms))
+            heading.append(f"  (1 of {len(group)} in {span})", DIM)
         if not self.table.follows:
             heading.append("  paused (press End to resume)", WARN)
         text = Text.assemble(("CLOCK ", DIM), format_trace_clock(event.clock) or "unknown")
@@ -266,7 +268,7 @@ def _row(
     nodes: tuple[str, ...],
     column_width: int,
 ) -> Row:
-    event = described_event(group)
+    event = group[0]
     link_color = _column_color(context, event.node)
     parts = [
         part

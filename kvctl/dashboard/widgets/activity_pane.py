@@ -25,11 +25,9 @@ class ActivityPane(TextPane):
     def paint(self, context: RenderContext) -> None:
         """Show as many events as fit."""
         events = (event for event in context.view.events if event.kind in self._kinds)
-        groups = sorted(group_events(events), key=lambda group: -group[-1].at_ms)
+        groups = sorted(group_events(events), key=lambda group: -group[0].at_ms)
         lines = [
-            Text.assemble(
-                (format_local_time(group[-1].at_ms)[:8], DIM), " ", describe_events(group)
-            )
+            Text.assemble((format_local_time(group[0].at_ms)[:8], DIM), " ", describe_events(group))
             for group in groups[: self.size.height]
         ]
         self.show(*lines or [Text("no events yet", DIM)])

@@ -135,6 +135,6 @@ class FaultPane(TextPane):
         self.display = bool(entries)
         if entries:
             heals_all = can_act and len(context.view.faults) > 1
-            self.border_title = "faults and outages" + " (H heals all links)" * heals_all
+            self.border_title = "faults and outages" + " (H heals all faults)" * heals_all
             lines = fault_lines(entries, self.size.width, height, can_act=can_act)
             self.show(*lines, layout=len(lines) != self.size.height)

@@ -5,13 +5,12 @@ per update for 2,000 log lines. Here a row is a tuple of cells, and only visible
 cell may contain any text, which is escaped and truncated when it is drawn.
 
 The cursor follows its row by key when rows are reordered. If the row disappears, the cursor moves
-to the row that took its place and sets `cursor_drifted`, so that a destructive key does not act on
-a row that the user never selected.
+to the row that took its place. Only a move by the user calls `after_user_move`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any, ClassVar, NamedTuple
 
@@ -123,10 +122,8 @@ class FixedTable(ScrollView, can_focus=True):
         self.columns: tuple[Column, ...] = ()
         self.rows: tuple[Row, ...] = ()
         self.cursor_key = ""
-        self.cursor_drifted = False
-        """Whether the cursor has moved without user input since the user last moved it."""
-        self.was_moved = False
-        """Set whenever the user moves the cursor, and cleared by the page."""
+        self.after_user_move: Callable[[FixedTable], None] = lambda table: None
+        """Called at once, because the next key may act on the new row."""
         self._pending_key = ""
         """The key of a row to select as soon as it appears."""
         self._empty_message = ""
@@ -149,7 +146,7 @@ class FixedTable(ScrollView, can_focus=True):
             self._pending_key, follows = "", True
         elif self.cursor_key not in keys and (keys or self.cursor_key):
             self._pending_key = "" if keys else self._pending_key or self.cursor_key
-            self._drift_to(self.rows[min(index, len(self.rows) - 1)].key if self.rows else "")
+            self._set_cursor(self.rows[min(index, len(self.rows) - 1)].key if self.rows else "")
         if (len(before[1]), before[::2], cursor) == (len(rows), content[::2], self.cursor_key):
             top = self.scroll_offset.y
             for y, row in enumerate(self.rows[top : top + self.size.height - 1], 1):
@@ -204,10 +201,10 @@ class FixedTable(ScrollView, can_focus=True):
     # ------------------------------------------------------------ cursor
 
     def action_move(self, by: int) -> None:
-        self.cursor_drifted, self.was_moved = False, True
         if self.rows:
             index = min(max(self.cursor_index + by, 0), len(self.rows) - 1)
             self.move_to(self.rows[index].key)
+            self.after_user_move(self)
 
     def action_page(self, by: int) -> None:
         """Move the cursor by `by` screenfuls."""
@@ -236,14 +233,6 @@ class FixedTable(ScrollView, can_focus=True):
         """The number of rows that fit between the header and the horizontal scroll bar."""
         return max(1, self.scrollable_content_region.height - 1)
 
-    def _drift_to(self, key: str) -> None:
-        """Move the cursor without user input, and set `cursor_drifted`.
-
-        The flag is not set for the table's initial selection.
-        """
-        self.cursor_drifted = self.cursor_drifted or bool(self.cursor_key)
-        self._set_cursor(key)
-
     def _set_cursor(self, key: str) -> None:
         if key != self.cursor_key:
             self.cursor_key = key
@@ -255,8 +244,8 @@ class FixedTable(ScrollView, can_focus=True):
         y = event.get_content_offset_capture(self).y
         index = y - 1 + self.scroll_offset.y
         if y > 0 and 0 <= index < len(self.rows):
-            self.cursor_drifted, self.was_moved = False, True
             self.move_to(self.rows[index].key)
+            self.after_user_move(self)
 
     # ------------------------------------------------------------ drawing
 

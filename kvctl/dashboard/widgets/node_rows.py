@@ -81,10 +81,12 @@ def _node_cells(context: RenderContext, name: str, index: int) -> tuple[Cell, ..
     node, condition = context.view.nodes[name], context.conditions[name]
     snapshot, phi = node.snapshot, context.phis.get(name)
     has_responded = node.responded_ms > 0
+    side = context.side_names.get(name)
+    color = side_color(side) if side else node_color(index)
     faded = "" if node.answers else DIM
     return (
-        Cell(node_symbol(index), node_color(index)),
-        Cell(full_name(context.view, name), f"bold {node_color(index)}"),
+        Cell(node_symbol(index), color),
+        Cell(full_name(context.view, name), f"bold {color}"),
         state_cell(context, name),
         Cell(f"{node.share:.1%}"),
         _phi_cell(phi),

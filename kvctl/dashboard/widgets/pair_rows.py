@@ -70,6 +70,15 @@ def latest_exchange(view: ClusterView, pair: Pair) -> ComparisonRow | None:
     )
 
 
+def repair_activity(view: ClusterView, pair: Pair) -> tuple[bool, bool]:
+    """Return whether the pair is repairing keys, and whether one of its nodes is rebuilding."""
+    exchange, nodes = latest_exchange(view, pair), [view.nodes[name] for name in pair]
+    return (
+        exchange is not None and not exchange.finished and exchange.leaves_differing > 0,
+        all(node.answers for node in nodes) and any(node.snapshot.unproven for node in nodes),
+    )
+
+
 def running_level(exchange: ComparisonRow | None) -> TreeLevel | None:
     """Return the level of the tree that an exchange has reached, or None if it is not running."""
     if exchange is None or exchange.finished or exchange.level not in _LEVELS:

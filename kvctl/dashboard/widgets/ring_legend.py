@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from enum import Enum
+from itertools import pairwise
 
 from rich.text import Text
 
-from kvctl.dashboard.widgets.glyphs import DIM, FULL, OFFLINE, node_color, node_symbol
+from kvctl.dashboard.widgets.glyphs import DIM, FULL, OFFLINE, node_color, node_symbol, side_color
 from kvctl.text.width import cell_width, stabilize_width
 
 RIM_BLOCK = "▂"
@@ -27,6 +28,32 @@ class Rim(Enum):
 
     def __init__(self, label: str, color: str, symbol: str) -> None:
         self.label, self.color, self.symbol = label, color, symbol
+
+
+def scale_rim(states: Sequence[Rim], pixels: int) -> list[Rim]:
+    """Resample the states of the ranges, so that each state keeps its share of the rim.
+
+    A state takes the pixels in which it is most common. It gets at least one, so that no problem is
+    hidden.
+    """
+    starts = [pixel * len(states) // pixels for pixel in range(pixels + 1)]
+    covered = [states[start : max(end, start + 1)] for start, end in pairwise(starts)]
+    scaled, free, ranges = [Rim.OK] * pixels, list(range(pixels)), 0
+    for state in filter(states.__contains__, Rim):
+        ranges += states.count(state)
+        wanted = max(1, round(pixels * ranges / len(states)) - (pixels - len(free)))
+        density = [part.count(state) / len(part) for part in covered]
+        free.sort(key=density.__getitem__, reverse=True)
+        for pixel in free[:wanted]:
+            scaled[pixel] = state
+        del free[:wanted]
+    return scaled
+
+
+def side_legend(sides: Mapping[str, str]) -> Text:
+    """List the color of each side of a network partition."""
+    entries = (Text(f"{FULL} {side}", side_color(side)) for side in sorted(set(sides.values())))
+    return Text("side".ljust(_TITLE_WIDTH), DIM) + Text("  ").join(entries)
 
 
 def owner_legend(

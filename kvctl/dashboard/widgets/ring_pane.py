@@ -3,7 +3,8 @@
 The length of an arc is the share of the ring that the node owns. The rim is dim next to healthy
 ranges, amber next to degraded ones, red where requests fail, and pale where ranges are being
 streamed. Each character cell has two pixels. Without colors, an arc shows its node's symbol, and
-the rim shows the symbols of `Rim`. The arc of a node that is not responding is dark gray.
+the rim shows the symbols of `Rim`. The arc of a node that is not responding is dark gray. During
+a network partition, an arc has the color of its side.
 
 The center names the located key or the latest request. The key's range is white, and lines lead
 from that range or from the coordinator to the nodes involved.
@@ -11,13 +12,14 @@ from that range or from the coordinator to the nodes involved.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
 from rich.segment import Segment
 from rich.style import Style
 from rich.text import Text
+from textual.color import Color
 from textual.geometry import Size
 from textual.reactive import reactive
 from textual.strip import Strip
@@ -34,13 +36,24 @@ from kvctl.dashboard.charts.ring_raster import (
     ring_raster,
     ring_strip,
 )
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, FULL, MARK, OFFLINE, node_color, node_symbol
+from kvctl.dashboard.widgets.glyphs import (
+    BAD,
+    DIM,
+    FULL,
+    MARK,
+    OFFLINE,
+    node_color,
+    node_symbol,
+    side_color,
+)
 from kvctl.dashboard.widgets.ring_legend import (
     OFFLINE_SYMBOL,
     RIM_BLOCK,
     Rim,
     owner_legend,
     rim_legend,
+    scale_rim,
+    side_legend,
 )
 from kvctl.text.width import cell_width, stabilize_width, truncate, truncate_middle
 
@@ -102,6 +115,8 @@ class RingPicture(NamedTuple):
     """A text version of the overlay's lines, shown below a strip."""
     offline: frozenset[str] = frozenset()
     """The nodes that are not responding."""
+    sides: Mapping[str, str] = {}
+    """Each node's side of a network partition, if there is one."""
 
 
 class RingPane(Widget):
@@ -111,10 +126,13 @@ class RingPane(Widget):
     picture = reactive(RingPicture())
     _frame_picture, _frame_size = RingPicture(), Size(0, 0)
     """Copies of the picture and size for the current line, because Textual's lookups are slow."""
+    _rim_pixels: Sequence[Rim] = ()
 
     def render_line(self, y: int) -> Strip:
         """Draw one line of the ring. In a short pane, the ring is unrolled into a strip."""
-        self._frame_picture, self._frame_size = self.picture, self.size
+        if self._frame_picture is not self.picture or self._frame_size != self.size:
+            self._frame_picture, self._frame_size = self.picture, self.size
+            self._rim_pixels = self._scale_rim()
         (width, height), base = self._frame_size, self.visual_style.rich_style
         if self.picture.arcs is None:
             return Strip.blank(width, base)
@@ -139,10 +157,14 @@ class RingPane(Widget):
         picture = self._frame_picture
         states = {Rim.MOVING if picture.moving else Rim.OK, Rim.DEGRADED, Rim.NO_QUORUM}
         return (
-            owner_legend(
+            side_legend(picture.sides)
+            if picture.sides and not picture.use_symbols
+            else owner_legend(
                 picture.node_indexes, picture.offline, width, use_symbols=picture.use_symbols
             ),
-            rim_legend(states, use_symbols=picture.use_symbols, title="rim"),
+            rim_legend(
+                states, use_symbols=picture.use_symbols, title="rim A" if picture.sides else "rim"
+            ),
         )
 
     def _caption_row(self, width: int) -> list[Segment]:
@@ -189,7 +211,7 @@ class RingPane(Widget):
         if self._is_offline(position):
             return Segment(OFFLINE_SYMBOL, Style(color=DIM, reverse=self._is_marked(position)))
         index = self._owner_index(position)
-        style = Style(color=node_color(index), reverse=self._is_marked(position))
+        style = Style(color=self._owner_color(position), reverse=self._is_marked(position))
         return Segment(node_symbol(index), style)
 
     def _strip_line(self, width: int) -> list[Segment]:
@@ -251,26 +273,37 @@ class RingPane(Widget):
         return self._owner(position) in self._frame_picture.offline
 
     def _owner_color(self, position: float) -> str:
-        return OFFLINE if self._is_offline(position) else node_color(self._owner_index(position))
+        if self._is_offline(position):
+            return OFFLINE
+        side, index = (
+            self._frame_picture.sides.get(self._owner(position)),
+            self._owner_index(position),
+        )
+        return _side_shade(side, is_dark=index % 2 == 1) if side else node_color(index)
 
     def _arc_color(self, position: float) -> str:
         return MARK if self._is_marked(position) else self._owner_color(position)
 
     def _rim(self, position: float) -> Rim:
-        """Return the state of a pixel's least healthy range, so that no problem is hidden."""
-        picture, arcs = self._frame_picture, self._frame_picture.arcs
-        assert arcs is not None
-        count, (width, height) = len(arcs.order), self._frame_size
-        # A strip has one pixel per column, and a ring's circumference has about pi.
-        pixels = max(1, width if height < STRIP_HEIGHT_MAX else 2 * width)
-        first, last = (
-            partition_at(max(0.0, position + side / pixels), count) for side in (-0.5, 0.5)
-        )
-        covered = arcs.order[first : max(first + 1, last + (last == count - 1))]
-        health = min(picture.health[partition] for partition in covered)
-        if health is not RangeHealth.FULL:
-            return _UNHEALTHY[health]
-        return Rim.OK if picture.moving.isdisjoint(covered) else Rim.MOVING
+        return self._rim_pixels[partition_at(position, len(self._rim_pixels))]
+
+    def _scale_rim(self) -> Sequence[Rim]:
+        picture, (width, height) = self._frame_picture, self._frame_size
+        if picture.arcs is None:
+            return ()
+        states = [
+            _UNHEALTHY.get(picture.health[index], Rim.MOVING if index in picture.moving else Rim.OK)
+            for index in picture.arcs.order
+        ]
+        # A circumference has about pi pixels per column, so each of these is drawn at least once.
+        pixels = width if height < STRIP_HEIGHT_MAX else 2 * min(width, 2 * height)
+        return scale_rim(states, max(1, pixels))
+
+
+@lru_cache(maxsize=64)
+def _side_shade(side: str, *, is_dark: bool) -> str:
+    """Return one of two shades of a side's color, which tell adjacent arcs apart."""
+    return Color.parse(side_color(side)).darken(0.1).hex if is_dark else side_color(side)
 
 
 @lru_cache(maxsize=512)

@@ -123,7 +123,7 @@ class HeadTable(SortedTable):
         is_at_top = self.cursor_index <= 0
         super().show(columns, rows, empty)
         if is_at_top and self.cursor_index > 0:
-            self._drift_to(self.rows[0].key)
+            self._set_cursor(self.rows[0].key)
             self._scroll_to_cursor()
 
 
@@ -151,7 +151,6 @@ class TailTable(FixedTable):
             self.rows and self.cursor_key == self.rows[-1].key and self.is_vertical_scroll_end
         )
         if self.follows and self.rows and not is_at_end:
-            self.cursor_drifted = True
             self.move_to(self.rows[-1].key)
 
     def on_mouse_scroll_up(self) -> None:

@@ -105,13 +105,12 @@ def test_cursor_keeps_its_row_and_warns_after_moving_automatically() -> None:
         await dashboard.press("2", "1", "G", "slash")
         await dashboard.type("up")
         await dashboard.observe(no_response("n5", NOW_MS, ProcessStatus.PAUSED))
-        await dashboard.play(("K", None, "the selection moved to n4  press the same key again"))
-        await dashboard.press("K")
-        assert "kvctl kill n4" in dashboard.text, "a second failure needs confirmation"
-        await dashboard.press("n", "slash")
+        await dashboard.play(("K", None, "the selected node is n5, not n4  press the same key"))
+        await dashboard.press("slash")
         await dashboard.type("n1")
-        await dashboard.press("K")
-        assert "kvctl kill n1" in dashboard.text, "filtering is an explicit selection"
+        assert dashboard.app.page.selected_node == "n5", "a filter selects nothing"
+        await dashboard.press("down", "K")
+        assert "kvctl kill n1" in dashboard.text, "a second failure needs confirmation"
         await dashboard.press("n", "6")
         await dashboard.observe(event("n2", 7, "member_down", at_ms=NOW_MS, member="n3"))
         await dashboard.play(("K", None, "the selected node is n1, not n3"))

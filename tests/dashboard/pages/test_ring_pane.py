@@ -10,6 +10,7 @@ from wcwidth import wcswidth
 from kvctl.analysis.request_model import RangeHealth
 from kvctl.dashboard.charts.ring_raster import layout_arcs
 from kvctl.dashboard.pages.overview import clip
+from kvctl.dashboard.widgets.ring_legend import Rim, scale_rim
 from kvctl.dashboard.widgets.ring_pane import Label, RingOverlay, RingPane, RingPicture
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
 
@@ -25,6 +26,14 @@ class RingOnlyApp(App[None]):
 
     def compose(self) -> ComposeResult:
         yield RingPane()
+
+
+def test_each_state_keeps_its_share_of_the_rim_and_none_is_hidden() -> None:
+    states = [Rim.DEGRADED if index % 20 < 3 else Rim.OK for index in range(1000)]
+    assert scale_rim(states, 80).count(Rim.DEGRADED) == 12
+    states[505] = Rim.NO_QUORUM
+    assert scale_rim(states, 80).index(Rim.NO_QUORUM) == 40
+    assert Rim.OK not in scale_rim([Rim.DEGRADED, Rim.NO_QUORUM, Rim.MOVING], 79)
 
 
 def test_label_that_does_not_fit_is_omitted_without_shifting_the_edge() -> None:

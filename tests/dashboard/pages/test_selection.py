@@ -4,9 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.readers import sample_events
-from tests.unit.analysis.cluster_view.scripted_cluster import all_up, no_response, partitioned
+from tests.unit.analysis.cluster_view.scripted_cluster import (
+    all_up,
+    no_response,
+    node_response,
+    partitioned,
+)
 
 
 def test_a_killed_node_stays_selected_and_every_page_offers_to_start_it() -> None:
@@ -34,6 +40,39 @@ def test_a_kill_is_confirmed_if_the_cursor_is_on_a_row_about_another_node() -> N
         )
 
     run_dashboard(scenario, *busy_cluster())
+
+
+def test_a_filter_never_changes_the_selected_node() -> None:
+    versions = (SiblingVersion(("n1", 1), "red"), SiblingVersion(("n3", 1), "blue"))
+    scan = ConflictScan(NOW_MS, (KeyConflict("color", (("n1", 1), ("n3", 1)), versions),))
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("j", "j", "j")
+        for page, text in (("1", "n2"), ("5", "n1"), ("6", "n"), ("3", "co")):
+            await dashboard.press(page, "slash")
+            await dashboard.type(text)
+            assert dashboard.app.page.selected_node == "n4", page
+        await dashboard.play(("K K", ("kill", "n4"), "killed n4"))
+
+    run_dashboard(scenario, *busy_cluster(), *sample_events(), scan)
+
+
+def test_the_merkle_page_follows_a_repair_until_the_user_picks_a_pair() -> None:
+    async def repair(dashboard: Dashboard, peer: str, at_ms: int) -> None:
+        row = {"a": "n4", "b": peer, "state": "repairing", "finished": False, "leaves_differing": 9}
+        await dashboard.observe(node_response("n4", at_ms, repair=[row]))
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("5")
+        page = dashboard.app.page
+        await repair(dashboard, "n3", NOW_MS)
+        assert (page.pair, page.selected_node) == (("n3", "n4"), "n1")
+        await dashboard.press("home")
+        picked = page.pair
+        await repair(dashboard, "n2", NOW_MS + 1)
+        assert page.pair == picked
+
+    run_dashboard(scenario, *all_up())
 
 
 @pytest.mark.parametrize("before", ["5", "51"])

@@ -73,8 +73,8 @@ def test_related_events_are_grouped_into_one_sentence() -> None:
     ]
     assert sentences(*events) == [
         "n1 has siblings for b and 1 other key",
-        "n1 stored 1 hint for n3 (9 pending)  (2 events)",
-        "n1 stored 1 hint for n4 (1 pending)  (also n2)",
+        "n1 stored 2 hints for n3 (9 pending)",
+        "n1,n2 stored 2 hints for n4 (6 pending)",
         "n2 applied a fault (drop) to n1>n2  (also n1)",
     ]
 
@@ -139,6 +139,23 @@ def test_recovery_and_next_outage_get_separate_lines() -> None:
     second_outage = list(outage_events("n3", at_s=9.5))
     lines = headlines(*outage_events("n3"), *recovery, *second_outage)
     assert lines == ["n3 is down", "n3 is up", "n3 is down"]
+
+
+def test_each_outage_has_its_own_hint_totals() -> None:
+    events = [
+        *outage_events("n3"),
+        make_event("n1", "hint_stored", 4, target="n3", count=20, queued=20),
+        make_event("n1", "member_alive", 5, member="n3"),
+        make_event("n2", "hint_stored", 5, target="n3", count=9, queued=9),
+        make_event("n1", "hint_delivered", 6, target="n3", count=20, queued=0),
+        make_event("n2", "hint_delivered", 6, target="n3", count=9, queued=0),
+    ]
+    assert headlines(*events, *events) == 2 * [
+        "n3 is down",
+        "n1,n2 stored 29 hints for n3 (29 pending)",
+        "n1 marked n3 up",
+        "n1,n2 delivered 29 hints to n3 (0 pending)",
+    ]
 
 
 def test_late_suspicion_is_grouped_with_the_previous_outage() -> None:
