@@ -43,6 +43,9 @@ def test_concurrent_transfers_neither_lose_money_nor_overdraw(sim, amount, expec
     payments = [payment(name, "a", "b", amount) for name in ("rent", "fees")]
     outcomes = sim.run(*payments)
     assert min(balances(client)) >= 0, "an account is overdrawn"
+    # Check before repeating the calls, because a repeated call can restore a lost credit.
+    paid = amount * sum(outcome.ok and outcome.value for outcome in outcomes)
+    assert balances(client)[1] >= paid, "a transfer returned True, but its money is missing"
     results = [pay(client) for pay in payments]
     for outcome, result in zip(outcomes, results, strict=True):
         assert not outcome.ok or outcome.value == result, "a repeated call changed its result"

@@ -35,6 +35,7 @@ MISTAKES = [
     (6, "account.revision", "client.get(key).revision"),
     (6, "continue", "continue\n        except kvctl.IndeterminateError: return False"),
     (6, "continue", "continue\n        except kvctl.IndeterminateError: return True"),
+    (7, "=current.revision", "=current.revision if change < 0 else None"),
     (7, ", if_revision=current.revision", ""),
     (7, "decisions[transfer_id] = accepted", 'account["decisions"] = {transfer_id: accepted}'),
     (7, "decisions[transfer_id] = accepted", "if accepted: decisions[transfer_id] = True"),
