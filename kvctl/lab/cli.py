@@ -40,6 +40,7 @@ from kvctl.terminal.output import Columns, Output, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import has_stdin
 from kvctl.terminal.tty import check_terminal
+from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -91,7 +92,7 @@ def open_lab(
 
     Examples:
       kvctl lab -n 5                            open the lab with five nodes
-      kvctl lab hint                            open an example (right arrow key to step)
+      kvctl lab intro                           follow a narrated example
       kvctl lab run.lab                         resume a saved run
       kvctl lab --script run.lab                run a script and print its events
       kvctl lab --script run.lab -o mermaid     print a sequence diagram
@@ -105,10 +106,12 @@ def open_lab(
         _run_script(run.out, steps)
         return ExitCode.DONE
     check_terminal()
-    from kvctl.lab.tui.app import LabApp  # noqa: PLC0415 - Textual takes half a second
+    from kvctl.lab.tui import narrated_app, puzzle_app  # noqa: PLC0415 - slow to import
 
-    app = LabApp(steps.run_to_marker())
+    app = narrated_app.create_script_app(steps, steps.run_to_marker())
     app.run()
+    if app.chosen_puzzle is not None:
+        return puzzle_app.play_puzzles(app.chosen_puzzle, PuzzleProgress())
     return ExitCode(app.return_code or 0)
 
 
@@ -122,7 +125,7 @@ def _load_script(source: str, defaults: list[str]) -> Script:
     if source == STDIN:
         return parse_script(_decode_script(sys.stdin.buffer.read(), "stdin"), "stdin", defaults)
     if source in EXAMPLES and not Path(source).exists():
-        return parse_script(example_text(source), source)._replace(here=0)
+        return parse_script(example_text(source), source).as_example()
     try:
         data = Path(source).read_bytes()
     except OSError as error:
@@ -419,7 +422,10 @@ def grade_command(
         )
     puzzle = find_puzzle(name)
     require_unsolved(puzzle)
-    submissions = [found for path in solutions for found in find_submissions(path, name)]
+    skipped: list[Path] = []
+    submissions = [found for path in solutions for found in find_submissions(path, name, skipped)]
+    for other in skipped:
+        run.out.warn(f"skipped {escape_unprintable(str(other))}: no .lab file")
     grades = []
     with Progress("grade", total=len(submissions), enabled=not run.out.quiet, unit="files") as bar:
         for grade in grade_all(puzzle, submissions, run.options.timeout or CPU_S_DEFAULT):

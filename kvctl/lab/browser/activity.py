@@ -17,6 +17,7 @@ from kvctl.lab.puzzles.puzzle import find_puzzle, parse_puzzle
 from kvctl.lab.steps.script import parse_script
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.app import LabApp
+from kvctl.lab.tui.narrated_app import create_script_app
 from kvctl.lab.tui.puzzle_app import create_puzzle_app
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -60,12 +61,12 @@ class Activity:
             self.run: Run = self._attempt.run
         else:
             content = _builtin_script(name) if text is None else text
-            script = parse_script(content, name)
+            script = self._script = parse_script(content, name)
             self.key = f"script:{hashlib.sha256(content.encode()).hexdigest()[:16]}"
             self.file_name = f"{stem or 'lab'}-run.lab"
             saved = None if start_over else self._load(storage)
-            is_at_start = text is None or saved is not None
-            self.run = (script._replace(here=0) if is_at_start else script).run_to_marker()
+            script = script.as_example() if text is None else script
+            self.run = (script if saved is None else script._replace(here=0)).run_to_marker()
         if saved and not start_over:
             self._replay(saved, (self._attempt or self.run).take)
         (home / FILE).write_bytes(msgspec.json.encode({self.key: saved.progress} if saved else {}))
@@ -97,7 +98,7 @@ class Activity:
     def create_app(self) -> LabApp:
         """Return the application that `kvctl lab` would show for the run."""
         if self._attempt is None:
-            return LabApp(self.run)
+            return create_script_app(self._script, self.run)
         return create_puzzle_app(self._attempt, self._progress)
 
 

@@ -22,10 +22,10 @@ from textual.geometry import Size
 from kvctl.lab.browser.activity import Activity, Source
 from kvctl.lab.browser.driver import PageDriver
 from kvctl.lab.tui.app import LabApp
-from kvctl.lab.tui.puzzle_app import PuzzleLabApp
 from kvctl_node.errors import StoreError
 
 AFTER_QUIT = "To leave the lab, close this tab."
+OPEN_POLL_S = 0.05
 
 
 class Open(msgspec.Struct, tag="open"):
@@ -105,16 +105,24 @@ class Session:
             assert self._activity is not None
             app = self._app = self._activity.create_app()
             app.driver_class = cast("type[Driver]", self._create_driver)
+            announcement = asyncio.create_task(self._announce(app))
             await app.run_async()
+            announcement.cancel()
             self._app = self._driver = None
             gc.unfreeze()  # The application has excluded itself from garbage collection.
             if app.return_code:
                 raise RuntimeError("the application crashed; see the browser's console")
-            if isinstance(app, PuzzleLabApp) and app.chosen_puzzle is not None:
+            if app.chosen_puzzle is not None:
                 self._send("next", name=app.chosen_puzzle.name)
             elif not self._opened.is_set():
                 self._send("notice", message=AFTER_QUIT)
                 self._opened.set()
+
+    async def _announce(self, app: LabApp) -> None:
+        """Tell the page once the application has drawn its first frame."""
+        while not app.is_open.is_set():
+            await asyncio.sleep(OPEN_POLL_S)
+        self._send("shown")
 
     def _create_driver(self, app: LabApp, **_: object) -> PageDriver:
         self._driver = PageDriver(app, self._draw, self._size)

@@ -1,7 +1,6 @@
 """Bundled lab scripts, each of which demonstrates one mechanism of the store.
 
-The scripts are `quorum`, `hint`, `merkle`, `gossip`, `suspicion`, `siblings`, `truncation`,
-`join` and `paxos`. The first line of a script is its summary.
+The first line of a script is its summary, and the lab shows the other comments as narration.
 """
 
 from __future__ import annotations
@@ -9,7 +8,9 @@ from __future__ import annotations
 from pathlib import Path
 
 FOLDER = Path(__file__).parent
-EXAMPLES = tuple(sorted(path.stem for path in FOLDER.glob("*.lab")))
+INTRO = "intro"
+"""The example for a first visit, which leads to the first puzzle."""
+EXAMPLES = (INTRO, *sorted({path.stem for path in FOLDER.glob("*.lab")} - {INTRO}))
 
 
 def example_text(name: str) -> str:

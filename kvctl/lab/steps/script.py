@@ -8,13 +8,15 @@ For example:
     put cart apples --via n1
     crash n2 --before-answer
 
-Blank lines and `#` comments are ignored. The default cluster has three nodes. The dashboard runs a
-script up to the line `here`, and leaves the remaining steps to the user.
+Blank lines are ignored, and comments narrate the steps that follow them. The default cluster has
+three nodes. The dashboard runs a script up to the line `here`, and leaves the remaining steps to
+the user.
 """
 
 from __future__ import annotations
 
 import shlex
+from bisect import bisect
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
@@ -65,6 +67,12 @@ class Script(NamedTuple):
     lines: list[NumberedLine]
     here: int | None = None
     """The number of steps that the dashboard runs on opening the script. None means all."""
+    notes: tuple[str, ...] = ()
+    """The comment above the `cluster` line, and then the comment above each step, or ""."""
+
+    def as_example(self) -> Script:
+        """Return a script that opens before its first step, unless it has a `here` line."""
+        return self._replace(here=self.here or 0)
 
     def new_run(self) -> Run:
         """Return a run with the script's settings and no steps."""
@@ -115,8 +123,10 @@ def parse_script(
     `cluster` line.
     """
     lines = [line for line in numbered_lines(text) if not line.is_comment]
+    header_end = 0
     if lines and lines[0].text.split()[0] == CLUSTER:
         first = lines.pop(0)
+        header_end = first.number
         try:
             settings = parse_settings(split_words(first.text)[1:])
         except StoreError as error:
@@ -127,7 +137,17 @@ def parse_script(
     here = statements.index(HERE) if HERE in statements else None
     if here is not None:
         del lines[here]
-    return Script(source, settings, lines, here)
+    notes = _comments_above(text, [header_end, *(line.number for line in lines)])
+    return Script(source, settings, lines, here, notes)
+
+
+def _comments_above(text: str, numbers: Sequence[int]) -> tuple[str, ...]:
+    """Return the comment between each of the ascending line numbers and the previous one."""
+    comments: list[list[str]] = [[] for _ in numbers]
+    for line in numbered_lines(text):
+        if line.is_comment and line.number < numbers[-1]:
+            comments[bisect(numbers, line.number)].append(line.text.lstrip("# "))
+    return tuple(map(" ".join, comments))
 
 
 def line_error(

@@ -7,5 +7,6 @@
 * `cluster_view`: converts a run to the dashboard's cluster view.
 * `lookups`: additional data for individual pages. `lookup_runner` fetches it.
 * `precompute`: prepares undo states while the user is idle.
-* `mode`: the interface for additional rules and commands. `puzzle_app` implements it for puzzles.
+* `mode`: the interface for additional rules and commands. `puzzle_app` implements it for puzzles,
+  and `narrated_app` for scripts with comments. `guide` shows their text and buttons.
 """

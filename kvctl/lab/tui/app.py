@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from threading import Event
 from typing import ClassVar
 
+from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.events import Paste
 
@@ -20,8 +21,10 @@ from kvctl.dashboard.screens import is_typing
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.dashboard.widgets.prompt import PromptLine
+from kvctl.lab.puzzles.puzzle import Puzzle
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.cluster_view import LabFeed
+from kvctl.lab.tui.guide import GuidePane
 from kvctl.lab.tui.interpreter import LabInterpreter
 from kvctl.lab.tui.lookup_runner import InlineLookupRunner
 from kvctl.lab.tui.lookups import LabLookups
@@ -66,9 +69,16 @@ class LabApp(KvctlApp):
         )
         self.is_open = Event()
         """Set once the UI is ready for another thread to submit steps."""
+        self.chosen_puzzle: Puzzle | None = None
+        """The puzzle to open after the application has exited."""
+
+    def compose(self) -> ComposeResult:
+        if self._lab_mode.guide is not None:
+            yield GuidePane(self._lab_mode.guide)
+        yield from super().compose()
 
     def create_first_page(self) -> Page:
-        return LabPage(self.lab)
+        return LabPage(self.lab, is_guided=self._lab_mode.guide is not None)
 
     def create_lookup_runner(self, *_: object, **__: object) -> LookupRunner:
         return InlineLookupRunner(self.monitor, self._lab_lookups)
@@ -104,6 +114,9 @@ class LabApp(KvctlApp):
 
     def action_step(self, line: str) -> None:
         self.steps.try_take(line)
+
+    def action_on_message(self, verb: str) -> None:
+        self.query_one(LabPage).action_on_message(verb)
 
     def action_type_step(self, prefix: str) -> None:
         """Open the command prompt with the beginning of a step filled in."""

@@ -47,6 +47,7 @@ class LabInterpreter:
         if text in self._mode.commands:
             _, handler = self._mode.commands[text]
             handler()
+            self._steps.show_guide()
         elif text in self._app.PAGES.values():
             self._app.navigator.show_page(text)
         elif first == "save":

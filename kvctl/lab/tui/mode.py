@@ -6,10 +6,15 @@ from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from kvctl.lab.steps.session import Run, StepResult
+from kvctl.lab.tui.guide import Guide
 
 
 class LabMode(Protocol):
-    """The behavior that distinguishes a puzzle from free play."""
+    """The behavior that distinguishes a puzzle or a narrated script from free play."""
+
+    @property
+    def guide(self) -> Guide | None:
+        """The text and buttons to show above the pages, if the mode has any."""
 
     @property
     def commands(self) -> Mapping[str, tuple[str, Callable[[], None]]]:
@@ -27,6 +32,7 @@ class FreePlay:
 
     def __init__(self, run: Run) -> None:
         self._run = run
+        self.guide: Guide | None = None
         self.commands: Mapping[str, tuple[str, Callable[[], None]]] = {}
 
     def take(self, line: str) -> StepResult:

@@ -33,6 +33,7 @@ from kvctl.lab.steps.message_labels import is_rejection
 from kvctl.lab.steps.record_text import format_bytes, format_record, version_texts
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.diagram import SequenceDiagram, entry_style
+from kvctl.lab.tui.guide import ButtonRow, Choice
 from kvctl.text.node_names import format_names
 from kvctl.text.width import cell_width
 
@@ -46,6 +47,19 @@ SPLIT_WIDTH, SPLIT_HEIGHT = 110, 28
 STACKED_HEIGHT = 17
 """The smallest page that has room for the records below the messages."""
 ABSENT = "-"
+BUTTONS = (
+    Choice("Deliver", "app.on_message('deliver')"),
+    Choice("Drop", "app.on_message('drop')"),
+    Choice("Deliver all", "app.step('deliver all')"),
+    Choice("Advance time", "app.step('time')"),
+    Choice("Put", "app.type_step('put ')"),
+    Choice("Get", "app.type_step('get ')"),
+)
+FIRST_STEPS = (
+    "To write a key, press p, type `cart apples` and press Enter.",
+    "Then press d to deliver the messages one at a time.",
+    "For a narrated tour, open the example `intro`.",
+)
 
 
 def _fitted_columns(titles: Sequence[str], rows: Sequence[Row], limit: int) -> list[Column]:
@@ -169,6 +183,7 @@ class LabPage(Page):
     LabPage.-short #lab-now { layout: horizontal; }
     LabPage.-short #lab-messages { width: 3fr; }
     LabPage.-short #lab-copies { width: 2fr; max-height: 100%; }
+    .-low LabPage ButtonRow { display: none; }
     .-tiny LabPage.-short #lab-copies { display: none; }
     """
 
@@ -176,15 +191,15 @@ class LabPage(Page):
         """A request for the application to execute a step."""
 
         def __init__(self, line: str, *, is_whole: bool = True) -> None:
-            """Create the request. If `is_complete` is False, the user is prompted to finish the
-            line.
-            """
+            """Create the request. Unless `is_whole`, the user is prompted to finish the line."""
             super().__init__()
             self.line = line
             self.is_whole = is_whole
 
-    def __init__(self, run: Run) -> None:
+    def __init__(self, run: Run, *, is_guided: bool = False) -> None:
+        """Create the page. If a guide says what to do, the page gives no advice of its own."""
         super().__init__()
+        self._is_guided = is_guided
         self._run = run
         self._flights: dict[str, InFlightMessage] = {}
         self._follows_steps = True
@@ -195,6 +210,7 @@ class LabPage(Page):
             with Container(id="lab-now"):
                 yield panel("in flight", FixedTable(id="lab-messages"))
                 yield panel("on disk", FixedTable(id="lab-copies"))
+            yield ButtonRow(BUTTONS)
             with panel("steps", VerticalScroll(id="lab-steps", can_focus=False)):
                 yield WrappedText(id="lab-told")
         yield panel("sequence diagram", SequenceDiagram(self._run, id="lab-diagram"))
@@ -264,15 +280,14 @@ class LabPage(Page):
                     lines.append(Text(f"  {text}", PLAIN if entry is None else entry_style(entry)))
             else:
                 lines += [Text(f"  {event}", DIM) for event in step.events]
+        if self._is_guided:
+            return lines or [Text("no steps yet", DIM)]
         if self._run.redo_stack:
             lines.append(Text("Press the right arrow key to run the next step:"))
             lines += [
                 Text(f"> {line}", DIM) for line in self._run.redo_stack[: -NEXT_SHOWN - 1 : -1]
             ]
-        return lines or [
-            Text("To write a key, press p, type `cart apples` and press Enter."),
-            Text("Then press d to deliver the messages one at a time."),
-        ]
+        return lines or [Text(line) for line in FIRST_STEPS]
 
     def _paint_messages(self, context: RenderContext) -> None:
         in_flight = self._run.cluster.in_flight

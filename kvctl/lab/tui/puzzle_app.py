@@ -7,22 +7,19 @@ from rich.text import Text
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.painter import PAINTS_PER_S
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
-from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.errors import ExitCode
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import PuzzleProgress
 from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles
 from kvctl.lab.steps.session import StepResult
 from kvctl.lab.tui.app import LabApp
+from kvctl.lab.tui.guide import Choice, Guide
 
 HINT = ("hint", "Show the next hint.")
 AFTER_SOLVING = "Press n for the next puzzle, or q to quit."
 AFTER_LAST = "This is the last puzzle. Press q to quit."
 AFTER_FILE = "Type `:save FILE` to save your solution, or press q to quit."
-INSTRUCTIONS = (
-    "Use the shortcuts below, or type a step such as `:get cart --via n2`, `:wipe n1`, "
-    "`:cut n1 n2` or `:settle 10s`."
-)
+INSTRUCTIONS = "Use the buttons, or press : to type a step. Press ? to list the steps."
 
 
 def create_puzzle_app(
@@ -53,10 +50,11 @@ class PuzzleLabApp(LabApp):
     """A lab application in which `n` advances to the next puzzle."""
 
     def __init__(self, attempt: Attempt, mode: PuzzleMode, paints_per_s: int) -> None:
-        super().__init__(attempt.run, mode=mode, narration=mode.pane, paints_per_s=paints_per_s)
+        super().__init__(attempt.run, mode=mode, paints_per_s=paints_per_s)
         self._attempt = attempt
-        self.chosen_puzzle: Puzzle | None = None
-        """The puzzle to open after the application has exited."""
+
+    def action_hint(self) -> None:
+        self.interpreter.run(HINT[0])
 
     def action_go_on(self) -> None:
         """Exit to the next puzzle, asking first if that would discard an unfinished attempt."""
@@ -82,9 +80,8 @@ class PuzzleMode:
     """A `LabMode` that enforces a puzzle's rules and evaluates its goal after every step."""
 
     def __init__(self, attempt: Attempt, progress: PuzzleProgress) -> None:
-        self.pane = Narration()
         puzzle = attempt.puzzle
-        self.pane.title = f"{puzzle.number}. {puzzle.title}" if puzzle.is_builtin else puzzle.title
+        self._title = f"{puzzle.number}. {puzzle.title}" if puzzle.is_builtin else puzzle.title
         name, summary = HINT
         self.commands = {name: (summary, self._show_next_hint)}
         self._attempt, self._progress = attempt, progress
@@ -99,30 +96,35 @@ class PuzzleMode:
     def on_run_changed(self) -> None:
         """Evaluate the goal, update the pane, and save the solution if the goal is reached."""
         puzzle, result = self._attempt.puzzle, self._attempt.goal_result
-        unsolved = "type `:hint` for a hint" if puzzle.hints else "not solved"
-        self.pane.hint = "solved" if result.holds else unsolved
-        if not self._is_last:
-            self.pane.hint += "; n next puzzle"
+        choices = (
+            Choice("Hint", "app.hint", bool(puzzle.hints) and not result.holds),
+            Choice("Undo", "app.undo", bool(self._attempt.run.history)),
+            Choice("Next puzzle", "app.go_on", not self._is_last, is_primary=result.holds),
+        )
         if result.holds:
             self._progress.record_solution(puzzle.progress_key, self._attempt.run.lines)
             warning = self._attempt.grading_warning(self._attempt.run.lines)
             ending = AFTER_LAST if self._is_last else AFTER_SOLVING
-            self.pane.lines = (
+            lines = (
                 Text(f"Solved: {result.reason}.", OK),
                 *([Text(f"Warning: {warning}.", WARN)] if warning else []),
                 *(Text(line, "" if line == puzzle.cause else "bold") for line in puzzle.lesson),
                 Text(ending if puzzle.is_builtin else AFTER_FILE),
             )
+            self.guide = Guide(f"{self._title} (solved)", lines, choices)
             return
         banned = ", ".join(f"`{word}`" for word in puzzle.forbidden)
         rules = f" Not allowed: {banned}." if banned else ""
-        self.pane.lines = (
-            Text(puzzle.task),
+        lines = (
+            Text(puzzle.task, "bold"),
             Text(f"Goal: {puzzle.goal.text}.{rules}"),
-            *(Text(hint) for hint in self._hints or [INSTRUCTIONS]),
-            Text(f"Not solved yet: {result.reason}."),
+            *([Text(hint, WARN) for hint in self._hints] or [Text(INSTRUCTIONS, DIM)]),
+            Text(f"Not solved yet: {result.reason}.", DIM),
         )
+        title = self._title + " (type `:hint` for a hint)" * bool(puzzle.hints)
+        self.guide = Guide(title, lines, choices, shows_end=bool(self._hints))
 
     def _show_next_hint(self) -> None:
-        self._hints.append(self._progress.next_hint(self._attempt.puzzle))
+        if (hint := self._progress.next_hint(self._attempt.puzzle)) not in self._hints:
+            self._hints.append(hint)
         self.on_run_changed()

@@ -19,6 +19,7 @@ from kvctl.lab.steps.in_flight import quote_arg
 from kvctl.lab.steps.session import Run, StepResult
 from kvctl.lab.tui.cluster_view import LabFeed
 from kvctl.lab.tui.diagram import entry_style
+from kvctl.lab.tui.guide import GuidePane
 from kvctl.lab.tui.lookups import LabLookups
 from kvctl.lab.tui.mode import LabMode
 from kvctl.lab.tui.page import LabPage
@@ -65,6 +66,8 @@ class StepRunner:
         self._redraw(f"{first}{more}", PLAIN if entry is None else entry_style(entry))
 
     def _redraw(self, notice: str, style: str) -> None:
+        self._mode.on_run_changed()
+        self.show_guide()
         self.precomputer.on_step()
         self._feed.publish()
         for page in self._app.query(Page):
@@ -72,7 +75,11 @@ class StepRunner:
         is_on_lab_page = self._app.page.NAME == LabPage.NAME  # Its history shows the same text.
         self._app.status.show("" if is_on_lab_page else notice, style)
         self._app.paint()
-        self._mode.on_run_changed()
+
+    def show_guide(self) -> None:
+        """Display the mode's current text and buttons."""
+        if self._mode.guide is not None:
+            self._app.query_one(GuidePane).show(self._mode.guide)
 
     def undo(self) -> None:
         """Undo the last step."""

@@ -14,6 +14,7 @@ import jsonschema
 import pytest
 
 from kvctl.lab.grading import grader, workers
+from kvctl.lab.grading.directories import find_submissions
 from kvctl.lab.puzzles.progress import FILE
 from kvctl.lab.puzzles.puzzle import all_puzzles
 from kvctl.paths import home_directory
@@ -150,6 +151,27 @@ def test_a_directory_is_graded_without_omitting_a_student(kvctl: Command) -> Non
         ("class/dee.lab", "passed"),
         ("class/eli", "invalid"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("files", "rows", "warned"),
+    [
+        ("HW1/ann/a.lab HW1/ben/a.txt index.html", "HW1/ann/a.lab HW1/ben", ""),
+        ("x/HW1/ann/a.txt x/HW1/ben/a.txt", "x/HW1/ann x/HW1/ben", ""),
+        ("1/a/a.lab 1/b/a.lab 1/c/a.txt 2/d/a.lab", "1/a/a.lab 1/b/a.lab 1/c 2/d/a.lab", ""),
+        ("ann/a.lab ann/notes/a.txt ben/a.txt", "ann/a.lab ben", ""),
+        ("1/a/a.lab 1/b/a.txt 2/c/a.lab", "1/a/a.lab 2/c/a.lab", "1/b"),
+        ("HW1/ann.lab HW1/ben.txt", "HW1/ann.lab", "HW1/ben.txt"),
+    ],
+)
+def test_students_are_found_inside_wrapper_folders(files: str, rows: str, warned: str) -> None:
+    for name in files.split():
+        Path("zip", name).parent.mkdir(parents=True, exist_ok=True)
+        Path("zip", name).touch()
+    skipped: list[Path] = []
+    found = find_submissions("zip", "hw.lab", skipped)
+    assert [submission.path for submission in found] == [f"zip/{row}" for row in rows.split()]
+    assert skipped == [Path("zip", name) for name in warned.split()]
 
 
 @pytest.mark.parametrize("option", ["", "-w 1"])

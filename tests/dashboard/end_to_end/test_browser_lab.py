@@ -18,6 +18,7 @@ import pytest
 
 from kvctl.lab.examples import EXAMPLES, example_text
 from kvctl.lab.puzzles.puzzle import LIBRARY
+from kvctl.lab.steps.script import parse_script
 from tests.dashboard.end_to_end.browser import DEADLINE_S, Browse, Browser
 
 pytestmark = pytest.mark.long
@@ -97,10 +98,12 @@ class LabTab:
                 )
 
     async def click(self, text: str) -> None:
-        """Click the lowest occurrence of `text` in the terminal."""
+        """Click the button labeled `text`, or else its lowest occurrence in the terminal."""
+        await self.browser.until_true(f"loading.hidden || {json.dumps(text)} === 'Stop'")
         x, y = await self.browser.evaluate(
-            f"""{{const box = [...document.querySelectorAll('.xterm-rows span')]
-                .findLast(span => span.textContent.includes({json.dumps(text)}))
+            f"""{{const all = [...document.querySelectorAll('.xterm-rows span, button')];
+            const box = (all.findLast(item => item.textContent.trim() === {json.dumps(text)})
+                ?? all.findLast(item => item.textContent.includes({json.dumps(text)})))
                 .getBoundingClientRect(); [box.x + box.width / 2, box.y + box.height / 2]}}"""
         )
         for kind in ("mousePressed", "mouseReleased"):
@@ -128,6 +131,59 @@ class LabTab:
         await self.browser.call("Emulation.setDeviceMetricsOverride", **size)
 
 
+def test_a_first_visit_reaches_the_first_puzzle_with_the_mouse_alone(
+    browse: Browse, url: str
+) -> None:
+    notes = parse_script(example_text("intro")).notes
+
+    async def scenario(browser: Browser) -> None:
+        tab = LabTab(browser)
+        await browser.open(f"{url}/lab/")
+        await tab.shows(notes[1][:50])
+        await tab.click("n1>n3")
+        await tab.click("Drop")
+        await tab.shows("> drop n1>n3 put cart")
+        for button, step in (("Resume", 1), ("Deliver", 2), ("Back", 1)):
+            await tab.shows(button)
+            await tab.click(button)
+            await tab.shows(notes[step][:50])
+        for note in notes[2:]:
+            await tab.click("Next")
+            await tab.shows(note[:50])
+        await tab.shows("n3 replied to the client: apples")
+        await tab.click("Start puzzle 1")
+        await tab.shows("Make a client read a stale value")
+        assert await browser.evaluate("location.hash") == "#puzzle=old-value"
+
+    browse(scenario)
+
+
+def test_a_long_step_can_be_stopped_and_does_not_block_later_links(
+    browse: Browse, url: str, tmp_path: Path
+) -> None:
+    (tmp_path / "day.lab").write_text("time 1d\n")
+
+    async def scenario(browser: Browser) -> None:
+        tab = LabTab(browser)
+        await browser.open(f"{url}/lab/#script=/day.lab")
+        await tab.shows("Opening day.lab Stop")
+        await tab.click("Stop")
+        await tab.shows("choose a puzzle or an example")
+        await browser.evaluate("location.hash = 'script=../../day.lab'")
+        await tab.shows("Opening day.lab")
+        await browser.evaluate("location.hash = 'script='")
+        await tab.shows("no messages in flight")
+        await tab.press(*"pcart apples", "Enter")
+        await tab.shows("> put cart apples")
+        await tab.press(*":time 1d", "Enter")
+        await tab.shows("Running a long step")
+        await tab.click("Stop")
+        await tab.shows("your earlier steps were kept")
+        await tab.shows("> put cart apples")
+
+    browse(scenario)
+
+
 def test_a_student_solves_a_teachers_puzzle_and_the_download_passes_grading(
     browse: Browse, url: str, tmp_path: Path
 ) -> None:
@@ -139,7 +195,7 @@ def test_a_student_solves_a_teachers_puzzle_and_the_download_passes_grading(
         await browser.open(f"{url}/manual/lab.html")
         await tab.shows("Open the lab in your browser")
         await browser.open(await browser.evaluate("document.querySelector('p > a.btn').href"))
-        await tab.shows("no messages in flight")
+        await tab.shows("intro: step 1 of")
         await tab.choose_file("puzzle", tmp_path / "hw1.lab")
         await tab.shows(f"[2J {MARKUP}")
         await tab.press(*"pcart apples", "Enter", "e", *"pcart pears --via n1", "Enter")
@@ -189,7 +245,7 @@ def test_the_page_accepts_the_mouse_pasting_resizing_and_bad_links(
             assert await browser.evaluate("location.hash") == "#puzzle=two-siblings"
 
         await browser.evaluate("location.hash = 'script=paxos'")
-        await tab.shows("> put lock ann")
+        await tab.shows("paxos: step 0 of")
         await tab.press("ArrowRight")
         await tab.shows("prepare lock: ballot 1")
         await tab.click("timeline")
@@ -234,14 +290,15 @@ def test_the_screen_is_redrawn_if_the_window_shrinks_and_grows_back(
     async def scenario(browser: Browser) -> None:
         tab = LabTab(browser)
         await tab.resize(1280, 720)
-        await browser.open(f"{url}/lab/")
+        await browser.open(f"{url}/lab/#script=")
         await tab.shows("no messages in flight")
         await tab.press(*"pcart apples", "Enter")
         await tab.shows("> put cart apples")
         # Deliver both sizes at once, as happens while the worker is busy with a long step.
         await browser.evaluate(
             """var held = [], post = Worker.prototype.postMessage;
-            Worker.prototype.postMessage = function (text) { held.push(post.bind(this, text)) }"""
+            Worker.prototype.postMessage = function (text) {
+                text === "ping" ? post.call(this, text) : held.push(post.bind(this, text)) }"""
         )
         for count, height in enumerate((150, 720), 1):
             await tab.resize(1280, height)

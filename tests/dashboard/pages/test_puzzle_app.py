@@ -1,12 +1,15 @@
-"""Tests for the puzzle app, which shows the goal below the run."""
+"""Tests for the puzzle app, which shows the task above the run."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
+from kvctl.lab.examples import example_text
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import PuzzleProgress
 from kvctl.lab.puzzles.puzzle import find_puzzle
+from kvctl.lab.steps.script import parse_script
+from kvctl.lab.tui.narrated_app import create_script_app
 from kvctl.lab.tui.puzzle_app import create_puzzle_app
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 
@@ -20,21 +23,36 @@ def test_a_puzzle_is_solved_on_the_dashboard(tmp_path: Path) -> None:
         app.interpreter.run("put cart apples --blind")
         assert attempt.run.lines == [], "this puzzle forbids blind puts"
         for step in ("put cart apples --via n1", "put cart pears --via n2", "settle"):
-            assert app.narration is not None
-            assert "Not solved yet: " in app.narration.lines[-1].plain
+            await lab.until(lambda: "Not solved yet: " in lab.text)
+            assert attempt.puzzle.task[:50] in lab.lines[2], "the task comes first"
             app.interpreter.run(step)
-        solved, phenomenon, cause, _ = (line.plain for line in app.narration.lines)
-        assert solved.startswith("Solved: ")
-        assert phenomenon.startswith("This is a write conflict")
-        assert cause == attempt.puzzle.cause
-        app.action_undo()
         await lab.settle()
-        assert "Not solved yet: " in app.narration.lines[-1].plain
+        assert lab.rows[2].startswith("Solved: ")
+        assert "This is a write conflict" in lab.text and attempt.puzzle.cause[:50] in lab.text
+        app.action_undo()
+        await lab.until(lambda: "Not solved yet: " in lab.text)
 
     run_app(scenario, app)
     progress = PuzzleProgress(tmp_path).get("two-siblings")
     assert progress.hints == 1
     assert len(progress.solution) == 3
+
+
+def test_the_narrated_intro_survives_a_detour_and_leads_to_the_first_puzzle() -> None:
+    script = parse_script(example_text("intro"), "intro")
+    app = create_script_app(script, script.run_to_marker(), paints_per_s=0)
+
+    async def scenario(lab: Dashboard) -> None:
+        await lab.press("x")
+        assert "Resume" in lab.text
+        for note in script.notes[1:]:
+            await lab.press("n")
+            assert note in " ".join(lab.text.split())
+        assert app.lab.lines == [line.text for line in script.lines]
+        app.action_go_on()
+
+    run_app(scenario, app, size=(80, 24))
+    assert app.chosen_puzzle.number == 1
 
 
 def test_a_puzzle_file_needs_no_hints_or_lesson_and_has_no_successor(tmp_path: Path) -> None:
@@ -44,12 +62,11 @@ def test_a_puzzle_file_needs_no_hints_or_lesson_and_has_no_successor(tmp_path: P
     app = create_puzzle_app(attempt, PuzzleProgress(tmp_path), paints_per_s=0)
 
     async def scenario(lab: Dashboard) -> None:
-        assert app.narration is not None
-        assert app.narration.title == "[b]Mine"
+        assert "[b]Mine" in lab.lines[1]
         for step in ("hint", "set w=2", "put cart apples"):
             app.interpreter.run(step)
         assert attempt.run.lines == ["put cart apples"]
-        assert app.narration.lines[0].plain.startswith("Solved: ")
+        await lab.until(lambda: "Solved: " in lab.text)
         app.action_go_on()
         await lab.settle()
         assert app.chosen_puzzle is None

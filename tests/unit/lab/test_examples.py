@@ -15,6 +15,7 @@ from kvctl.lab.steps.session import Run
 EXPECTED_SUMMARIES = {
     "gossip": "n1 received newer heartbeats for n2 and n3",
     "hint": "n2 stored cart = apples; n2 sent n4 an acknowledgment of the hinted write",
+    "intro": "n3 replied to the client: apples (read from n3 and n2)",
     "join": "n4 stored 14 keys",
     "merkle": "repaired 1 key with n3",
     "paxos": "n3 replied to ben: OK (revision 2, stored on n3 and n2)",
@@ -41,6 +42,7 @@ def test_example_demonstrates_its_topic(name: str) -> None:
     summaries = [step.summary for step in example_run(name).history]
     assert any(EXPECTED_SUMMARIES[name] in summary for summary in summaries), summaries
     assert example_summary(name).endswith(".")
+    assert parse_script(example_text(name)).notes[1], "the narration starts at the first step"
 
 
 @pytest.mark.parametrize("name", EXAMPLES)

@@ -1,19 +1,19 @@
 // The toolbar, saved work and downloads. Text from a file is only ever assigned as plain text.
 
+import { startEngine } from "./engine.js";
 import manifest from "./manifest.js";
 import { fragmentForFile, readSource } from "./sources.js";
 import { openTerminal } from "./terminal.js";
 
 const STORAGE_PREFIX = "kvctl-lab:";
+const EMPTY_CLUSTER_KEY = "script:e3b0c44298fc1c14"; // The hash of an empty script.
 const DOWNLOAD_SHARE = 0.8; // The rest of the progress bar stands for starting Python.
 
 const element = (id) => document.getElementById(id);
-const worker = new Worker("worker.js", { type: "module" });
-const send = (message) => worker.postMessage(JSON.stringify(message));
-const terminal = openTerminal(element("terminal"), send);
 
 const requested = []; // The {fragment, source} of each request that the worker has yet to answer.
 let current = null;
+let isOpening = true; // True from a request until its first frame.
 let loadedBytes = 0;
 const unsaved = {}; // Work that local storage refused, which lasts until the tab is closed.
 
@@ -56,12 +56,58 @@ function updateMenu() {
   element("menu").value = data === undefined ? `${kind}=${numbered ?? name}` : "";
 }
 
+// Cover the terminal while the lab is loading, opening something, or running a long step.
+function showProgress() {
+  const share = loadedBytes / manifest.downloadBytes;
+  const name = (requested.at(-1) ?? current)?.source.name || "an empty cluster";
+  let phase = isOpening ? `Opening ${name}` : "Running a long step";
+  if (share < 1 && !engine.isBusy) {
+    phase = `Downloading the lab (${Math.floor(100 * share)}%)`;
+    element("progress").value = DOWNLOAD_SHARE * share;
+  } else {
+    element("progress").removeAttribute("value");
+  }
+  element("phase").textContent = phase;
+  element("loading").hidden = !(isOpening || engine.isBusy);
+  element("stop").hidden = !engine.isBusy;
+}
+
 function request(target, startOver = false) {
-  requested.push(target);
+  if (engine.isBusy) restartEngine();
+  requested.push({ ...target, startOver });
+  isOpening = true;
+  showProgress();
   send({ type: "open", source: target.source, storage: savedWork(), start_over: startOver });
 }
 
+function restartEngine() {
+  engine.restart();
+  requested.length = loadedBytes = 0;
+  isOpening = false;
+  element("download").disabled = true;
+  terminal.reset();
+}
+
+// Return to the saved work, unless opening that is what takes so long.
+function stop() {
+  const stopped = isOpening ? (requested.at(-1) ?? current) : null;
+  restartEngine();
+  if (current && current.fragment !== stopped?.fragment) {
+    history.replaceState(null, "", `#${current.fragment}`);
+    request({ ...current, notice: "stopped; your earlier steps were kept" });
+  } else {
+    current = stopped;
+    element("start-over").disabled = false;
+    element("menu").selectedIndex = -1;
+    showNotice("stopped", "choose a puzzle or an example from the menu");
+    showProgress();
+  }
+}
+
 async function openFragment() {
+  if (!location.hash && !(EMPTY_CLUSTER_KEY in savedWork())) {
+    history.replaceState(null, "", "#script=intro");
+  }
   const fragment = location.hash.slice(1);
   try {
     const source = await readSource(fragment, manifest.fileBytesMax);
@@ -74,7 +120,8 @@ async function openFragment() {
 // Report a source that cannot be opened, and stay on the current one.
 function reject(message, hint) {
   showNotice(message, hint);
-  element("loading").hidden = true;
+  isOpening = requested.length > 0;
+  showProgress();
   if (current) history.replaceState(null, "", `#${current.fragment}`);
   else element("menu").selectedIndex = -1;
 }
@@ -82,16 +129,23 @@ function reject(message, hint) {
 const handlers = {
   progress({ bytes }) {
     loadedBytes += bytes;
-    const share = loadedBytes / manifest.downloadBytes;
-    element("progress").value = DOWNLOAD_SHARE * share;
-    element("phase").textContent =
-      share < 1 ? `Downloading the lab (${Math.floor(100 * share)}%)` : "Starting the cluster";
+    showProgress();
+  },
+  busy() {
+    // A later link must not wait for a script that may never finish.
+    if (engine.isBusy && requested.length > 1) request(requested.at(-1), requested.at(-1).startOver);
+    showProgress();
+  },
+  shown() {
+    isOpening = requested.length > 0;
+    showProgress();
   },
   opened({ warning }) {
-    current = requested.shift();
+    const { fragment, source, notice } = requested.shift();
+    current = { fragment, source };
     document.title = [current.source.name, "kvctl lab"].filter(Boolean).join(" - ");
     element("download").disabled = element("start-over").disabled = false;
-    showNotice(warning);
+    showNotice(warning || notice);
     updateMenu();
     terminal.focus();
   },
@@ -99,10 +153,7 @@ const handlers = {
     requested.shift();
     reject(message, hint);
   },
-  output({ data }) {
-    element("loading").hidden = true;
-    terminal.write(data);
-  },
+  output: ({ data }) => terminal.write(data),
   store({ key, work }) {
     try {
       localStorage.setItem(STORAGE_PREFIX + key, work);
@@ -123,16 +174,15 @@ const handlers = {
   next: ({ name }) => (location.hash = `puzzle=${name}`),
   notice: ({ message }) => showNotice(message),
   failed({ message }) {
-    element("loading").hidden = true;
+    isOpening = false;
+    showProgress();
     showNotice(`the lab has stopped: ${message}`, "reload the page to continue");
   },
 };
 
-worker.onmessage = ({ data }) => {
-  const message = JSON.parse(data);
-  handlers[message.type](message);
-};
-worker.onerror = ({ message }) => handlers.failed({ message: message ?? "cannot load its scripts" });
+const engine = startEngine(handlers);
+const { send } = engine;
+const terminal = openTerminal(element("terminal"), send);
 
 for (const kind of ["puzzle", "script"]) {
   const input = element(`${kind}-file`);
@@ -152,6 +202,7 @@ element("download").onclick = () => send({ type: "download" });
 element("start-over").onclick = () => {
   if (confirm("Discard your steps and start over?")) request(current, true);
 };
+element("stop").onclick = stop;
 element("notice").lastChild.onclick = () => showNotice("");
 for (const button of document.querySelectorAll("button")) {
   button.addEventListener("click", () => terminal.focus());

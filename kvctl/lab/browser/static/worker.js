@@ -25,9 +25,13 @@ async function startSession() {
   python.FS.chdir("/downloads");
   python.runPython("import gc; gc.disable()"); // The lab enables it after the first frame.
   const { Session } = python.pyimport("kvctl.lab.browser.session");
+  send({ type: "pong" });
   return Session((text) => postMessage(text), "/tmp", "/downloads");
 }
 
 const started = startSession();
 started.then((session) => session.run()).catch(fail);
-onmessage = ({ data }) => started.then((session) => session.receive(data)).catch(fail);
+onmessage = ({ data }) => {
+  if (data === "ping") send({ type: "pong" });
+  else started.then((session) => session.receive(data)).catch(fail);
+};
