@@ -368,7 +368,7 @@ NAMES: dict[str, dict[str, str]] = {
         "Reads": "ReadAvailability",
         "Served": "RangeAvailability",
         "Service": "RangeHealth",
-        "Unproven": "RebuildingRanges",
+        "Unproven": "kvctl.analysis.cluster_view.connectivity:RebuildingRanges",
         "outlook_of": "predict_availability",
         "served_by": "ring_availability",
         "served_on": "range_availability",

@@ -53,10 +53,11 @@ class SideOutlook(Document, kw_only=True):
     overlap."""
     writes_full: int
     """Ranges that accept writes and have all their primary replicas on this side, none of them
-    rebuilding.
+    rebuilding or impaired.
     """
     writes_degraded: int
-    """Ranges that accept writes although a primary replica is unreachable or rebuilding."""
+    """Ranges that accept writes although a primary replica is unreachable, rebuilding or
+    impaired."""
     no_writes: int
     """Ranges that cannot reach a write quorum."""
     reads: int
@@ -77,11 +78,11 @@ class ClusterOutlook(Document, kw_only=True):
     """Number of token ranges in the ring."""
     full: int
     """Ranges that accept writes on a side that has all their primary replicas, none of them
-    rebuilding.
+    rebuilding or impaired.
     """
     degraded: int
-    """Ranges that accept writes on at least one side, but only with a primary replica unreachable
-    or rebuilding.
+    """Ranges that accept writes on at least one side, but only with a primary replica unreachable,
+    rebuilding or impaired.
     """
     no_write: int
     """Ranges that cannot reach a write quorum on any side."""

@@ -152,6 +152,8 @@ LINES_PER_FAULT = 7
 """The page height that allows the list of faults one more line."""
 REQUESTS_SHOWN_MIN = 3
 """The number of requests for which a wide screen reserves lines, once there are that many."""
+TABLE_FRAMES_HEIGHT = 7
+"""The borders and headings of both tables on a wide screen, and one row of the second."""
 EXPAND_HINT = " (press Tab to expand)"
 OPERATION_AGE_MAX_MS = 60_000
 """The age after which a request is not drawn, because its nodes may have recovered since."""
@@ -294,7 +296,11 @@ class OverviewPage(Page):
         _, *notes, requests = self.children
         room -= sum(note.outer_size.height for note in notes if note.display)
         rows = min(len(context.view.operations), REQUESTS_SHOWN_MIN) if is_wide else 1
-        self._share_lines(room - requests.styles.gutter.height - 1 - max(1, rows))
+        reserved = requests.styles.gutter.height + 1 + max(1, rows)
+        # An empty list of requests must not push nodes off the screen.
+        is_crowded = len(context.view.nodes) + TABLE_FRAMES_HEIGHT > room - reserved
+        requests.display = not (is_crowded and rows == 0 and requests.id == "operations")
+        self._share_lines(room - reserved * requests.display)
 
     def _share_lines(self, room: int) -> None:
         """Give the current table the lines that it needs, but leave the other at least one row."""

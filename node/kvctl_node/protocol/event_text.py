@@ -59,12 +59,23 @@ def describe_action(kind: str, fields: Mapping[str, Any]) -> str | None:
                 template += " at revision {revision}"
                 values["revision"] = format_value(fields["dot"][1])
         elif fields.get("fault_kind") in ("clock", "disk"):
-            template = _HOST_FAULTS[kind]
+            template = _HOST_FAULTS[kind] + _describe_host_effect(fields)
         elif kind == "rebuild_started" and fields["partitions"] == 0:
             template = "checked for ranges to rebuild ({reason}) and found none"
         return _COUNTED.sub(lambda match: _pluralize(match, fields), template).format_map(values)
     except (LookupError, TypeError):
         return None
+
+
+def _describe_host_effect(fields: Mapping[str, Any]) -> str:
+    """Return a clause such as `: full`, or "" if the event does not record the fault's effect."""
+    if fields.get("disk_full"):
+        return ": full"
+    if delay_ms := fields.get("disk_delay_ms"):
+        return f": {abs(delay_ms)}ms per commit"
+    if skew_ms := fields.get("skew_ms"):
+        return f": {abs(skew_ms) / 1000:.13g}s {'ahead' if skew_ms > 0 else 'behind'}"
+    return ""
 
 
 def _pluralize(match: re.Match[str], fields: Mapping[str, Any]) -> str:

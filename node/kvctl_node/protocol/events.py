@@ -128,7 +128,7 @@ EVENT_KINDS: Final = {
     "ring_differs": "disagrees with {peer} about the ring at epoch {epoch}",
     "gain_started": "started streaming {partitions} ranges from its peers",
     "gain_finished": "finished streaming its new ranges",
-    "copies_brought_home": "dropped {count} records handed off to the primary replicas",
+    "copies_brought_home": "finished handing off {count} records to the primary replicas",
     "quorum_changed": "changed its quorums to R={r} W={w} ({mode})",
     # disks
     "disk_is_new": "learned from {witness} that its disk was replaced",

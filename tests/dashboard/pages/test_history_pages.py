@@ -250,7 +250,7 @@ def test_replay_bar_marks_events_and_seeks_on_click() -> None:
     run_dashboard(scenario, feed=feed, size=(61, 20))
 
 
-def test_a_grouped_outage_is_listed_at_the_time_when_the_node_was_marked_down() -> None:
+def test_a_grouped_outage_is_listed_at_its_start() -> None:
     events = [
         event("n1", 1, "member_suspected", at_ms=BEGAN_MS + 100, member="n3"),
         event("n1", 2, "sibling_created", at_ms=BEGAN_MS + 200, key="cart"),
@@ -261,7 +261,7 @@ def test_a_grouped_outage_is_listed_at_the_time_when_the_node_was_marked_down() 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("6")
         rows = dashboard.app.page.table.rows
-        assert [row.cells[0].text[-3:] for row in rows] == ["200", "300"]
+        assert [row.cells[0].text[-3:] for row in rows] == ["100", "200"]
         assert rows[1].cells[2].text.startswith("n3 is down")
 
     run_dashboard(scenario, *all_up(), *events)

@@ -103,6 +103,10 @@ def test_count_of_one_uses_the_singular() -> None:
             "n1 dropped 2 hints for n3: a future reason",
         ),
         (
+            make_event("n1", "fault_set", fault="f3", fault_kind="clock", skew_ms=-30_000),
+            "n1 applied fault f3 to its clock: 30s behind",
+        ),
+        (
             make_event("n1", "rebuild_started", partitions=0, reason="new disk"),
             "n1 checked for ranges to rebuild (new disk) and found none",
         ),

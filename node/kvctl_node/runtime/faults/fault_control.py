@@ -239,6 +239,9 @@ class FaultControl:
                     fault_kind=fault.kind,
                     links=[f"{sender}>{receiver}" for sender, receiver in fault.links],
                     expires_ms=fault.expires_ms,
+                    skew_ms=fault.skew_ms or 0,
+                    disk_delay_ms=fault.disk_delay_ms or 0,
+                    disk_full=bool(fault.disk_full),
                 )
         return removed
 
