@@ -161,16 +161,22 @@ def describe_events(group: Sequence[NodeEvent]) -> str:
 
 
 def _describe_total(group: Sequence[NodeEvent]) -> str:
-    """Describe a group as one event, with the total count and each node's last queue length."""
-    latest = {event.node: event for event in group}
-    totals = {"count": _sum_field(group, "count"), "queued": _sum_field(latest.values(), "queued")}
-    fields = {**group[-1].fields, **totals}
-    return _describe_event(replace(group[-1], node=format_names(latest), fields=fields))
+    """Describe a group as one event, with the total count and the total length of the queues.
+
+    A queue counts at its longest for stored hints, whose last event can follow their delivery.
+    """
+    queues: dict[str, int] = {}
+    for event in group:
+        floor = queues.get(event.node, 0) if event.kind == "hint_stored" else 0
+        queues[event.node] = max(floor, _integer_field(event, "queued"))
+    count = sum(_integer_field(event, "count") for event in group)
+    fields = {**group[-1].fields, "count": count, "queued": sum(queues.values())}
+    return _describe_event(replace(group[-1], node=format_names(queues), fields=fields))
 
 
-def _sum_field(events: Iterable[NodeEvent], name: str) -> int:
-    values = (event.fields.get(name) for event in events)
-    return sum(value for value in values if isinstance(value, int))
+def _integer_field(event: NodeEvent, name: str) -> int:
+    value = event.fields.get(name)
+    return value if isinstance(value, int) else 0
 
 
 def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:

@@ -104,7 +104,7 @@ class PlanPane(Widget, can_focus=True):
             text.append("\n").append(name, Style(reverse=cursor == GROUP_COLUMN))
             for candidate in self._groups:
                 is_member = candidate == group
-                color = f"bold {glyphs.node_color(candidate)}" if is_member else DIM
+                color = f"bold {glyphs.MARK}" if is_member else DIM
                 text.append(f" {candidate if is_member else '.'} ", color)
             text.append(" ")
             for column, receiver in enumerate(names):

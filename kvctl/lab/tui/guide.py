@@ -39,7 +39,8 @@ class ButtonRow(Horizontal):
 
     DEFAULT_CSS = """
     ButtonRow { height: 1; }
-    ButtonRow Button { min-width: 0; margin-right: 1; background: $panel-lighten-1; }
+    ButtonRow Button { min-width: 0; margin-right: 1; }
+    ButtonRow Button.-style-default { background: $panel-lighten-2; }
     """
 
     def __init__(self, choices: Sequence[Choice]) -> None:

@@ -17,6 +17,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 import pytest
+from msgspec.structs import replace
 
 import kvctl
 from kvctl.analysis.request_model import RangeHealth
@@ -27,7 +28,7 @@ from kvctl.dashboard.actions.commands import resolve_command
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.widgets.ring_pane import RingPane
 from kvctl.engine.capabilities import Capability
-from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, LinkFault
@@ -189,7 +190,9 @@ def run_commands(
     """Check the commands on five nodes, or on one node per data center letter in `dcs`."""
     nodes = [NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate(dcs or [""] * 5, 1)]
     config = ClusterConfig(nodes=tuple(nodes), partitions=len(RANGES), timing=TIMING)
-    options = {"replicas": 3, "level": level} if dcs else {}
+    if dcs:
+        replicas, quorum = dict.fromkeys(dcs, 3), QuorumConfig(6, 4, 4)
+        config = replace(config, replicas=replicas, quorum=quorum, level=level)
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.until(lambda: f"ranges {len(RANGES)} ok" in dashboard.header)
@@ -197,7 +200,7 @@ def run_commands(
         for command in commands:
             await experiment.check(command)
 
-    with kvctl.Cluster(config=config, **options) as cluster:
+    with kvctl.Cluster(config=config) as cluster:
         monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
         monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
         run_app(scenario, open_dashboard(cluster), size=(200, 30))

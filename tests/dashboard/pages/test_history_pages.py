@@ -262,6 +262,6 @@ def test_a_grouped_outage_is_listed_at_its_start() -> None:
         await dashboard.press("6")
         rows = dashboard.app.page.table.rows
         assert [row.cells[0].text[-3:] for row in rows] == ["100", "200"]
-        assert rows[1].cells[2].text.startswith("n3 is down")
+        assert rows[0].cells[2].text.startswith("n3 is down")
 
     run_dashboard(scenario, *all_up(), *events)
