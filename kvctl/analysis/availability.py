@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
-from functools import lru_cache
+from functools import cache, lru_cache
 
 from kvctl.analysis.cluster_view.connectivity import Sides, serving_nodes
 from kvctl.analysis.cluster_view.snapshot import ClusterView
@@ -43,12 +43,10 @@ def count_range_states(ranges: Iterable[RangeAvailability]) -> Counter[RangeStat
 @lru_cache(maxsize=8)
 def _availability_by_side(model: RequestModel) -> Mapping[frozenset[str], Ranges]:
     """Evaluate every side. This is requested several times per second, and rarely changes."""
-    reach, partitions = model.impairments.reach, range(model.ring.partitions)
-    by_side = {}
-    for side in distinct_sides(reach):
-        through = frozenset(name for name in side if reach[name] == side)
-        by_side[side] = tuple(range_availability(model, index, through) for index in partitions)
-    return by_side
+    reach = model.impairments.reach
+    sides = distinct_sides(reach)
+    groups = [frozenset(name for name in side if reach[name] == side) for side in sides]
+    return dict(zip(sides, zip(*range_availability(model, groups), strict=True), strict=True))
 
 
 @lru_cache(maxsize=8)
@@ -56,7 +54,10 @@ def ring_availability(model: RequestModel, within: frozenset[str] | None = None)
     """Return each range's best availability on any side, or on the sides `within` some nodes."""
     by_side = _availability_by_side(model)
     sides = [by_side[side] for side in by_side if within is None or side <= within]
-    return tuple(map(best_of, zip(*sides, strict=True))) or (UNAVAILABLE,) * model.ring.partitions
+    return (
+        tuple(map(cache(best_of), zip(*sides, strict=True)))
+        or (UNAVAILABLE,) * model.ring.partitions
+    )
 
 
 def _side_outlook(model: RequestModel, nodes: frozenset[str], ranges: Ranges) -> SideOutlook:

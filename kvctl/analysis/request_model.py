@@ -20,8 +20,9 @@ consistency level determines which data centers need a quorum.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from enum import Enum, IntEnum
+from functools import cached_property
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
@@ -89,7 +90,7 @@ AVAILABLE = RangeAvailability(RangeHealth.FULL, ReadAvailability.ALL)
 
 def best_of(results: Iterable[RangeAvailability]) -> RangeAvailability:
     """Return the best write availability and the best read availability among `results`."""
-    writes, reads = zip(UNAVAILABLE, *results, strict=True)
+    writes, reads = zip(UNAVAILABLE, *set(results), strict=True)
     return RangeAvailability(max(writes), max(reads))
 
 
@@ -104,10 +105,26 @@ class RequestModel(NamedTuple):
 
 
 def range_availability(
-    model: RequestModel, partition: int, through: Collection[str]
-) -> RangeAvailability:
-    """Return the best that a client can get from the nodes `through`, which have the same reach."""
-    return _Range(model, partition).availability(through)
+    model: RequestModel, groups: Sequence[frozenset[str]]
+) -> Iterator[tuple[RangeAvailability, ...]]:
+    """Yield, for each range, the best that a client can get through each group of nodes.
+
+    The nodes of a group must have the same reach. Equivalent ranges are evaluated only once.
+    """
+    results: dict[Hashable, tuple[RangeAvailability, ...]] = {}
+    needs_fallbacks: set[Hashable] = set()
+    for partition in range(model.ring.partitions):
+        requests = _Range(model, partition)
+        key = replicas = requests.replicas_key
+        if replicas in needs_fallbacks:
+            key = replicas, requests.fallbacks
+        if key not in results:
+            result = tuple(map(requests.availability, groups))
+            if requests.has_used_fallbacks or replicas in needs_fallbacks:
+                needs_fallbacks.add(replicas)
+                key = replicas, requests.fallbacks
+            results[key] = result
+        yield results[key]
 
 
 class _Range:
@@ -124,29 +141,46 @@ class _Range:
         if isinstance(model.quorum, MultiDcQuorum):
             self._dcs, self._level = model.quorum.centers, model.quorum.level
         self._plans: dict[frozenset[str], list[str]] = {}
+        self._by_coordinator: dict[str, RangeAvailability] = {}
+        self.has_used_fallbacks = False
 
-    def availability(self, through: Collection[str]) -> RangeAvailability:
-        state, best = self._state, UNAVAILABLE
+    @property
+    def replicas_key(self) -> Hashable:
+        """A key that is equal for ranges that differ only in their fallback nodes."""
+        return self._primaries if self._dcs else frozenset(self._primaries), self._authoritative
+
+    @property
+    def fallbacks(self) -> tuple[str, ...]:
+        return self._model.ring.preference_list(self._partition).fallbacks
+
+    @cached_property
+    def _best_case(self) -> RangeAvailability:
+        state = self._state
         is_intact = (
             len(self._authoritative) == len(self._primaries)
             and state.read_only.isdisjoint(self._primaries)
             and state.is_reliable(self._primaries)
             and all(state.reach[name].issuperset(self._primaries) for name in self._primaries)
         )
-        health = RangeHealth.FULL if is_intact else RangeHealth.DEGRADED
-        tried = set(state.not_coordinating)
+        return AVAILABLE if is_intact else AVAILABLE._replace(writes=RangeHealth.DEGRADED)
+
+    def availability(self, through: Collection[str]) -> RangeAvailability:
+        results = []
         for coordinator in self._coordinators(through):
-            if coordinator in tried:
-                continue
-            tried.add(coordinator)
-            writes = RangeHealth.BROKEN
-            if self._can_write(coordinator):
-                has_all = state.reach[coordinator].issuperset(self._primaries)
-                writes = health if has_all else RangeHealth.DEGRADED
-            best = best_of((best, RangeAvailability(writes, self._reads(coordinator))))
-            if best == (health, ReadAvailability.ALL):
-                break
-        return best
+            if coordinator not in self._by_coordinator:
+                self._by_coordinator[coordinator] = self._coordinate(coordinator)
+            results.append(self._by_coordinator[coordinator])
+            if results[-1] == self._best_case:
+                return results[-1]
+        return best_of(results) if results else UNAVAILABLE
+
+    def _coordinate(self, node: str) -> RangeAvailability:
+        if node in self._state.not_coordinating:
+            return UNAVAILABLE
+        has_all = self._state.reach[node].issuperset(self._primaries)
+        health = self._best_case.writes if has_all else RangeHealth.DEGRADED
+        writes = health if self._can_write(node) else RangeHealth.BROKEN
+        return RangeAvailability(writes, self._reads(node))
 
     def _coordinators(self, through: Collection[str]) -> Iterator[str]:
         """Yield the nodes that may coordinate a request sent to one of `through`."""
@@ -155,7 +189,10 @@ class _Range:
         if self._model.is_last_write_wins or not entries:
             yield from entries
             return
-        plan = self._plan(next(iter(entries)))
+        first = next(iter(entries))
+        if not self._dcs and len(state.reach[first]) == 1 < min(self._quorum.r, self._quorum.w):
+            return  # An isolated node has no quorum.
+        plan = self._plan(first)
         yield from entries.intersection(plan)
         if entries.issuperset(plan):
             return
@@ -179,8 +216,8 @@ class _Range:
         if reach not in self._plans:
             plan = self._plans[reach] = [name for name in self._primaries if name in reach]
             if self._quorum.mode != "strict" and len(plan) < min(len(reach), len(self._primaries)):
-                fallbacks = self._model.ring.preference_list(self._partition).fallbacks
-                spare = list(filter(reach.__contains__, fallbacks))
+                self.has_used_fallbacks = True
+                spare = list(filter(reach.__contains__, self.fallbacks))
                 for missing in set(self._primaries) - reach:
                     plan += [name for name in self._near(missing, spare) if name not in plan][:1]
         return self._plans[reach]

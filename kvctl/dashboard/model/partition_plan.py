@@ -89,8 +89,8 @@ def connected_plan(names: Iterable[str]) -> PartitionPlan:
 
 def suggested_plan(names: Sequence[str], dcs: Mapping[str, Sequence[str]]) -> PartitionPlan:
     """Return a plan that splits off the first data center, or else the largest minority."""
-    minority = names[: max(1, (len(names) - 1) // 2)]
-    return _split_off(names, next(iter(dcs.values())) if len(dcs) > 1 else minority)
+    majority = names[max(1, (len(names) - 1) // 2) :]
+    return _split_off(names, next(iter(dcs.values())) if len(dcs) > 1 else majority)
 
 
 def _split_off(names: Iterable[str], first: Sequence[str]) -> PartitionPlan:

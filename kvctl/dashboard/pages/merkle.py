@@ -144,10 +144,11 @@ class MerklePage(Page):
             table.move_to(" ".join(min(urgent, key=lambda pair: name not in pair)))
 
     def show_pair(self, first: str, second: str) -> None:
-        self.table.move_to(
-            " ".join(name for name in self.host.view.nodes if name in (first, second))
-        )
-        self.select_cursor_node(self.table)
+        pair = [name for name in self.host.view.nodes if name in (first, second)]
+        if self.selected_node not in pair:
+            self.inherit_selection(first)
+        self.table.move_to(" ".join(pair))
+        self._follows_repair = False
 
     def select_cursor_node(self, table: FixedTable) -> None:
         super().select_cursor_node(table)

@@ -177,8 +177,7 @@ class OverviewPage(Page):
     OverviewPage #operations { height: 1fr; min-height: 2; }
     OverviewPage #overview-detail { display: none; }
     OverviewPage #overview-top, OverviewPage #overview-tables { height: auto; }
-    OverviewPage #overview-top { max-height: 90%; }
-    .-low OverviewPage #overview-top { max-height: 100%; }
+    OverviewPage #overview-top { max-height: 100%; }
     .-low OverviewPage #nodes { max-height: 50vh; }
     .-wide OverviewPage #overview-top, .-vast OverviewPage #overview-top {
         layout: horizontal;
@@ -190,7 +189,6 @@ class OverviewPage(Page):
         width: 1fr; max-height: 100%;
     }
     .-told OverviewPage #operations { display: none; }
-    .-told OverviewPage #overview-top { max-height: 100%; }
     .-vast OverviewPage #overview-tables { width: 78; }
     .-vast OverviewPage #overview-detail { display: block; width: 1fr; height: 22; }
     .-vast.-tall OverviewPage #ring { width: 64; max-width: 28%; height: 32; }

@@ -14,9 +14,9 @@ BURSTS = {
     ),
     "selection before a dialog": ("down L enter", ("link", "n2<>*", {"delay_ms": 200})),
     "prompt": ("colon x ctrl+u k i l l space n 3 backspace 2 enter", ("kill", "n2")),
-    "key after the prompt": ("slash n 4 enter K", ("kill", "n4")),
+    "key after the prompt": ("slash n 4 enter down K", ("kill", "n4")),
     "typed confirmation": ("W n 2 backspace 1 enter", ("wipe", "n1")),
-    "partition dialog": ("X 2 down 2 enter", ("partition", "n3,n4,n5", "n1,n2")),
+    "partition dialog": ("X c 2 down 2 enter", ("partition", "n3,n4,n5", "n1,n2")),
     "menu": ("down enter S", ("stop", "n2", {"grace_s": GRACE_S})),
     "key after a dialog": ("X escape down down P", ("pause", "n3")),
 }

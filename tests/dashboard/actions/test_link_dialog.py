@@ -33,7 +33,7 @@ def test_the_form_injects_latency_and_loss_and_rejects_invalid_values() -> None:
 
 def test_both_dialogs_show_the_active_cuts() -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        await dashboard.press("X")
+        await dashboard.press("X", "c")
         assert "active:" not in dashboard.text
         await dashboard.observe(
             node_response("n1", BEGAN_MS + 2900, faults=[cut_fault(("n1", "n3"))])
@@ -51,6 +51,8 @@ def test_the_form_and_the_prompt_accept_the_client() -> None:
         await dashboard.press("L", "up", "ctrl+e", "ctrl+u", *"client<>*", "enter")
         await dashboard.until(lambda: dashboard.cluster.calls)
         await dashboard.press(":", *"link *>client --reset", "enter")
+        await dashboard.until(lambda: "64 of 64 ranges would have no" in dashboard.text)
+        await dashboard.press("y")
         await dashboard.until(lambda: len(dashboard.cluster.calls) == 2)
         assert dashboard.cluster.calls == [
             ("link", "client<>*", {"delay_ms": 200}),

@@ -22,7 +22,7 @@ def test_partition_is_planned_with_keys_or_mouse_and_applied_with_enter() -> Non
             return str(dialog().query_one("#preview", Static).render())
 
         await dashboard.play(
-            ("X enter", ("partition", "n1,n2", "n3,n4,n5"), "(fault f1)"),
+            ("X enter", ("partition", "n3,n4,n5", "n1,n2"), "(fault f1)"),
             ("X c 2 down right down 0 enter", ("partition", "n4,n5", "n1,n2"), "(fault f1)"),
             ("X c tab down right space enter", ("link", "n2>n3", {"drop": True}), "(fault f1)"),
         )
@@ -62,6 +62,6 @@ def test_a_paint_while_the_dialog_is_opening_does_not_crash() -> None:
         dashboard.app.action_partition()
         dashboard.app.page.revision += 1
         await dashboard.settle()
-        assert "kvctl partition n1,n2 n3,n4,n5" in dashboard.text
+        assert "kvctl partition n3,n4,n5 n1,n2" in dashboard.text
 
     run_dashboard(scenario, *busy_cluster(), size=(80, 24))

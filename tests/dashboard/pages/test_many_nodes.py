@@ -67,7 +67,9 @@ def test_ring_labels_all_twelve_nodes_at_every_screen_size() -> None:
 
 def test_twenty_nodes_are_all_listed() -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        await dashboard.until(lambda: "│k n20 " in dashboard.text)
+        await dashboard.until(
+            lambda: "│k n20 " in dashboard.text and "no heartbeats" in dashboard.text
+        )
 
     run_dashboard(scenario, *cluster_observations(THIRTY[:20]))
 
@@ -99,7 +101,7 @@ def test_the_selected_node_stays_visible_when_the_terminal_shrinks() -> None:
 def test_partition_dialog_opens_with_the_selected_node_visible() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("end", "X")
-        await dashboard.until(lambda: bool(re.search(r"n12 +\. +\. +2 ", dashboard.text)))
+        await dashboard.until(lambda: bool(re.search(r"n12 +\. +1 ", dashboard.text)))
 
     run_dashboard(scenario, *cluster_observations(THIRTY[:12]), size=(80, 24))
 

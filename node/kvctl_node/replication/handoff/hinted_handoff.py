@@ -258,7 +258,7 @@ class HintedHandoff:
             queue.runner.on_tick(now)
         if now.monotonic_s >= self._next_report_s:
             self._next_report_s = now.monotonic_s + self._timing.handoff_interval_ms / 1000
-            self._report()
+            self.report()
             self._queues = {
                 target: hint_queue
                 for target, hint_queue in self._queues.items()
@@ -469,7 +469,7 @@ class HintedHandoff:
             if queue.count
         )
 
-    def _report(self) -> None:
+    def report(self) -> None:
         """Log hint activity, aggregated per target and interval rather than per hint."""
         for (target, reason), count in self._unreported_drops.items():
             self._outbox.record("hint_dropped", target=target, count=count, reason=reason)

@@ -245,6 +245,7 @@ class StrayCleanup:
                 dropped += 1
         self._needs_rescan |= dropped < len(self._in_flight)
         if dropped:
+            self._handoff.report()  # Log the deliveries before the cleanup that they caused.
             self._outbox.record("copies_brought_home", count=dropped)
 
     def _is_handed_off(self, stray: _Stray) -> bool:
