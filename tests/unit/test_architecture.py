@@ -37,6 +37,7 @@ PURE_FOR_KVCTL = (
     "kvctl_node.config",
     "kvctl_node.errors",
     "kvctl_node.is_later",
+    "kvctl_node.membership.failure_detector.window_ms",
     "kvctl_node.ring",
     "kvctl_node.topology",
     "kvctl_node.ports",

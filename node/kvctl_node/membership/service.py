@@ -51,6 +51,9 @@ class MembershipService:
 
     _logged_correction_ms = 0
     """The clock correction in the last `clock_corrected` event."""
+    _published_suspicions = -1
+    """The detector's `suspicions_version` when the suspicions were last published."""
+    _ring_members: tuple[str, ...] = ()
 
     def __init__(
         self,
@@ -107,7 +110,6 @@ class MembershipService:
         """A local pause longer than this could be enough to make a probe look overdue."""
         self._health = LocalHealth(self._interval_s)
         self._probes = ProbeOrder(rng)
-        self._ring_members: tuple[str, ...] = ()
         self._next_round_s = self._last_tick_s = self._last_indirect_check_s = 0.0
         self._epochs_seen: dict[int, int] = {}
         """The highest actor epoch seen for each member."""
@@ -115,8 +117,6 @@ class MembershipService:
         """The last seen disk UUID of each member."""
         self._reported: set[tuple[str, str]] = set()
         """The conditions that have already been logged, so that each is logged only once."""
-        self._published_suspicions = -1
-        """The detector's `suspicions_version` when the suspicions were last published."""
         self._publish()
 
     # ------------------------------------------------------------ rounds

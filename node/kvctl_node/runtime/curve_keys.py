@@ -32,7 +32,7 @@ import msgspec
 import zmq
 from zmq.utils import z85
 
-from kvctl_node.config import NAME_PATTERN, NODES_MAX
+from kvctl_node.config import NAME_PATTERN
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ConfigError
 from kvctl_node.storage.disk import durable_file
@@ -54,7 +54,7 @@ class CurveKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return _decode_z85(self.public)
 
 
-@lru_cache(maxsize=4 * NODES_MAX)
+@lru_cache(maxsize=1024)
 def _decode_z85(text: str) -> bytes:
     """Decode a key. The decoder is slow, and a starting node reads each peer's key file twice."""
     return bytes(z85.decode(text.encode("ascii")))
