@@ -73,7 +73,7 @@ _ETCDCTL = (
     Equivalent(["snapshot restore"], "`restore`"),
     Equivalent(
         ["txn"],
-        "on a linearizable key, run `kvctl put` with `--if-revision`, `--if-value` or "
+        "on a linearizable key, run `kvctl put KEY VALUE` with `--if-revision`, `--if-value` or "
         "`--if-absent`",
     ),
     Equivalent(
