@@ -6,8 +6,7 @@ the least busy one. Consecutive reads are batched into one frame where possible,
 overhead dominates the cost of a read.
 
 A slow node (paused, or busy with a flush) accumulates requests until it holds nearly all of them.
-Requests therefore move from a congested replica to the least busy one, which gives 1.3 times the
-gets per second when one of three nodes is paused half of the time. Overwrites do not move: two
+Requests therefore move from a congested replica to the least busy one. Overwrites do not move: two
 overwrites of a key through one node leave one value, but through two nodes they might leave
 siblings.
 

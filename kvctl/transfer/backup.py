@@ -63,7 +63,7 @@ FORMAT_WITH_TYPES = 3
 FORMAT_WITH_EXPIRY = 2
 FORMAT_WITHOUT_EXPIRY = 1
 _COMPRESSION = 4
-"""The gzip level. It is twice as fast as the default of 9, and the output is barely larger."""
+"""The gzip level. It is faster than the default of 9, and the output is barely larger."""
 _DIGEST_BYTES = 12
 """The size of the key digests that track which keys a backup contains.
 

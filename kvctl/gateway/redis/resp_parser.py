@@ -11,8 +11,8 @@ Programs usually send many complete commands together, so the fast path splits t
 endings. If every piece has the length declared on the preceding line, no argument contains a line
 ending and the split is valid. All other input is parsed one argument at a time, which is slower.
 
-hiredis is three times as fast, which would save 1 µs of the 40 µs per request, but it enforces no
-limits and cannot parse inline commands. The redis-py parser is tied to its own sockets.
+hiredis is faster, but parsing is a small part of a request, and it enforces no limits and cannot
+parse inline commands. The redis-py parser is tied to its own sockets.
 
 Source: redis.io, Redis serialization protocol specification.
 """

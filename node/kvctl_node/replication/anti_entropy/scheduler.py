@@ -51,7 +51,7 @@ POLL_INTERVAL_S = 0.5
 """How often the scheduler checks for exchanges to start when nothing else is due."""
 SLICE_KEYS = 128
 SLICE_INTERVAL_S = 0.005
-"""A slice of the tree build takes about 1 ms, which leaves 4 ms for the event loop."""
+"""The interval between slices of the tree build, which leaves time for requests."""
 RECONNECT_DELAY_S = 5.0
 """The delay before an exchange with a peer that has returned, so that hints arrive first."""
 RETRY_DELAY_S = 1.0
