@@ -176,7 +176,8 @@ class MembershipService:
     def _check_peer_records(self) -> None:
         """Log any ring mismatch in the peers' records, and update `is_cluster_clean`."""
         ring = self._ring
-        is_clean = not (self._has_foreign_data() or ring.moving)
+        # A node that is running late keeps silent peers reachable, so their reports may be old.
+        is_clean = not (self._has_foreign_data() or ring.moving or self._health.multiplier > 1)
         for peer in self.liveness.peers:
             member = self.gossip.get_member(peer)
             is_same_epoch = member.get_int(StateKey.RING_EPOCH) == ring.map.epoch

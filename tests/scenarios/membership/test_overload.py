@@ -145,3 +145,14 @@ def test_lateness_withdraws_no_suspicion_and_wears_off() -> None:
     assert list(observer.detector.suspicions()) == ["n1"]
     observer.run(MULTIPLIER_MAX - 1, observer.peers[2:])
     assert list(observer.detector.suspicions()) == ["n1", "n2"]
+
+
+def test_late_node_does_not_trust_reports_that_no_hints_are_left() -> None:
+    observer = Observer(21)
+    for record in observer.records.values():
+        record.set(StateKey.RING_EPOCH, observer.node.ring_epoch)
+        record.set(StateKey.KEEPS_HINTS, 0)
+    observer.run(2, observer.peers)
+    assert observer.service.is_cluster_clean
+    observer.run(2, observer.peers, late_s=0.5)
+    assert not observer.service.is_cluster_clean
