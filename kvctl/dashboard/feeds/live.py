@@ -35,7 +35,7 @@ from kvctl.analysis.cluster_view.observation import (
 )
 from kvctl.client.sockets import NodeSockets, Socket
 from kvctl.dashboard.feeds.base import Clock, FeedError, FeedKind, Sink
-from kvctl.dashboard.feeds.polling_rate import POLL_GAP_MIN_MS, STATE_EVENTS, PollSchedule
+from kvctl.dashboard.feeds.polling_rate import STATE_EVENTS, PollSchedule
 from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl.processes.logs import NodeLogTails
 from kvctl_node.config import ClusterConfig, NodeSpec
@@ -140,6 +140,7 @@ class LiveFeed:
         sockets = NodeSockets(self._directory.keys, is_exempt=True)
         connections = [_connect(sockets, node) for node in config.nodes]
         subscriptions = [_subscribe(sockets, node) for node in remote]
+        self._schedule = PollSchedule(self._clock(), len(config.nodes))
         self._wake = {spec.name: asyncio.Event() for spec in config.nodes}
         if config.cluster_id != self._cluster_id:
             self._cluster_id, self._last_operation = config.cluster_id, {}
@@ -274,7 +275,8 @@ class LiveFeed:
                 self._schedule.on_response(response, now_ms)
                 sink.observe(response)
             is_first = False
-            await _wait_for_next_poll(wake, self._schedule.next_poll_delay_s(self._clock()))
+            delay_s = self._schedule.next_poll_delay_s(self._clock())
+            await _wait_for_next_poll(wake, delay_s, self._schedule.gap_min_s)
 
     async def _poll(
         self, socket: zmq.asyncio.Socket, first_id: int, node: str, *, describe: bool
@@ -295,7 +297,7 @@ class LiveFeed:
         ]
         replies: dict[int, ClientReply] = {}
         try:
-            async with asyncio.timeout(DEADLINE_S):
+            async with asyncio.timeout(DEADLINE_S * self._schedule.slowdown):
                 # The send blocks while there is no connection, so requests do not pile up for a
                 # node that is down.
                 await socket.send(encode_frame(requests))
@@ -403,17 +405,17 @@ def _admin_response(
         return None
 
 
-async def _wait_for_next_poll(wake: asyncio.Event, seconds: float) -> None:
+async def _wait_for_next_poll(wake: asyncio.Event, seconds: float, gap_s: float) -> None:
     """Sleep until the next poll is due, which is normally after `seconds`.
 
-    If `wake` is set during the sleep, return after a further `POLL_GAP_MIN_MS` instead.
+    If `wake` is set during the sleep, return after a further `gap_s` instead.
     """
     loop = asyncio.get_running_loop()
     due = loop.call_later(seconds, wake.set)
     try:
         await wake.wait()
         if loop.time() < due.when() - _TICK_S:
-            await asyncio.sleep(POLL_GAP_MIN_MS / 1000)
+            await asyncio.sleep(gap_s)
     finally:
         due.cancel()
     wake.clear()

@@ -1,10 +1,13 @@
 """The live feed's polling rate: every second when the cluster is busy, every two when idle.
 
 Only heartbeats change in an idle cluster, so polling less often saves CPU time. The first event
-after an idle period triggers an immediate poll.
+after an idle period triggers an immediate poll. A large cluster is polled less often, because each
+response describes every node.
 """
 
 from __future__ import annotations
+
+import math
 
 from kvctl.analysis.cluster_view.observation import NodeResponse
 from kvctl.analysis.event_format import is_clean_background_exchange
@@ -16,6 +19,8 @@ IDLE_AFTER_MS = 10_000
 """How long a cluster must be inactive to count as idle."""
 POLL_GAP_MIN_MS = 250
 """The minimum time between two polls of the same node."""
+FULL_RATE_NODES_MAX = 50
+"""Beyond this size, the intervals grow with the square of the number of nodes."""
 STATE_EVENTS = frozenset(
     (
         *("node_started", "quorum_changed", "peer_reachable", "peer_unreachable"),
@@ -43,8 +48,12 @@ class PollSchedule:
     Idle time is measured from the last activity, using the observer's wall clock.
     """
 
-    def __init__(self, now_ms: int) -> None:
+    def __init__(self, now_ms: int, nodes: int = 1) -> None:
         self._last_activity_ms = now_ms
+        self.slowdown = math.ceil((nodes / FULL_RATE_NODES_MAX) ** 2)
+        """The factor by which the intervals and the response deadline are extended."""
+        self.gap_min_s = max(POLL_GAP_MIN_MS, (self.slowdown - 1) * BUSY_INTERVAL_MS) / 1000
+        """The delay of a poll that an event triggers. One failure causes events on every node."""
 
     def on_response(self, response: NodeResponse, now_ms: int) -> None:
         """Record activity if the node has requests, repairs, faults or hints."""
@@ -76,6 +85,7 @@ class PollSchedule:
         when idle), so that a single repaint shows all of their responses.
         """
         interval_ms = IDLE_INTERVAL_MS if self.is_idle(now_ms) else BUSY_INTERVAL_MS
+        interval_ms *= self.slowdown
         wait_ms = interval_ms - now_ms % interval_ms
         return (wait_ms if wait_ms >= POLL_GAP_MIN_MS else wait_ms + interval_ms) / 1000
 

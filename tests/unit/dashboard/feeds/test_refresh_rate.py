@@ -81,3 +81,8 @@ def test_response_showing_activity_ends_the_idle_state(
     response = {"at_ms": BEGAN_MS, "node": "n1", "rtt_ms": 1.0, "snapshot": {}, **said}
     schedule.on_response(msgspec.convert(response, NodeResponse), QUIET_MS)
     assert schedule.is_idle(QUIET_MS) is is_quiet
+
+
+@pytest.mark.parametrize(("nodes", "interval_s"), [(5, 1), (50, 1), (100, 4)])
+def test_large_cluster_is_polled_less_often(nodes: int, interval_s: int) -> None:
+    assert PollSchedule(0, nodes).next_poll_delay_s(0) == interval_s
