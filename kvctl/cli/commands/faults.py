@@ -26,7 +26,7 @@ from kvctl.engine.link_selectors import LinkSelector, partition_links
 from kvctl.engine.node_selectors import expand_selectors, nodes_by_dc
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
-from kvctl.text.node_names import split_list
+from kvctl.text.node_names import split_list, summarize_list
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link
@@ -78,7 +78,9 @@ def partition(
     selector = LinkSelector.parse("partition", groups)
     _show_injected(run, run.engine.inject_fault(selector, FaultOptions(drop=True, for_s=for_)))
     if bridges:
-        run.out.note(f"{', '.join(bridges)} can still reach all groups (not listed in any group)")
+        run.out.note(
+            f"{summarize_list(bridges)} can still reach all groups (not listed in any group)"
+        )
 
 
 @command("isolate", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
@@ -259,7 +261,7 @@ def _show_injected(run: Invocation, injected: Injected) -> None:
     run.out.action_result(document, Table.from_items([fault], columns))
     if injected.later:
         run.out.note(
-            f"no response from {', '.join(injected.later)}; "
+            f"no response from {summarize_list(injected.later)}; "
             "the fault will apply when the node starts or resumes"
         )
 
@@ -303,7 +305,7 @@ def heal(
         run.out.note_if_table("no active faults to heal")
     if healed.later:
         run.out.warn(
-            f"no response from {', '.join(healed.later)}; "
+            f"no response from {summarize_list(healed.later)}; "
             "the heal will take effect when the node resumes",
             hint="run `kvctl status` to check the state of each node",
         )
