@@ -53,7 +53,9 @@ QUICK_FOLDERS = tuple(TESTS / name for name in ("contracts", "scenarios", "unit"
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--long", action="store_true", help="also run long searches, real Cassandra and browsers"
+        "--long",
+        action="store_true",
+        help="also run long searches, old releases, Cassandra and browsers",
     )
 
 

@@ -1,10 +1,11 @@
 """Create a test store with a released version of kvctl.
 
-Usage: `KVCTL=.../kvctl python make_store.py FILE.tar.xz`
+Usage: `KVCTL=.../kvctl python make_store.py VERSION.tar.xz`
 
-Run this script once per data format, with a release that writes that format. The store is a kvctl
+Run this script once per release, and add the release to `stores.py`. The store is a kvctl
 home directory with one four-node cluster. All nodes are killed during a network partition, leaving
-pending hints for the other side and one slow link. `expected.json` lists the acknowledged data.
+pending hints for the other side and one slow link. `expected.json` lists the plain values.
+Since 0.5.0, a store also has a key of every other type, and a backup from before the partition.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ import tarfile
 import tempfile
 from pathlib import Path
 
+EXPIRES_MS = 4_102_444_800_000
 CONFIG = """partitions = 64
 [quorum]
 n = 3
@@ -32,7 +34,12 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         home = Path(folder, "home")
         home.mkdir()
-        expected = _populate(home)
+        try:
+            expected = _populate(home)
+        except BaseException:
+            environment = {**os.environ, "KVCTL_HOME": str(home)}
+            subprocess.run([os.environ["KVCTL"], "down", "--purge"], env=environment, check=False)
+            raise
         (home / "expected.json").write_text(json.dumps(expected, sort_keys=True))
         with tarfile.open(sys.argv[1], "w:xz", preset=9) as archive:
             archive.add(home, "home", filter=_without_owner)
@@ -49,7 +56,7 @@ def _populate(home: Path) -> dict[str, list[str]]:
 
     config = home / "shop.toml"
     config.write_text(CONFIG)
-    kvctl("up", "-c", "shop", "--config", str(config))
+    kvctl("up", "-c", "shop", "--config", str(config), "--linearizable", "lock:")
     expected = {f"product:{number:02}": [f"article {number} " * 8] for number in range(90)}
     lines = [json.dumps({"key": key, "value": values[0]}) for key, values in expected.items()]
     kvctl("load", text="\n".join(lines))
@@ -61,7 +68,14 @@ def _populate(home: Path) -> dict[str, list[str]]:
     for value in ("apple", "pear"):
         kvctl("put", "cart", value, "--blind")
     expected["cart"] = ["apple", "pear"]
+    kvctl("load", text=json.dumps({"key": "session", "value": "ann", "expires_ms": EXPIRES_MS}))
+    kvctl("put", "lock:a", "ann", "--if-absent")
+    kvctl("put", "lock:a", "ben", "--if-value", "ann")
+    kvctl("incr", "visits", "--by", "10")
+    kvctl("set", "add", "tags", "red", "green", "blue")
+    kvctl("set", "rm", "tags", "green")
     kvctl("wait", "converged")
+    kvctl("backup", str(home / "backup"))
     kvctl("config", "set", "r=1")
     kvctl("link", "n1>n2", "--delay", "2ms")
     kvctl("partition", "n1,n2", "n3,n4")
@@ -72,6 +86,7 @@ def _populate(home: Path) -> dict[str, list[str]]:
         for number in range(4):
             kvctl("put", f"{node}:{number}", node, "--via", node)
             expected[f"{node}:{number}"] = [node]
+        kvctl("incr", "visits", "--via", node)
         kvctl("put", "both", node, "--via", node)
         kvctl("put", "product:00", f"sold out at {node}", "--via", node)
     expected["both"] = ["n1", "n3"]

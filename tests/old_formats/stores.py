@@ -6,18 +6,26 @@ import json
 import tarfile
 from pathlib import Path
 
+RELEASE_FORMATS = {"0.1.0": 4, "0.2.0": 5, "0.3.0": 6, "0.4.0": 7, "0.5.0": 8, "0.6.0": 8}
+
 
 def unpack(data_format: int, folder: Path) -> Path:
-    """Extract the store for `data_format` and return its home directory.
+    """Extract the store of the first release that wrote `data_format`."""
+    releases = [release for release, written in RELEASE_FORMATS.items() if written == data_format]
+    return unpack_release(releases[0], folder)
+
+
+def unpack_release(release: str, folder: Path) -> Path:
+    """Extract the store that `release` wrote, and return its home directory.
 
     All nodes of the store were killed during a network partition.
     """
-    with tarfile.open(Path(__file__).with_name(f"format-{data_format}.tar.xz")) as archive:
+    with tarfile.open(Path(__file__).with_name(f"{release}.tar.xz")) as archive:
         archive.extractall(folder, filter="data")
     return folder / "home"
 
 
 def expected_values(home: Path) -> dict[str, list[str]]:
-    """Return the acknowledged values by key (empty for a deleted key)."""
+    """Return the acknowledged plain values by key (empty for a deleted key)."""
     values: dict[str, list[str]] = json.loads((home / "expected.json").read_text())
     return values

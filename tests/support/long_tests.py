@@ -43,7 +43,7 @@ class LeaveOutLongTests:
     def pytest_terminal_summary(self, terminalreporter) -> None:
         if not self.counts:
             return
-        terminalreporter.section("left out: long searches, real Cassandra and browsers")
+        terminalreporter.section("left out: long searches, old releases, Cassandra and browsers")
         for path, count in sorted(self.counts.items()):
             terminalreporter.line(f"{count:5} {path}")
         terminalreporter.line("Pass --long to run these tests too.")
