@@ -122,7 +122,9 @@ class NodeParts:
         self.acceptor = KeyAcceptor(ring, replica, outbox, clock)
         self.tombstone_gc = TombstoneGC(config, ring, replica, liveness, outbox, rng, clock)
         self.clock_gc = ClockGC(config, ring, replica, self.membership, outbox)
-        self.stale_disk_scrub = StaleDiskScrub(config, ring, replica, handoff, outbox)
+        self.stale_disk_scrub = StaleDiskScrub(
+            config, ring, replica, handoff, outbox, self.membership.clock_gc
+        )
         self.anti_entropy = AntiEntropyScheduler(
             config,
             ring,

@@ -187,6 +187,10 @@ class ScrubQuery(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=95)
     copies: tuple[tuple[bytes, bytes], ...]
     consented_through_ms: int = 0
     """The disk's consent mark (see `kvctl_node.replication.replica.reap_watermark`)."""
+    obsolete_through_ms: int = 0
+    """The disk's watermark of obsolete clock entries."""
+    predates_clock_gc: bool = True
+    """Whether a release before 0.6.0 may have pruned clocks since the disk was last in use."""
 
 
 class ScrubReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=96):
@@ -256,6 +260,8 @@ class PruneQuery(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=97)
     """Whether this is the second query, after which the entries may be pruned."""
     entries_max: int = 0
     """The length to which the sender prunes clocks."""
+    through_ms: int = 0
+    """For the second query, the new watermark of obsolete entries, or 0 before release 0.7.0."""
 
 
 class PruneReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=98):
@@ -264,6 +270,8 @@ class PruneReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=98)
     id: int
     needed: tuple[tuple[str, ...], ...]
     """For each key, the actors whose entries must stay. Empty if the whole query is rejected."""
+    obsolete_through_ms: int = 0
+    """The receiver's watermark of obsolete entries, which the second query must exceed."""
 
 
 ExpiringRepairMessage = (

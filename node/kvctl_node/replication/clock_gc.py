@@ -42,6 +42,7 @@ from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.reap_watermark import (
     advance_obsolete_watermark,
     newest_stamp_ms,
+    obsolete_through_ms,
 )
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -73,6 +74,8 @@ class ClockGC:
         self._membership = membership
         self._outbox = outbox
         self._runner = TaskRunner(outbox, config.timing.replica_timeout_ms)
+        self._highest_watermark_ms = 0
+        """The highest watermark of obsolete entries that a member has reported."""
         self._hints_expire_s = 0.0
         """When the last message with a record that this node has handed off expires."""
 
@@ -139,12 +142,19 @@ class ClockGC:
         """Return the entries that every member confirms, and queue the keys that have others."""
         replies: list[PruneReply] = []
         if batch and self._can_query():
+            through_ms = self._next_watermark_ms(batch, self._runner.now) if is_final else 0
             query = PruneQuery(
-                self._outbox.next_id(), tuple(batch), is_final, self._limits.clock_entries
+                self._outbox.next_id(),
+                tuple(batch),
+                is_final,
+                self._limits.clock_entries,
+                through_ms,
             )
             queries = dict.fromkeys(self._ring.peers(), query)
             responses = yield from self._runner.request(queries, PruneReply)
             replies = [self._reply_to(query, self._runner.now), *responses.values()]
+        for reply in replies:
+            self._highest_watermark_ms = max(self._highest_watermark_ms, reply.obsolete_through_ms)
         complete = [reply for reply in replies if len(reply.needed) == len(batch)]
         has_all = self._ring.map.epoch == epoch and len(complete) > len(self._ring.peers())
         confirmed: Batch = []
@@ -155,6 +165,13 @@ class ClockGC:
             if has_all and (rest := decode_context(entries).without(needed)).vector:
                 confirmed.append((key, encode_context(rest)))
         return confirmed
+
+    def _next_watermark_ms(self, batch: Iterable[tuple[bytes, bytes]], now: Instant) -> int:
+        """Return the watermark for a second query, which exceeds that of every earlier disk."""
+        stamps_ms = [newest_stamp_ms(decode_context(entries)) for _, entries in batch]
+        # A disk image with a covered version can hold any write from before the first query.
+        queried_ms = now.wall_ms - int(self._pause_s() * 1000) + self._timing.clock_skew_ms
+        return max(queried_ms, self._highest_watermark_ms + 1, *stamps_ms)
 
     def _prune_if_oversized(self, key: bytes) -> None:
         """Prune and replicate a clock that is far too long, if this node is its first primary."""
@@ -188,13 +205,11 @@ class ClockGC:
             return PruneReply(query.id, ())
         clocks = [(key, decode_context(entries)) for key, entries in query.clocks]
         if query.is_final:
-            newest_ms = max((newest_stamp_ms(entries) for _, entries in clocks), default=0)
-            # A disk image with a covered version can hold any write from before the first query.
-            queried_ms = now.wall_ms - int(self._pause_s() * 1000) + self._timing.clock_skew_ms
-            advance_obsolete_watermark(storage, max(newest_ms, queried_ms), query.entries_max)
+            through_ms = query.through_ms or self._next_watermark_ms(query.clocks, now)
+            advance_obsolete_watermark(storage, through_ms, query.entries_max)
             storage.sync()
         needed = [tuple(sorted(self._needed_actors(key, entries))) for key, entries in clocks]
-        return PruneReply(query.id, tuple(needed))
+        return PruneReply(query.id, tuple(needed), obsolete_through_ms(storage))
 
     def _needed_actors(self, key: bytes, entries: CausalContext) -> set[str]:
         """Return the actors in `entries` whose versions this node holds or might still accept."""

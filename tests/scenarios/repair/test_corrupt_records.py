@@ -5,6 +5,7 @@ from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutReport
 from kvctl_node.protocol.repair_messages import MerkleQuery, ScrubQuery, ScrubReply
+from kvctl_node.replication.replica.reap_watermark import advance_reap_watermark
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import (
     corrupt_keys,
@@ -64,6 +65,7 @@ def test_only_a_replica_that_can_read_the_key_reports_it_as_reaped():
     older_than_any_watermark = encode_context(EMPTY_CONTEXT.with_dot("n9#1", 1, 0))
     answers = watch(cluster, ScrubReply)
     for name in (corrupt, empty, outsider):
+        advance_reap_watermark(cluster.hosts[name].storage, 1)
         inject(cluster, stale, name, ScrubQuery(1, ((b"plain", older_than_any_watermark),)))
     assert {name: answer.forgotten for name, _, answer in answers} == {
         corrupt: (False,),

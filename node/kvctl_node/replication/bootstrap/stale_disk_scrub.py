@@ -23,10 +23,10 @@ brings back part of the reaped history.
 For a linearizable key, a higher ballot at the witness proves nothing either. Its proposal may never
 be chosen, so the merge cannot be relied on, and the watermark alone decides.
 
-A record is also obsolete if the witness's vector clock for the key is at its size limit, differs
-from the record's, and lacks none of the record's writes since the last clock GC. The entries that
-supersede the record's versions may then be pruned before the rebuild merges it, or may be gone
-already. The rebuild restores the versions that are still live.
+If the disk has missed a round of clock GC, a record is also obsolete if the witness's vector clock
+for the key is at its size limit, differs from the record's, and lacks none of the record's writes
+since that round. The entries that supersede the record's versions may then be pruned before the
+rebuild merges it, or may be gone already. The rebuild restores the versions that are still live.
 
 Every reap involves all primaries, so any of them can be a witness. A node that became a primary
 later, with a new disk or as a replacement, adopted the watermark of the replicas that it streamed
@@ -68,6 +68,7 @@ from kvctl_node.causality.dvvset import decode_context, decode_object, encode_co
 from kvctl_node.causality.register import ACTOR, is_proposal
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
+from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.ports import Instant, Position, StoredEntry
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import ScrubQuery, ScrubReply
@@ -79,6 +80,7 @@ from kvctl_node.replication.replica.reap_watermark import (
     consented_through_ms,
     distrust_timestamps,
     newest_stamp_ms,
+    obsolete_through_ms,
     oldest_stamp_ms,
     pruned_through_ms,
     reaped_through_ms,
@@ -121,7 +123,9 @@ class StaleDiskScrub:
         replica: Replica,
         handoff: HintedHandoff,
         outbox: Outbox,
+        clock_gc: FeatureGate,
     ) -> None:
+        self._predates_clock_gc = not clock_gc.is_open  # Read before any peer can open the gate.
         self._config = config
         self._ring = ring
         self._replica = replica
@@ -266,6 +270,8 @@ class StaleDiskScrub:
                 message_id,
                 tuple((candidate.key, encode_context(candidate.context)) for candidate in batch),
                 consented_through_ms(self._storage),
+                obsolete_through_ms(self._storage),
+                self._predates_clock_gc,
             )
             for node, batch in by_witness.items()
         }
@@ -329,11 +335,10 @@ class StaleDiskScrub:
     def on_query(self, sender: str, message: ScrubQuery, now: Instant) -> None:
         """Report which records on the sender's stale disk have been reaped or pruned here."""
         reaped_ms = reaped_through_ms(self._storage)
-        missed_ms = reaped_ms if reaped_ms > message.consented_through_ms else 0
         is_witness = self._authority.may_witness
         try:
             obsolete = [
-                self._is_obsolete(key, decode_context(context), missed_ms)
+                self._is_obsolete(key, decode_context(context), message)
                 for key, context in (message.copies if is_witness else ())
             ]
         except CorruptRecordError:
@@ -349,7 +354,7 @@ class StaleDiskScrub:
         )
         self._outbox.send(sender, response)
 
-    def _is_obsolete(self, key: bytes, context: CausalContext, reaped_ms: int) -> bool:
+    def _is_obsolete(self, key: bytes, context: CausalContext, query: ScrubQuery) -> bool:
         """Return whether the record is obsolete. Raise `CorruptRecordError` during a salvage."""
         partition, last_write_ms = self._ring.map.partition_of(key), newest_stamp_ms(context)
         if not self._ring.owns(partition):
@@ -360,20 +365,25 @@ class StaleDiskScrub:
             if self._is_salvaging:
                 raise
             return False
+        reaped_ms = reaped_through_ms(self._storage)
+        may_be_reaped = query.consented_through_ms < reaped_ms and last_write_ms <= reaped_ms
         if record is None:
-            return last_write_ms <= reaped_ms
+            return may_be_reaped
         local = decode_object(record.content)
         if is_proposal(local):
             is_older = context.highest_counter(ACTOR) < local.siblings[0].counter
-            return is_older and last_write_ms <= reaped_ms
-        if self._replica.may_have_pruned(local.context, context):
+            return is_older and may_be_reaped
+        has_missed_clock_gc = query.obsolete_through_ms < obsolete_through_ms(self._storage)
+        if has_missed_clock_gc and self._replica.may_have_pruned(local.context, context):
             return True
         if local.context.includes(context):
             return False
         if any(context.covers(*sibling.dot) for sibling in local.siblings):
             return False
         is_full = len(local.context.vector) >= self._config.limits.clock_entries
-        return last_write_ms <= max(reaped_ms, oldest_stamp_ms(local.context) if is_full else 0)
+        return may_be_reaped or (
+            query.predates_clock_gc and is_full and last_write_ms <= oldest_stamp_ms(local.context)
+        )
 
     def check_invariants(self) -> None:
         """Assert that this node is not waiting for a response from itself."""

@@ -7,12 +7,14 @@ A record that only the discarded history superseded would reappear as a new vers
 scrub (`bootstrap.stale_disk_scrub`) uses these watermarks to remove such records from a restored
 disk.
 
-**A disk that has missed no reap.** The reap watermark is also a Lamport clock. Each member raises
+**Disks that missed no round.** The reap watermark is also a Lamport clock. Each member raises
 its *consent mark* whenever it confirms a tombstone, and reports the new value. The second query
 carries a value above all responses to the first, which the members adopt, and which becomes the
 watermark. An image from before the first query thus has a mark below the watermark, and an image
-from after the second does not. An intact disk that is wrongly taken for stale therefore loses no
-record to the reap watermark, whatever the clocks did and whatever its witness has missed.
+from after the second does not. Clock GC chooses its watermark in the same way, and since every
+member stores that one, it needs no separate mark. Once all members have run a round under these
+rules, an intact disk that is wrongly taken for stale loses no record, whatever the clocks did and
+whatever its witness has missed.
 
 **Untrusted timestamps.** In all other cases, the scrub assumes that later writes have later
 timestamps. Setting the cluster clock back breaks this, so a new write would look like a deleted
