@@ -107,7 +107,9 @@ class _Redis(GatewayKind[GatewaySettings]):
         self, directory: ClusterDirectory, settings: GatewaySettings
     ) -> GatewaySettings:
         path = directory.path.absolute() / PASSWORD_FILE
-        if settings.scripts and not settings.password_file:
+        saved = Path(settings.password_file)
+        has_moved = saved.name == PASSWORD_FILE and path.exists() and not os.path.lexists(saved)
+        if has_moved or (settings.scripts and not settings.password_file):
             settings = msgspec.structs.replace(settings, password_file=str(path))
         if settings.password_file == str(path) and not path.exists():
             write_private_file(path, f"{os.urandom(24).hex()}\n".encode())
