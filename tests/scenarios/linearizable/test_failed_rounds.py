@@ -1,11 +1,15 @@
 """Tests of what a proposer does when a round is refused, outbid or finds competing proposals."""
 
 import pytest
+from msgspec.structs import asdict
 
+from kvctl_node.causality.dvvset import decode_context
+from kvctl_node.causality.register import revision_of
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import PutDone
+from kvctl_node.protocol.client_messages import ClientUpdate, PutDone, PutKind
 from kvctl_node.protocol.register_messages import KeyAccept, KeyPrepare, KeyPromise
-from tests.scenarios.linearizable.helpers import PaxosCluster
+from tests.scenarios.frames import send_batch
+from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.responses import failure_kind
 
 
@@ -124,3 +128,52 @@ def test_no_round_outlasts_the_deadline_of_its_request(cluster):
     put = cluster.put_request("k", "v", timeout_s=0.5)
     cluster.send("n1", put)
     assert max(frame.messages[0].deadline_ms for _, frame in cluster.held) <= put.deadline_ms
+
+
+def test_proposal_is_not_sent_after_the_deadline_of_its_promises(cluster):
+    cluster.hold(kind=KeyPromise)
+    put = cluster.begin("n1", "v")
+    cluster.pause("n1")
+    cluster.deliver(KeyPromise)
+    cluster.run_for(2.1)
+    cluster.resume("n1")
+    assert failure_kind(cluster.await_reply(put.id)) == FailureKind.UNAVAILABLE
+    assert not any(cluster.primary_records("k").values())
+
+
+def test_round_is_repeated_if_the_coordinator_may_have_lost_its_own_vote(cluster):
+    cluster.hold(kind=KeyAccept)
+    put = cluster.begin("n1", "v")
+    cluster.node("n1").identity.raise_actor_epoch(cluster.hosts["n1"].storage)
+    cluster.hold(kind=KeyPrepare)
+    cluster.deliver(KeyAccept)
+    assert put.id not in cluster.replies
+    cluster.deliver(KeyPrepare)
+    assert isinstance(cluster.replies[put.id], PutDone)
+
+
+def test_write_that_a_ring_change_interrupts_before_its_proposal_is_applied():
+    cluster = PaxosCluster(timing=PATIENT)
+    cluster.hold(kind=KeyPromise)
+    put = cluster.begin("n1", "v")
+    cluster.stop_holding()
+    cluster.change_members("n1", add=[cluster.add_host("n4")])
+    assert isinstance(cluster.await_reply(put.id), PutDone)
+
+
+def test_retry_of_an_increment_returns_its_total_only_until_it_expires(cluster):
+    cluster.run_for(2)
+    request = cluster.put_request("k", "", kind=PutKind.UPDATE, expires_ms=cluster.wall_ms + 500)
+    increment = ClientUpdate(**asdict(request), by=3)
+    assert (
+        send_batch(cluster, increment)[0].result == cluster.resend("n1", increment).result == b"3"
+    )
+    cluster.run_for(0.5)
+    assert failure_kind(cluster.resend("n1", increment)) == FailureKind.INDETERMINATE
+
+
+def test_response_to_a_write_has_a_context_only_if_the_key_exists(cluster):
+    put, delete = cluster.write("n1", "v"), cluster.write("n1", None)
+    revisions = [revision_of(decode_context(reply.context)) for reply in (put, delete)]
+    assert (revisions, put.siblings, put.result) == ([put.revision, 0], 1, b"")
+    assert cluster.get("n1", "k").content == b""

@@ -16,6 +16,7 @@ from kvctl_node.causality.backup_restore import (
     COUNT_MAX,
     BackupObject,
     encode_backup_object,
+    has_data_types,
     restore_object,
 )
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
@@ -188,3 +189,13 @@ def test_backup_at_every_limit_is_restored_in_canonical_form(monkeypatch) -> Non
     )
     restored = restore_backup(backup)
     assert [(s.value, s.basis) for s in restored.siblings] == [(v, 0) for v in reversed(values)]
+
+
+def test_types_and_expiry_are_restored() -> None:
+    backup = BackupObject({"n1": 1}, (("n1", 1, b"-3"),), (5,), (ValueType.COUNTER,))
+    encoded = encode_backup_object(backup)
+    restored = restore_object(
+        encoded, EMPTY_CONTEXT, request=(7, 1), stamp_ms=9, limits=LIMITS, allow_expiry=True
+    )
+    assert [(s.value, s.type, s.expires_ms) for s in restored.siblings] == [(b"-3", 1, 5)]
+    assert [has_data_types(content) for content in (encoded, None, b"?")] == [True, False, False]

@@ -129,3 +129,33 @@ def test_progress_is_not_reported_for_a_topology_that_is_not_active_yet(voter):
     voter.receive(MapNews(voter.next.document))
     after = voter.consensus.status()
     assert (before.whole, before.drained, after.whole, after.drained) == (True, True, False, False)
+
+
+def test_promise_for_an_earlier_ballot_does_not_count(voter):
+    ballot = voter.propose()
+    voter.consensus.on_tick(voter.now, voter.reachable)
+    assert not voter.sent(), "a round gets time to finish"
+    assert voter.tick().ballot > ballot
+    assert [voter.promise_from(name, ballot) for name in "bc"] == [None, None]
+
+
+@pytest.mark.parametrize("is_listed", [False, True])
+def test_disk_without_a_vote_keeps_asking_for_the_topology(voter, is_listed):
+    voter.accept(LOW)
+    if is_listed:
+        voter.consensus.topology_log.mark_stale()
+        for name in "bcde":  # These answer no query.
+            uuid = voter.current.by_name[name].uuid
+            voter.receive(MapStatus(uuid, 1, voter.current.hash, False, False, True, True), name)
+    else:
+        voter.parts.replica.identity.storage_uuid = "a new disk"
+    assert voter.tick().asks and voter.consensus.is_voting == is_listed
+
+
+def test_missed_topology_spreads_without_other_traffic(voter):
+    status = voter.consensus.status()
+    voter.reachable &= {"b"}
+    voter.consensus.on_link("b")
+    assert dict(voter.sent())["b"] == voter.tick() == status
+    voter.consensus.force(voter.next, voter.now)
+    assert voter.receive(status) == MapNews(voter.next.document)

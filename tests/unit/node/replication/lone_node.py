@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from itertools import count
 
 from msgspec.structs import replace
 
@@ -14,9 +15,14 @@ from kvctl_node.ports import Instant
 from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.peer_frames import decode_peer_frame
 from kvctl_node.protocol.peer_messages import PeerFrame
+from kvctl_node.ring.partitioner import partition_of
 
 NOW_MS = WALL_START_MS
 NAMES = "abcdef"
+KEY_IN_RANGE = [
+    next(key for key in (b"k%d" % n for n in count()) if partition_of(key, 8) == index)
+    for index in range(8)
+]
 
 
 def clock(**entries):

@@ -33,9 +33,10 @@ def ask(node, message):
         lambda node: node.corrupt(),
         lambda node: node.place("bcd"),
         lambda node: node.parts.authority.update_rebuilding(range(8)),
+        lambda node: node.parts.authority.mark_unverified(b"k"),
         lambda node: setattr(node.storage, "full", True),
     ],
-    ids=["late", "corrupt", "not a replica", "rebuilding", "full"],
+    ids=["late", "corrupt", "not a replica", "rebuilding", "unverified", "full"],
 )
 def test_acceptor_that_cannot_vote_refuses(node, obstruct):
     obstruct(node)
@@ -79,3 +80,13 @@ def test_raised_floor_survives_a_restart():
     assert Promises(storage).promised(b"k") == 0
     Promises(storage).raise_floor(5)
     assert Promises(storage).promised(b"k") >= 5
+
+
+def test_accepted_proposals_update_the_merkle_tree(node):
+    merkle = node.parts.replica.merkle
+    while merkle.is_building:
+        merkle.build_slice(node.storage, 10)
+    for ballot in (1, 2):
+        ask(node, accept(ballot))
+        merkle.check_invariants(node.storage)
+    assert merkle.count_keys(range(8)) == 1

@@ -9,8 +9,12 @@ from kvctl_node.causality.dvvset import decode_object, encode_context
 from kvctl_node.config import LimitsConfig
 from kvctl_node.protocol.repair_messages import PruneQuery, PruneReply
 from kvctl_node.replication import clock_gc
-from kvctl_node.replication.replica.reap_watermark import obsolete_through_ms, pruned_length
-from tests.unit.node.replication.lone_node import NOW_MS, LoneNode, clock, content
+from kvctl_node.replication.replica.reap_watermark import (
+    advance_obsolete_watermark,
+    obsolete_through_ms,
+    pruned_length,
+)
+from tests.unit.node.replication.lone_node import KEY_IN_RANGE, NOW_MS, LoneNode, clock, content
 
 PAUSE_S = 5
 LONG = clock(p=1, q=2, z=3)
@@ -147,3 +151,33 @@ def test_only_the_first_replica_prunes_an_oversized_clock_without_a_write(owners
     assert len(decode_object(node.record().content).context.vector) == length
     puts = [(peer, put.base, put.deadline_ms - at.wall_ms) for at, peer, put in log[10:]]
     assert puts == [(peer, base.digest, 2000) for peer in "bc" if length == 2]
+
+
+@pytest.mark.parametrize("limit", ["BATCH_KEYS", "BATCH_BYTES"])
+def test_queries_are_bounded(limit, monkeypatch):
+    node, encoded = make_node(), content(context=LONG)
+    monkeypatch.setattr(clock_gc, limit, 2 if limit == "BATCH_KEYS" else 2 * (len(encoded) + 2))
+    for number in range(6):
+        node.store(encoded, b"k%d" % number)
+    log = node.run(node.parts.clock_gc, 1, consent)
+    assert [len(query.clocks) for _, peer, query in log if peer == "b"] == [2] * 3
+
+
+def test_check_finishes_while_more_keys_are_queued():
+    node = make_node()
+    for key in KEY_IN_RANGE:
+        node.store(content(context=LONG), key)
+        node.run(node.parts.clock_gc, 1, consent)
+    assert obsolete(node, KEY_IN_RANGE[0]) == clock(p=1, q=2)
+
+
+def test_all_members_store_one_watermark_above_all_earlier_ones():
+    node, member = make_node(), make_node("bcd")
+    advance_obsolete_watermark(member.storage, 2 * NOW_MS, 2)
+    node.store(content(context=LONG))
+
+    def answer(peer, query):
+        return member.ask(member.parts.clock_gc, query) if peer == "d" else consent(peer, query)
+
+    node.run(node.parts.clock_gc, PAUSE_S + 1, answer)
+    assert obsolete_through_ms(node.storage) == obsolete_through_ms(member.storage) > 2 * NOW_MS

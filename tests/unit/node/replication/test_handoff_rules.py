@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.ports import Hint
 from kvctl_node.protocol.repair_messages import HandoffAck, HomeCopies, HomeHeld
-from kvctl_node.replication.handoff import stray_cleanup
-from tests.unit.node.replication.lone_node import NOW_MS, LoneNode, clock, content
+from kvctl_node.replication.handoff import hinted_handoff, stray_cleanup
+from tests.unit.node.replication.lone_node import KEY_IN_RANGE, NOW_MS, LoneNode, clock, content
 
 NEWER = content(b"newer", clock(x=(2, NOW_MS)))
 KEYS = [b"k%d" % number for number in range(20)]
@@ -189,6 +189,39 @@ def test_leaving_node_with_a_full_disk_drains_its_hints(owners, is_reachable):
     assert bool(node.record()) == ("a" in owners)
 
 
+def test_hints_in_flight_are_bounded_in_bytes(monkeypatch):
+    monkeypatch.setattr(hinted_handoff, "BATCH_BYTES", 2 * len(NEWER))
+    node = LoneNode()
+    for key in KEYS[:4]:
+        node.store(NEWER, key)
+        node.hint("b", key=key)
+    assert [sent.key for _, _, sent in node.run(node.parts.handoff, 1)] == KEYS[:2]
+
+
+def test_leaving_node_keeps_paused_hints_for_a_reachable_target():
+    node = LoneNode()
+    node.ring.is_decommissioning = True
+    node.store()
+    node.hint("b")
+    node.parts.handoff.set_paused(True)
+    assert not node.run(node.parts.handoff, 3) and hints(node) == {"b": True}
+
+
+def test_acknowledgment_for_a_discarded_record_stores_no_new_hint():
+    node = LoneNode(dcs="xyyyxx")
+    node.reachable.remove("c")
+    node.store()
+    node.hint("@y")
+
+    def discard_and_acknowledge(peer, message):
+        node.storage.drop(*node.position())
+        return HandoffAck(message.id)
+
+    assert not node.run(node.parts.handoff, 1), "the rest of the data center may still reconnect"
+    assert node.run(node.parts.handoff, 5, discard_and_acknowledge)
+    assert not node.parts.handoff.count
+
+
 # ------------------------------------------------------------ strays
 
 
@@ -273,3 +306,55 @@ def test_replica_reports_only_the_records_that_it_has_stored(owners, is_full, he
     message = HomeCopies(1, tuple((*offer, b"") for offer in offers), NOW_MS)
     assert list(node.ask(node.parts.stray_cleanup, message).held) == held
     assert bool(node.record(b"j")) == held[-1]
+
+
+@pytest.mark.parametrize("key", KEY_IN_RANGE[:3] + KEY_IN_RANGE[-1:])
+def test_scan_and_rescan_find_a_stray_in_any_range(key):
+    node = LoneNode("bcd")
+    cleanup = node.parts.stray_cleanup
+    node.store(key=key)
+    cleanup.on_new_ring()
+    for _ in range(20):
+        node.run(cleanup, 0.002, held_by(""))
+        assert not cleanup.is_clean
+    node.run(cleanup, 6, held_by("bc"))
+    assert not node.record(key)
+
+
+def test_stray_that_is_queued_behind_a_running_scan_is_not_forgotten(monkeypatch):
+    monkeypatch.setattr(stray_cleanup, "BATCH_KEYS", 1)
+    node, (first, second, *others) = LoneNode("bcd"), KEY_IN_RANGE
+    cleanup = node.parts.stray_cleanup
+    for key in others:
+        node.store(key=key)
+    cleanup.on_new_ring()
+    assert node.run(cleanup, 0.002, held_by("bc"))
+    node.store(key=first)
+    for key in (first, second):
+        cleanup.enqueue(*node.position(key))
+    node.run(cleanup, 1, held_by("bc"))
+    assert not node.storage.committed_positions() and cleanup.is_clean
+
+
+@pytest.mark.parametrize(
+    ("limit", "size"), [("BATCH_KEYS", 2), ("BATCH_BYTES_MAX", 2 * len(NEWER))]
+)
+def test_strays_are_offered_as_digests_in_bounded_batches(limit, size, monkeypatch):
+    monkeypatch.setattr(stray_cleanup, limit, size)
+    node = LoneNode("bcd")
+    for key in KEYS[:4]:
+        node.store(NEWER, key)
+        node.parts.stray_cleanup.enqueue(*node.position(key))
+    offers = [sent.copies for _, peer, sent in clean_up(node, held_by("bcd")) if peer == "b"]
+    assert [[copy[2] for copy in copies] for copies in offers] == [[b"", b""]] * 2
+
+
+def test_leaving_node_is_drained_only_once_its_strays_are_handed_off():
+    node = LoneNode("bcd")
+    node.ring.is_decommissioning = True
+    node.store()
+    node.hint("b")
+    for holders in ("b", "bc"):
+        assert not node.parts.consensus.status().drained
+        clean_up(node, held_by(holders))
+    assert node.parts.consensus.status().drained and not node.parts.handoff.dropped

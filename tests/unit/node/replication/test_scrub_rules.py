@@ -1,6 +1,7 @@
 """The conditions under which the scrub drops a record, and the watermarks that it relies on."""
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.dvvset import encode_context, encode_object
@@ -9,7 +10,7 @@ from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.protocol.repair_messages import ScrubQuery, ScrubReply
 from kvctl_node.replication.bootstrap import stale_disk_scrub
 from kvctl_node.replication.replica import reap_watermark as watermarks
-from tests.unit.node.replication.lone_node import NOW_MS, LoneNode, clock, content
+from tests.unit.node.replication.lone_node import KEY_IN_RANGE, NOW_MS, LoneNode, clock, content
 
 
 def proposal(ballot, stamp_ms):
@@ -144,3 +145,69 @@ def test_any_watermark_can_be_in_the_future(advance, tolerance_ms):
     advance(storage, NOW_MS)
     assert watermarks.future_watermark_ms(storage, NOW_MS - tolerance_ms, timing) == 0
     assert watermarks.future_watermark_ms(storage, NOW_MS - tolerance_ms - 1, timing) == NOW_MS
+
+
+@pytest.mark.parametrize("key", [KEY_IN_RANGE[0], KEY_IN_RANGE[-1]])
+@pytest.mark.parametrize("is_readable", [False, True])
+def test_scrub_checks_a_lone_record_in_any_range(key, is_readable):
+    node = LoneNode()
+    node.store(content(context=clock(x=1)), key)
+    if not is_readable:
+        node.storage.fail_reads()
+    node.parts.stale_disk_scrub.begin()
+    node.storage.recover_reads()
+    node.run(node.parts.stale_disk_scrub, 1, witnesses())
+    assert not node.record(key)
+
+
+def test_records_of_every_silent_witness_are_checked_again():
+    node, asked = LoneNode(), set()
+    node.ring.map = replace(node.ring.map, owners=(("a", "b"), ("a", "c")) * 4)
+    for key in KEY_IN_RANGE:
+        node.store(content(context=clock(x=1)), key)
+
+    def ignore_first_page(peer, query):
+        if query.copies and peer not in asked:
+            node.parts.replica.drop(*node.position(KEY_IN_RANGE[0]))
+            return asked.add(peer)
+        return witnesses()(peer, query)
+
+    scrub(node, ignore_first_page)
+    assert not any(map(node.record, KEY_IN_RANGE))
+
+
+def test_disk_that_is_current_or_empty_is_not_scrubbed():
+    node = LoneNode()
+    node.parts.stale_disk_scrub.begin()
+    assert not node.parts.authority.needs_scrub
+    node.store(content(context=clock(x=1)))
+    node.parts.stale_disk_scrub.wake()
+    assert not node.run(node.parts.stale_disk_scrub, 1, witnesses())
+
+
+def test_node_with_an_unverified_key_is_no_witness():
+    node = LoneNode()
+    node.parts.authority.mark_unverified(b"k")
+    assert not node.ask(node.parts.stale_disk_scrub, ScrubQuery(1, ())).can_tell
+
+
+@pytest.mark.parametrize(
+    ("held", "missed", "took_part"),
+    [
+        (clock(y=1), (99, 200, False), (100, 200, False)),
+        (clock(p=1, q=1, y=1), (100, 199, False), (100, 200, False)),
+        (clock(p=60, q=60, y=60), (100, 200, True), (100, 200, False)),
+    ],
+    ids=["tombstone GC", "clock GC", "pruning by an earlier release"],
+)
+def test_record_is_obsolete_only_on_a_disk_that_missed_a_round(held, missed, took_part):
+    node = LoneNode(limits=LimitsConfig(clock_entries=3))
+    watermarks.advance_reap_watermark(node.storage, 100)
+    watermarks.advance_obsolete_watermark(node.storage, 200, 3)
+    node.store(content(context=held))
+    copies, component = ((b"k", encode_context(clock(x=50))),), node.parts.stale_disk_scrub
+    assert node.ask(component, ScrubQuery(1, copies, *missed)).forgotten == (True,)
+    assert node.ask(component, ScrubQuery(1, copies, *took_part)).forgotten == (False,)
+    component.begin()
+    *_, (_, _, query) = node.run(component, 1, witnesses())
+    assert query == ScrubQuery(query.id, query.copies, 100, 200, False)

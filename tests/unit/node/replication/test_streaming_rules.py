@@ -54,6 +54,7 @@ def make_node(rows, *, replaces="", lost="", leaving="", **options):
         ("abc", {"lost": "c"}, "b?"),
         ("abcde", {"r": 1, "w": 4}, "b c? d"),
         ("abcde", {"r": 1, "w": 4}, "b? c b"),
+        ("abcd", {"r": 1, "w": 4, "dcs": "xxyyyy"}, "b"),
         ("abcde", {"r": 3, "w": 5}, "b c d"),
         ("abcdef", {"w": 5, "dcs": "xxyyyy"}, "c d b"),
         ("abcdef", {"w": 5, "dcs": "xxxxxy"}, "f b c d"),
@@ -76,6 +77,8 @@ def test_rebuild(rows, options, sources):
         ("bcd abc", {"leaving": "d"}, "b c d! d?"),
         ("bcd abc", {"leaving": "df", "lost": "d"}, "b c"),
         ("abc ab", {}, "b"),
+        ("bcd abc", {}, "b c"),
+        ("bcd abc", {"replaces": "d", "leaving": "d"}, "d"),
         ("bcd abc", {"r": 1, "w": 3}, "b"),
         ("bcd abc", {"r": 1, "w": 3, **PAXOS}, "b c"),
         ("bcd abc", {"r": 1, "w": 3, "lost": "d", **PAXOS}, "b c! c?"),
@@ -88,7 +91,7 @@ def test_rebuild(rows, options, sources):
 def test_bootstrap(rows, options, sources):
     node = make_node(rows, **options)
     assert answers(node)() == node.ring.owns(0)
-    assert_needs(node, sources, lambda: not node.parts.streaming_tracker.streaming)
+    assert_needs(node, sources, lambda: node.parts.consensus.status().whole)
     assert answers(node)()
 
 
@@ -155,3 +158,30 @@ def test_source_that_never_responds_does_not_starve_the_others():
     tracker = make_node("bcd abc", replaces="d", dcs="xyxyyy").parts.streaming_tracker
     assert [tracker.choose_streaming_source("abcde") for _ in range(7)] == list("dcbdcbd")
     assert tracker.choose_streaming_source("e") == ""
+
+
+def test_new_corruption_voids_the_exchanges_so_far():
+    node = make_node("abc")
+    for key in (b"j", b"k"):
+        exchange(node, "b")
+        node.parts.authority.mark_unverified(key)
+        node.parts.streaming_tracker.on_tick(node.now)
+    assert_needs(node, "c b", answers(node))
+
+
+def test_early_exchange_keeps_the_doubts_of_its_source():
+    node = make_node("bcd abc", replaces="d")
+    node.parts.streaming_tracker.rebuild(IS_COPY, [0])
+    exchange(node, "d?")
+    assert node.parts.streaming_tracker.streaming == set(ALL)
+
+
+def test_rebuild_ends_at_once_if_the_node_has_no_ranges():
+    node = make_node("abc")
+    tracker, authority = node.parts.streaming_tracker, node.parts.authority
+    tracker.rebuild(IS_COPY)
+    node.place("bcd")
+    tracker.on_new_ring()
+    assert authority.data_loss is None
+    tracker.rebuild(IS_COPY)
+    assert authority.data_loss is None

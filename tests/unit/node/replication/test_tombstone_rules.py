@@ -6,7 +6,7 @@ from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.repair_messages import ReapAnswer, ReapDone, ReapOrder, ReapQuestion
 from kvctl_node.replication import tombstone_gc
 from kvctl_node.replication.replica.reap_watermark import future_watermark_ms, reaped_through_ms
-from tests.unit.node.replication.lone_node import NOW_MS, LoneNode, clock, content
+from tests.unit.node.replication.lone_node import KEY_IN_RANGE, NOW_MS, LoneNode, clock, content
 
 GRACE_MS, SKEW_MS = 100_000, 500
 OLD_MS = NOW_MS - 2 * GRACE_MS
@@ -39,7 +39,7 @@ def test_reap_takes_two_queries_a_message_lifetime_apart_and_one_order():
     assert [type(sent) for _, sent in log] == [ReapQuestion, ReapQuestion, ReapOrder]
     assert log[1][0].wall_ms - log[0][0].wall_ms >= 5000
     assert {sent.deadline_ms - at.wall_ms for at, sent in log} == {2000}
-    assert log[0][1].through_ms == reaped_through_ms(node.storage) == OLD_MS + 2 * SKEW_MS
+    assert log[2][1].through_ms == reaped_through_ms(node.storage) == log[1][0].wall_ms - GRACE_MS
     assert node.record() is None
 
 
@@ -95,10 +95,10 @@ def test_consent_and_its_watermark_survive_a_power_failure(is_initiator):
     node, through_ms = make_node(), OLD_MS + 2 * SKEW_MS
     keys = ((b"k", node.store(TOMBSTONE).digest), (b"unknown", b""))
     if is_initiator:
-        node.run(node.parts.tombstone_gc, 3.5)
+        through_ms = node.run(node.parts.tombstone_gc, 3.5)[0][2].through_ms
     else:
         reply = node.ask(node.parts.tombstone_gc, ReapQuestion(1, keys, NOW_MS, through_ms))
-        assert reply.clear == (True, False)
+        assert reply == ReapAnswer(1, (True, False), through_ms)
     assert not node.storage.unsynced
     assert future_watermark_ms(node.storage, 0, node.config.timing) == through_ms
 
@@ -131,7 +131,45 @@ def test_expiry_is_judged_by_the_slower_clock(grace_ms, needed_ms, correction_ms
     assert reply.clear == (bool(extra_ms),)
 
 
-def test_watermark_stays_within_a_short_grace_period():
-    node = make_node(grace_ms=600)
-    order(node, node.store(TOMBSTONE))
-    assert reaped_through_ms(node.storage) == OLD_MS + 300
+def test_watermark_exceeds_the_consent_mark_that_any_member_had_before_the_reap():
+    node = make_node()
+    node.store(TOMBSTONE)
+
+    def answer(peer, message):
+        is_ahead = peer == "f" and isinstance(message, ReapQuestion)
+        return ReapAnswer(message.id, (True,), 2 * NOW_MS) if is_ahead else consent(peer, message)
+
+    node.run(node.parts.tombstone_gc, 20, answer)
+    assert reaped_through_ms(node.storage) > 2 * NOW_MS
+
+
+@pytest.mark.parametrize(("sent_ms", "stored_ms"), [(OLD_MS, OLD_MS), (0, NOW_MS - 99_000)])
+def test_replica_adopts_the_watermark_of_an_order_that_has_one(sent_ms, stored_ms):
+    node = make_node()
+    keys = ((b"k", node.store(TOMBSTONE).digest),)
+    node.ask(node.parts.tombstone_gc, ReapOrder(1, keys, NOW_MS, sent_ms))
+    assert reaped_through_ms(node.storage) == stored_ms
+
+
+def test_order_spares_an_old_tombstone_that_has_gained_a_hint():
+    node = make_node()
+    record = node.store(TOMBSTONE)
+    node.hint("b")
+    assert order(node, record) == (False,)
+
+
+@pytest.mark.parametrize(
+    ("limit", "size"), [("BATCH_KEYS", 2), ("BATCH_BYTES", 2 * len(TOMBSTONE))]
+)
+def test_sweep_asks_about_old_tombstones_in_bounded_batches(limit, size, monkeypatch):
+    monkeypatch.setattr(tombstone_gc, "SLICE_KEYS", 1)
+    monkeypatch.setattr(tombstone_gc, limit, size)
+    node = make_node()
+    node.store(content(None), b"young")
+    for key in KEY_IN_RANGE:
+        node.store(TOMBSTONE, key)
+    log = node.run(node.parts.tombstone_gc, 5.9, consent)
+    assert [len(sent.keys) for _, peer, sent in log if peer == "b"] == [2] * 4
+    node.parts.tombstone_gc.on_new_ring()
+    log = node.run(node.parts.tombstone_gc, 5, consent)
+    assert {type(sent) for _, _, sent in log} == {ReapQuestion}
