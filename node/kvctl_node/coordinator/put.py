@@ -313,7 +313,11 @@ class PutCoordinator(RequestCoordinator):
         ):
             self.reject(put_responses.idempotency_undecidable(self.origin.request_id))
             return
-        minted = here.replica.restore(self._partition, request.key, restored, now.wall_ms)
+        try:
+            minted = here.replica.restore(self._partition, request.key, restored, now.wall_ms)
+        except OverloadedError as error:
+            self.fail_with(error, FailureKind.OVERLOADED)
+            return
         self._replicate(_REPLICATING, minted, now)
 
     # ------------------------------------------------------------ READING

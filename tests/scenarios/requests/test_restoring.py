@@ -13,8 +13,10 @@ from kvctl_node.causality.backup_restore import (
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import encode_context
+from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientPut, PutDone, PutKind
+from tests.scenarios.frames import send_batch
 from tests.scenarios.repair.helpers import replicas_agree
 from tests.scenarios.responses import context_token, failure_kind, values
 
@@ -63,3 +65,20 @@ def test_invalid_restore_is_rejected_and_nothing_is_stored(cluster: SimulatedClu
         cluster.send("n1", request)
         assert failure_kind(cluster.await_reply(request.id)) == kind
     assert set(cluster.primary_records("k").values()) == {None}
+
+
+def test_concurrent_restores_cannot_grow_a_record_past_the_limit():
+    limits = LimitsConfig(value_bytes_max=30_000, frame_bytes_max=60_000)
+    cluster = SimulatedCluster(3, partitions=8, limits=limits)
+    siblings = tuple(("n1", counter, b"x" * 30_000) for counter in range(1, 21))
+    content = encode_backup_object(BackupObject({"n1": 20}, siblings))
+    empty = encode_token(
+        encode_context(EMPTY_CONTEXT), cluster_id=cluster.config.cluster_id, key=b"k"
+    )
+    first, second = (restore_request(cluster, empty, content) for _ in range(2))
+    done, rejected = send_batch(cluster, first, second)
+    assert failure_kind(rejected) == FailureKind.OVERLOADED
+    assert len(values(cluster.get("n1", "k", r=3))) == 20
+    replacing = restore_request(cluster, context_token(cluster, "k", done), content)
+    for request in (msgspec.structs.replace(first, attempt=1), replacing):
+        assert isinstance(send_batch(cluster, request)[0], PutDone)

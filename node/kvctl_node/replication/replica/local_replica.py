@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from kvctl_node.causality.backup_restore import restored_bytes_max
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.crdt import Updater
 from kvctl_node.causality.dvvset import (
@@ -324,8 +325,14 @@ class Replica:
     def restore(
         self, partition: int, key: bytes, restored: StoredObject, now_ms: int
     ) -> MintedVersion:
-        """Merge the versions from a backup into the local record."""
+        """Merge the versions from a backup into the local record.
+
+        Raise `OverloadedError`, and store nothing, if they and the versions that they do not
+        supersede would together exceed the size limit.
+        """
         local = self.read_for_update(partition, key)
+        if local is not None:
+            self._check_restored_size(decode_object(local.content), restored)
         record = self.merge_into(local, partition, ObjectPut(key, encode_object(restored), b""))
         record = self.prune(partition, key, record)
         stored = decode_object(record.content)
@@ -337,6 +344,17 @@ class Replica:
             restored.context.without(dropped),
             local or NO_RECORD,
         )
+
+    def _check_restored_size(self, stored: StoredObject, restored: StoredObject) -> None:
+        merged = merge_objects(stored, restored)
+        if merged.siblings in (stored.siblings, restored.siblings):
+            return  # This is a retry, or it replaces every version.
+        size_bytes, bytes_max = len(encode_object(merged)), restored_bytes_max(self.limits)
+        if size_bytes > bytes_max:
+            raise OverloadedError(
+                f"the key's siblings would total {size_bytes} bytes (the limit is {bytes_max})",
+                hint="the key was written during the restore; repeat it with --replace",
+            )
 
     def _check_limits(self, stored: StoredObject) -> None:
         """Raise `OverloadedError` if an object's siblings exceed the count or size limit.
