@@ -10,6 +10,7 @@ from __future__ import annotations
 import _datetime  # type: ignore[import-not-found]
 import datetime
 import posix
+import random
 import sys
 import time
 import warnings
@@ -22,6 +23,7 @@ import time_machine
 
 from kvctl.sim.explore.builtin_hooks import BuiltinHook, find_builtin
 from kvctl.sim.explore.run import Actor, current_actor
+from kvctl.sim.explore.timeline import is_application
 
 __tracebackhide__ = True
 
@@ -77,7 +79,14 @@ def _dispatch(simulated: Function, real: Function, *arguments: Any) -> Any:
 
 
 def _urandom(actor: Actor, real: Function, size: int) -> bytes:
-    return actor.rng.randbytes(size)
+    """Draw from the caller's own stream, which a one-time setup elsewhere cannot shift."""
+    frame = sys._getframe()
+    while not is_application(frame.f_globals.get("__name__", "")) and frame.f_back:
+        frame = frame.f_back
+    caller = f"{frame.f_globals.get('__name__', '').rpartition('.')[2]} {frame.f_code.co_qualname}"
+    if caller not in actor.entropy:
+        actor.entropy[caller] = random.Random(f"{actor.run.schedule.seed} {actor.number} {caller}")
+    return actor.entropy[caller].randbytes(size)
 
 
 @cache

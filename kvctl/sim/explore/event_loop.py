@@ -19,7 +19,7 @@ from typing import Any, NoReturn
 from kvctl.errors import SimulationError
 from kvctl.sim.explore.run import Actor
 from kvctl.sim.explore.schedule import AT_SLEEP
-from kvctl.sim.explore.timeline import find_caller, locate_error
+from kvctl.sim.explore.timeline import find_caller, locate_caller, locate_error
 from kvctl.sim.tasks import KILL_ATTEMPTS_MAX, Signal, TaskKilled
 
 __tracebackhide__ = True
@@ -93,8 +93,9 @@ class SimulatedEventLoop(asyncio.SelectorEventLoop):
             return super().call_later(delay, callback, *arguments, **options)
 
     def run_in_executor(self, *_: Any) -> NoReturn:  # type: ignore[override]
-        hint = "call the function directly, or pass it to `sim.run`"
-        self._actor.abort(SimulationError("simulated code cannot use an executor", hint=hint))
+        message = f"simulated code cannot use an executor, as it does at {locate_caller()}"
+        hint = "`to_thread` and `sync_to_async` need threads; call the blocking function directly"
+        self._actor.abort(SimulationError(message, hint=hint))
 
     async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
         return socket.getaddrinfo(host, port, **options)

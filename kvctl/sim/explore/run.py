@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple, NoReturn
 
 from kvctl.errors import SimulationError
@@ -191,6 +191,8 @@ class Actor:
     """The application's line that took the latest step."""
     lease_s: float = 0.0
     """The TTL of the latest successful conditional write that had one."""
+    entropy: dict[str, random.Random] = field(default_factory=dict)
+    """The source of `os.urandom` for each function that calls it."""
 
     def tolerates(self, error: BaseException) -> bool:
         """Return whether `error` is an outcome of the function, and not a failure of the test."""

@@ -169,7 +169,9 @@ class Search:
         if pinned is not None and (run := self._execute(pinned)).failure:
             raise _report(run, "The replayed run", in_full=True)
         seeds = random.Random(f"runs {seed}")
-        mean_length, has_completed = 0.0, False
+        mean_length = 0.0
+        returned: set[str] = set()
+        errors: dict[str, BaseException] = {}
         times_s: list[float] = []
         for number in range(1, runs + 1):
             # The first run has no faults, and measures the test's length.
@@ -188,13 +190,30 @@ class Search:
             if not schedule.faults:
                 times_s = schedule.times_s
             mean_length += (schedule.length - mean_length) / number
-            tasks = [actor.task for actor in run.actors[1:]]
-            has_completed |= any(task.error is None and not task.crashed for task in tasks)
-        if not has_completed:
+            for task in (actor.task for actor in run.actors[1:] if not actor.task.crashed):
+                if task.error is None:
+                    returned.add(task.name)
+                elif not schedule.faults:
+                    errors[task.name] = task.error
+        self._check_coverage(runs, returned, errors)
+
+    def _check_coverage(
+        self, runs: int, returned: set[str], errors: Mapping[str, BaseException]
+    ) -> None:
+        """Report a search that passed vacuously. `errors` are those of runs without faults."""
+        if not returned:
             raise SimulationError(
                 f"no function completed in {pluralize(runs, 'run')}, so the test checked nothing",
                 hint="call `sim.run` with a function that can succeed on this cluster",
-            ) from next((task.error for task in tasks if task.error), None)
+            ) from next(iter(errors.values()), None)
+        if self.serve_redis and not self._has_requests:
+            raise SimulationError(
+                "the test sent no Redis command, so it checked nothing",
+                hint="check that the test settings do not replace Redis with an in-memory backend",
+            )
+        for name in sorted(errors.keys() - returned):
+            message = f"{name} never returned; even without faults, it raised {errors[name]!r}"
+            warnings.warn(message, RuntimeWarning, stacklevel=1)
 
     def _execute(self, schedule: Schedule) -> Run:
         self.reset_clocks()

@@ -11,7 +11,7 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import UTC, date, datetime
-from functools import partial
+from functools import cache, partial
 
 import msgspec
 import pytest
@@ -74,6 +74,15 @@ def test_randomness_follows_the_seed_only_inside_a_run() -> None:
     first, replayed, second = simulate(draw, runs=2, faults=[])
     assert first == replayed != second
     assert random.getstate() == before
+
+
+def test_one_time_use_of_entropy_does_not_change_the_replay() -> None:
+    @cache
+    def secret_key():
+        return secrets.token_hex()
+
+    first, replayed = simulate(lambda client: secret_key() and client.get(uuid.uuid4().hex).key)
+    assert first == replayed
 
 
 def test_other_threads_keep_real_time_and_using_them_warns() -> None:

@@ -125,6 +125,7 @@ numbers = itertools.count()
         pytest.param(spin, {"stall_s": 1}, "simulator at test_simulate.py", marks=pytest.mark.slow),
         (lambda: threading.Thread().start(), {}, "cannot start a thread"),
         (generator, {}, "generator functions"),
+        (lambda: None, {"redis": True}, "sent no Redis command"),
         (unavailable, {}, "no function completed"),
         (lambda: write(cached_client()), {}, "outside the run that created it"),
         (lambda client: client.get(str(next(numbers))), {}, "differently on replay"),
@@ -134,6 +135,11 @@ numbers = itertools.count()
 def test_code_that_cannot_be_simulated_gets_an_error(function, options, message) -> None:
     with pytest.raises(kvctl.SimulationError, match=message):
         simulate(function, **options)
+
+
+def test_function_that_never_returns_gets_a_warning() -> None:
+    with pytest.warns(RuntimeWarning, match="unavailable never returned"):
+        simulate(unavailable, write)
 
 
 def test_client_is_passed_only_to_a_parameter_that_expects_it() -> None:
