@@ -31,7 +31,7 @@ _REQUEST_TIMEOUT_S = 0.25
 _TIMEOUT_PER_NODE_S = 0.05
 """Many starting nodes get a longer round, because all of them must respond within the same one."""
 _POLL_INTERVAL_S = 0.02
-_STALL_PER_NODE_S = 0.5
+_STALL_PER_NODE_S = 1.0
 """Starting nodes report no progress until most of their handshakes are done."""
 _UNSYNCED_STATES = ("rebuilding", JOINING)
 """The states in which a node may not know the current membership."""
