@@ -13,6 +13,7 @@ from typing import Protocol
 
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.dashboard.feeds.polling_rate import poll_slowdown
 from kvctl.errors import KvctlError
 
 STALE_AFTER_MS = 4000
@@ -66,7 +67,8 @@ Clock = Callable[[], int]
 
 def is_stale(kind: FeedKind, view: ClusterView, now_ms: int) -> bool:
     """Return True if no node of a live view has been polled recently. Replays are never stale."""
-    return kind is FeedKind.LIVE and view.at_ms > 0 and now_ms - polled_ms(view) > STALE_AFTER_MS
+    limit_ms = STALE_AFTER_MS * poll_slowdown(len(view.nodes))
+    return kind is FeedKind.LIVE and view.at_ms > 0 and now_ms - polled_ms(view) > limit_ms
 
 
 def polled_ms(view: ClusterView) -> int:

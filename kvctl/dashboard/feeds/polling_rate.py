@@ -42,6 +42,11 @@ def is_routine(event: NodeEvent) -> bool:
     )
 
 
+def poll_slowdown(nodes: int) -> int:
+    """Return the factor that extends the polling intervals and deadlines for this many nodes."""
+    return max(1, math.ceil((nodes / FULL_RATE_NODES_MAX) ** 2))
+
+
 class PollSchedule:
     """A polling schedule that slows down when the cluster is idle.
 
@@ -50,8 +55,7 @@ class PollSchedule:
 
     def __init__(self, now_ms: int, nodes: int = 1) -> None:
         self._last_activity_ms = now_ms
-        self.slowdown = math.ceil((nodes / FULL_RATE_NODES_MAX) ** 2)
-        """The factor by which the intervals and the response deadline are extended."""
+        self.slowdown = poll_slowdown(nodes)
         self.gap_min_s = max(POLL_GAP_MIN_MS, (self.slowdown - 1) * BUSY_INTERVAL_MS) / 1000
         """The delay of a poll that an event triggers. One failure causes events on every node."""
 

@@ -232,16 +232,20 @@ def _matches_filter(context: RenderContext, event: NodeEvent) -> bool:
 def _column_width(nodes: tuple[str, ...], width: int) -> int:
     """Return the width of a node's column, which normally fits the longest name.
 
-    Columns shrink if they would take more than half the table and crowd out the descriptions.
+    Columns shrink if they would take more than half the table and crowd out the descriptions. The
+    width is 0 if there are too many nodes for a diagram.
     """
     widest = max([3, *(cell_width(stabilize_width(name)) + 1 for name in nodes)])
     room = max(width // 2, width - TIME_WIDTH - 3 - SCROLLBAR_WIDTH - DESCRIPTION_WIDTH_MIN)
-    return max(1, min(widest + 1, room // max(1, len(nodes))))
+    return min(widest + 1, room // max(1, len(nodes)))
 
 
 def _columns(nodes: tuple[str, ...], column_width: int) -> tuple[Column, ...]:
-    header = diagram_header(column_headings(nodes, max(1, column_width - 1)), column_width)
-    diagram = Column(header, max(4, column_width * len(nodes)))
+    if column_width:
+        header = diagram_header(column_headings(nodes, max(1, column_width - 1)), column_width)
+        diagram = Column(header, max(4, column_width * len(nodes)))
+    else:
+        diagram = Column("NODE", max(map(len, ("NODE", *nodes))))
     return (Column("TIME", TIME_WIDTH), diagram, Column("EVENT", 10, max_width=FILL_WIDTH))
 
 
@@ -279,7 +283,9 @@ def _row(
         key,
         (
             Cell(format_local_time(event.at_ms), DIM),
-            Cell(diagram_row(group, nodes, column_width), parts=tuple(parts)),
+            Cell(diagram_row(group, nodes, column_width), parts=tuple(parts))
+            if column_width
+            else Cell(event.node, link_color),
             Cell(describe_events(group), _group_style(group)),
         ),
     )
