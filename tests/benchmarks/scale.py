@@ -1,6 +1,6 @@
 """Measure the startup time, idle cost and failure detection time of clusters of several sizes.
 
-    python -m tests.benchmarks.scale [--seconds 30] [NODES ...]
+    python -m tests.benchmarks.scale [--seconds 20] [NODES ...]
 
 Each cluster is created by `kvctl up -n NODES` in a temporary home. See `kvctl help performance` for
 the meaning of the columns. The benchmark requires Linux, and an idle machine.
@@ -34,6 +34,11 @@ _HEADER = (
     "| Nodes | Gossip interval (s) | Startup (s) | Idle CPU (cores) | Memory (MiB) "
     "| Failure detection (s) |\n| --- | --- | --- | --- | --- | --- |"
 )
+
+
+def _kvctl(home: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+    command = [sys.executable, "-m", "kvctl", "-c", "scale", *arguments]
+    return subprocess.run(command, env={**os.environ, "KVCTL_HOME": str(home)}, check=False)
 
 
 def _cpu_s(pids: Collection[int]) -> float:
@@ -75,9 +80,8 @@ def measure_detection_s(cluster: Cluster) -> float:
 
 def measure(nodes: int, home: Path, seconds: float) -> str:
     """Start a cluster in `home`, and return its row of the table."""
-    command = [sys.executable, "-m", "kvctl", "-c", "scale", "up", "-n", str(nodes)]
     started_s = time.monotonic()
-    subprocess.run(command, env={**os.environ, "KVCTL_HOME": str(home)}, check=True)
+    _kvctl(home, "up", "-n", str(nodes)).check_returncode()
     startup_s = time.monotonic() - started_s
     cluster = Cluster(name="scale", home=home)
     pids = cluster.running_pids().values()
@@ -96,7 +100,7 @@ def main() -> None:
         prog="python -m tests.benchmarks.scale", description=(__doc__ or "").partition("\n")[0]
     )
     parser.add_argument("nodes", type=int, nargs="*", default=SIZES, help="Cluster sizes.")
-    parser.add_argument("--seconds", type=float, default=30.0, help="Duration of the idle period.")
+    parser.add_argument("--seconds", type=float, default=20.0, help="Duration of the idle period.")
     arguments = parser.parse_args()
     if min(arguments.nodes) < 3 or not arguments.seconds > 0:
         parser.error("each cluster needs at least 3 nodes, and --seconds must be positive")
@@ -106,6 +110,7 @@ def main() -> None:
         try:
             print(measure(nodes, home.path, arguments.seconds), flush=True)
         finally:
+            _kvctl(home.path, "-q", "down", "--purge")
             home.remove()
 
 

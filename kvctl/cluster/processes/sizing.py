@@ -1,7 +1,7 @@
 """The default timing of a large cluster, and the check that a cluster fits on this machine.
 
 Every node connects to every other node and gossips about all of them, so a cluster's memory and
-idle CPU time both have a quadratic term. The estimates are fitted to the results of
+CPU time both have a quadratic term. The estimates are fitted to the results of
 `python -m tests.benchmarks.scale`. Machines differ, so they cause only warnings.
 """
 
@@ -22,12 +22,15 @@ NODES_PER_INTERVAL = 50
 """A new cluster's gossip interval grows by one default interval per group of this size."""
 _NODE_MIB, _PEER_MIB = 10.0, 0.11
 """The memory of an empty node, and the additional memory for each of its peers."""
-_NODE_CORES = 0.002
+_NODE_CORES = 0.0012
 """The CPU use of an idle node, apart from gossip."""
-_ROUND_CPU_S, _PEER_CPU_S = 0.004, 0.00004
+_ROUND_CPU_S, _PEER_CPU_S = 0.006, 0.00003
 """The CPU time of one node's gossip round, and the additional time for each of its peers."""
 _IDLE_SHARE_MAX = 0.5
 """The share of the cores that idle nodes may use. Requests and recovery need the rest."""
+_LINK_CPU_S = 0.0055
+"""The CPU time to establish one link at startup, at both of its ends."""
+_STARTUP_MAX_S = 60.0
 _CGROUP = Path("/sys/fs/cgroup")
 
 
@@ -80,14 +83,13 @@ def shortage_warning(config: ClusterConfig, running: int, machine: Machine) -> s
     """Return a warning if the cluster does not fit, given that `running` nodes are already up."""
     nodes, interval_s = len(config.nodes), config.timing.gossip_interval_ms / 1000
     available_mib = machine.memory_mib + _memory_mib(nodes) * running / nodes
-    idle_cores_max = machine.cores * _IDLE_SHARE_MAX
     needs = []
     if _memory_mib(nodes) > available_mib:
         needs.append(
             f"about {_memory_mib(nodes):,.0f} MiB of memory ({available_mib:,.0f} MiB available)"
         )
-    if (idle_cores := _idle_cores(nodes, interval_s)) > idle_cores_max:
-        cores = pluralize(math.ceil(idle_cores / _IDLE_SHARE_MAX), "CPU core")
+    if _cores(nodes, interval_s) > machine.cores:
+        cores = pluralize(math.ceil(_cores(nodes, interval_s)), "CPU core")
         needs.append(f"about {cores} ({machine.cores:g} available)")
     if not needs:
         return ""
@@ -95,8 +97,7 @@ def shortage_warning(config: ClusterConfig, running: int, machine: Machine) -> s
     def fits(count: int) -> bool:
         new_interval_s = min(interval_s, math.ceil(count / NODES_PER_INTERVAL))
         return (
-            _memory_mib(count) <= available_mib
-            and _idle_cores(count, new_interval_s) <= idle_cores_max
+            _memory_mib(count) <= available_mib and _cores(count, new_interval_s) <= machine.cores
         )
 
     fitting = max(filter(fits, range(1, nodes)), default=0)
@@ -110,5 +111,7 @@ def _memory_mib(nodes: int) -> float:
     return nodes * (_NODE_MIB + _PEER_MIB * (nodes - 1))
 
 
-def _idle_cores(nodes: int, interval_s: float) -> float:
-    return nodes * (_NODE_CORES + (_ROUND_CPU_S + _PEER_CPU_S * (nodes - 1)) / interval_s)
+def _cores(nodes: int, interval_s: float) -> float:
+    """Return the cores that a cluster needs to start in time, and to have capacity left."""
+    idle = nodes * (_NODE_CORES + (_ROUND_CPU_S + _PEER_CPU_S * (nodes - 1)) / interval_s)
+    return max(idle / _IDLE_SHARE_MAX, nodes * (nodes - 1) * _LINK_CPU_S / _STARTUP_MAX_S)
