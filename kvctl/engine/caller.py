@@ -16,7 +16,7 @@ def ignore_progress(description: str, fraction: float) -> None:
     """Discard a progress update."""
 
 
-def _no_indicator() -> AbstractContextManager[Callable[[str, float], None]]:
+def _no_indicator(delay_s: float) -> AbstractContextManager[Callable[[str, float], None]]:
     return nullcontext(ignore_progress)
 
 
@@ -30,8 +30,13 @@ class Caller(NamedTuple):
     """The callback for progress messages, such as what the operation is waiting for."""
     warn: Callable[[str], None] = ignore_message
     """The callback for warnings, such as that an operation upgraded the data format."""
-    progress: Callable[[], AbstractContextManager[Callable[[str, float], None]]] = _no_indicator
-    """The factory of a progress indicator, which takes a description and the completed fraction."""
+    progress: Callable[[float], AbstractContextManager[Callable[[str, float], None]]] = (
+        _no_indicator
+    )
+    """The factory of a progress indicator, given the seconds until it appears.
+
+    The indicator is called with a description and the completed fraction.
+    """
     extends_timeout: bool = False
     """Whether to keep waiting for starting nodes after the timeout, while they make progress."""
 

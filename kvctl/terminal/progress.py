@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from typing import Any
 
 from kvctl.terminal.output import load_renderer
+from kvctl.terminal.streams import wrap_for_stream, write_stderr
 
 REDRAW_INTERVAL_S = 0.1
-APPEAR_AFTER_S = 1.0
+_ERASE_LINE = "\x1b[2K"
 
 
 class Progress:
@@ -60,16 +62,22 @@ class Progress:
 
 
 @contextmanager
-def delayed_progress(*, enabled: bool) -> Iterator[Callable[[str, float], None]]:
-    """Yield a function that shows a description and a completed fraction, if the wait is long."""
-    appears_s = time.monotonic() + APPEAR_AFTER_S
-    progress: Progress | None = None
-    with ExitStack() as stack:
+def delayed_progress(delay_s: float, *, enabled: bool) -> Iterator[Callable[[str, float], None]]:
+    """Yield a function that shows a description and a completed fraction, after `delay_s`.
 
-        def show(description: str, fraction: float) -> None:
-            nonlocal progress
-            if time.monotonic() >= appears_s:
-                progress = progress or stack.enter_context(Progress("", total=1, enabled=enabled))
-                progress.show(description, fraction)
+    This does not use Rich, which takes many seconds to import while a large cluster is starting.
+    """
+    is_visible = enabled and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+    appears_s, line = time.monotonic() + delay_s, ""
 
+    def show(description: str, fraction: float) -> None:
+        nonlocal line
+        if is_visible and time.monotonic() >= appears_s:
+            line = wrap_for_stream(sys.stderr, f"{description} ({fraction:.0%})")[0]
+            write_stderr(f"{_ERASE_LINE}{line}\r")
+
+    try:
         yield show
+    finally:
+        if line:
+            write_stderr(_ERASE_LINE)

@@ -40,6 +40,8 @@ ACTOR_EPOCH_MARGIN = 1 << 20
 
 It exceeds the number of epochs that a node can start between two status queries.
 """
+_QUICK_START_NODES_MAX, _PROGRESS_DELAY_S = 20, 3.0
+"""A start of up to this many nodes shows its progress only if it takes this long."""
 _NODES_PER_GRACE = 25
 """Stopping nodes share the CPUs, so the default grace period grows beyond this number."""
 
@@ -65,7 +67,8 @@ def start_nodes(
         if timeout_s is None:
             return tuple(started)
         try:
-            with state.caller.progress() as show_progress:
+            delay_s = _PROGRESS_DELAY_S if len(started) <= _QUICK_START_NODES_MAX else 0.0
+            with state.caller.progress(delay_s) as show_progress:
                 snapshots = wait_until_ready(
                     state.directory,
                     state.config,

@@ -59,7 +59,7 @@ class _StartupProgress:
             f"starting: {len(self._links)}/{nodes} nodes, "
             f"{sum(self._links.values()):,}/{nodes * (nodes - 1):,} links"
         )
-        return text, self.steps / nodes**2
+        return text, min(1.0, self.steps / max(1, nodes) ** 2)
 
     def poll_until_stalled(self, timeout_s: float, *, every_s: float) -> Iterator[None]:
         """Yield like `poll`, but restart the timeout whenever there is progress."""
@@ -106,6 +106,7 @@ def wait_until_ready(
     else:
         rounds = poll(timeout_s, every_s=every_s)
         problem = f"was not ready within {timeout_s:g} s"
+    show_progress(*progress.describe(len(processes)))
     with AdminClient(directory, config) as nodes:
         for _ in rounds:
             running = _running(directory, processes, awaited_names)

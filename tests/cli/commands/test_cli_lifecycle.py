@@ -16,7 +16,7 @@ from kvctl.cluster.lifecycle import nodes as single_nodes
 from kvctl.cluster.state.autoscale import AutoscaleState, write_state
 from kvctl.engine.reports import ClusterStatus, ClusterSummary, DoctorFinding, NodeStatus, UpReport
 from kvctl.engine.up_options import UpOptions
-from kvctl.errors import ClusterUnreachableError
+from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl.paths import open_cluster
 from kvctl.schemas.cluster import DownDocument
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
@@ -319,3 +319,14 @@ def test_interrupted_start_reports_which_nodes_are_running(
     )
     supervised("stopping_nodes", {"n1"})
     assert "n1 is stopping; n2" in kvctl("restart", "n1", "-c", "shop").stderr
+
+
+@pytest.mark.parametrize("running", [(), ("n1", "n2")])
+def test_up_that_gives_up_says_how_to_stop_the_nodes(
+    running: tuple[str, ...], supervised: MockMethod, kvctl: Command
+) -> None:
+    supervised("up", None).side_effect = WaitTimeoutError("not ready")
+    supervised("running_nodes", running)
+    outcome = kvctl("up")
+    assert outcome.code == 124
+    assert ("2 nodes are still running, and `kvctl down`" in outcome.stderr) == bool(running)

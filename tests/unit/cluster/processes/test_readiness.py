@@ -225,7 +225,7 @@ def test_wait_outlasts_the_timeout_only_while_links_come_up(
             show_progress=lambda _, fraction: fractions.append(fraction),
             extends_timeout=extends,
         )
-    assert fractions == sorted(fractions) and 0 < fractions[0] < fractions[-1] < 1
+    assert fractions == sorted(fractions) and 0 == fractions[0] < fractions[-1] < 1
 
 
 def test_many_silent_nodes_are_counted_instead_of_listed() -> None:
