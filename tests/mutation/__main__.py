@@ -42,7 +42,8 @@ CRITICAL_CODE = [
 ]
 """The code that deletes data or counts toward a quorum."""
 TESTS = [
-    "tests/contracts",
+    "tests/contracts/test_consent.py",
+    "tests/contracts/test_record_transfer.py",
     "tests/scenarios",
     "tests/simulation/consensus",
     "tests/simulation/test_simulation_seeds.py::test_seed_violates_no_invariant",

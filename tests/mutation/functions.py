@@ -50,10 +50,14 @@ class Function:
         namespace = dict(vars(module))
         if live.__code__.co_freevars:  # The new code must keep the cell that `super()` uses.
             source += "\n    __class__"
-        exec("class Mutated:\n" + textwrap.indent(source, "    "), namespace)
-        mutated = inspect.unwrap(vars(namespace["Mutated"])[self.name])
-        for attribute in ("__code__", "__defaults__", "__kwdefaults__"):
-            setattr(live, attribute, getattr(mutated, attribute))
+        class_name = self.class_name or "Functions"
+        wrapped = f"class {class_name}:\n{textwrap.indent(source, '    ')}"
+        exec(compile(wrapped, module.__file__, "exec"), namespace)
+        mutated = inspect.unwrap(vars(namespace[class_name])[self.name])
+        live.__code__ = mutated.__code__.replace(
+            co_qualname=live.__qualname__, co_firstlineno=self.lines.start
+        )
+        live.__defaults__, live.__kwdefaults__ = mutated.__defaults__, mutated.__kwdefaults__
 
 
 def _is_overload(node: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
