@@ -157,5 +157,6 @@ def test_missed_topology_spreads_without_other_traffic(voter):
     voter.reachable &= {"b"}
     voter.consensus.on_link("b")
     assert dict(voter.sent())["b"] == voter.tick() == status
+    assert voter.receive(status) is None
     voter.consensus.force(voter.next, voter.now)
     assert voter.receive(status) == MapNews(voter.next.document)

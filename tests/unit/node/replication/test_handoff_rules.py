@@ -189,6 +189,18 @@ def test_leaving_node_with_a_full_disk_drains_its_hints(owners, is_reachable):
     assert bool(node.record()) == ("a" in owners)
 
 
+def test_decommission_releases_the_hints_that_a_full_disk_has_already_delivered():
+    node = LoneNode()
+    node.store()
+    node.hint("b")
+    node.storage.full = True
+    node.run(node.parts.handoff, 1, acknowledge)
+    node.ring.is_decommissioning = True
+    node.parts.handoff.on_new_ring()
+    node.run(node.parts.handoff, 1, acknowledge)
+    assert not node.parts.handoff.count
+
+
 def test_hints_in_flight_are_bounded_in_bytes(monkeypatch):
     monkeypatch.setattr(hinted_handoff, "BATCH_BYTES", 2 * len(NEWER))
     node = LoneNode()

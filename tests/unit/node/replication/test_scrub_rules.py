@@ -211,3 +211,25 @@ def test_record_is_obsolete_only_on_a_disk_that_missed_a_round(held, missed, too
     component.begin()
     *_, (_, _, query) = node.run(component, 1, witnesses())
     assert query == ScrubQuery(query.id, query.copies, 100, 200, False)
+
+
+@pytest.mark.parametrize(("last_used_ms", "untrusted_ms"), [(99, 100), (100, 0)])
+def test_inherited_watermark_is_judged_once(last_used_ms, untrusted_ms):
+    storage = MemoryStorageEngine()
+    watermarks.advance_reap_watermark(storage, 100)
+    for at_ms in (last_used_ms, 0):
+        watermarks.check_inherited_watermarks(storage, at_ms, TimingConfig())
+        assert watermarks.untrusted_through_ms(storage) == untrusted_ms
+
+
+def test_slow_member_does_not_interrupt_a_query_to_a_witness():
+    node = LoneNode()
+    component = node.parts.stale_disk_scrub
+    node.store(content(context=clock(x=1)))
+    component.begin()
+    answer = witnesses(silent="cdef")
+    *_, (_, _, query) = node.run(component, 0.1, lambda p, q: not q.copies and answer(p, q))
+    node.ask(component, ScrubReply(0, True, 100), "f")
+    node.run(component, 0.1)
+    node.ask(component, answer("b", query))
+    assert not node.record()
