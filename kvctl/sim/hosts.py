@@ -181,7 +181,7 @@ class SimulatedHosts:
             host.storage,
             cluster_id=self.config.cluster_id,
             name=name,
-            durability="os",
+            durability=self.config.storage.durability,
             boot_id=f"boot{host.boots}",
             fresh_uuid=f"{self.rng.getrandbits(128):032x}",
             founding_uuid=founding_uuid(self.config.cluster_id, name),

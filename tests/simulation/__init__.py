@@ -10,15 +10,17 @@
 parameters from the seed. `cases.py` lists the mutants that runs must catch.
 
 In `world/`, `clients.py` and `transfers.py` use the real client, and `nemesis.py` injects faults.
+`focused_faults.py` times some of them to the messages of one protocol.
 `violation.py` lists the invariants by number, and these modules check them:
 
     oracle, disk_oracle     every response and disk write for a plain key
     client_oracle           what the client library reported
-    register_oracle         linearizable keys
+    register_oracle         linearizable keys; `paxos_oracle` checks their proposals
     update_oracle           the values of counters and sets; `typed_dots` checks their dots
     scan_oracle             scans and backups
     topology_oracle         topology changes
     epilogue, progress      the healed cluster
+    drills                  restores, full disks, clock jumps and power failures
 
 The checkers allow for the documented exceptions, so any failing seed is a bug.
 

@@ -10,14 +10,14 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from tests.simulation.options import MODES, Options, draw_options
+from tests.simulation.options import FOCUSES, MODES, Options, draw_options
 from tests.simulation.seeds import find_violation, format_report, run_options
 
 
 def main(argv: list[str] | None = None) -> int:
     """Return 1 if any run violates an invariant, otherwise 0."""
     args = _parse_args(argv)
-    modes = [name for name in MODES if getattr(args, name)]
+    modes = [name for name in (*MODES, *FOCUSES) if getattr(args, name)]
     if args.seed is not None:
         return _run_single_seed(draw_options(args.seed, modes), args.lab)
     seeds = range(args.start, args.start + args.seeds)
@@ -67,6 +67,10 @@ def _parse_args(argv: list[str] | None) -> argparse.Namespace:
     for name, (share, description) in MODES.items():
         text = f"Give every seed {description} (default: {share * 100:.0f}%% of seeds)."
         parser.add_argument(f"--{name}", action="store_true", help=text)
+    focus = parser.add_mutually_exclusive_group()
+    for name in FOCUSES:
+        text = f"Make every seed inject faults during {name.replace('-', ' ')}."
+        focus.add_argument(f"--{name}", dest=name, action="store_true", help=text)
     args = parser.parse_args(argv)
     if args.lab is not None and args.seed is None:
         parser.error("--lab requires --seed")

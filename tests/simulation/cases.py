@@ -63,6 +63,9 @@ def three_nodes(options: Options, **changes: object) -> Options:
         "reconnect_share": 1.0,
         "client_skew_ms": 0,
         "starts_partitioned": False,
+        "durability": "os",
+        "focus": "",
+        "linger_s": 0.0,
     }
     return replace(options, **{**defaults, **changes})  # type: ignore[arg-type]
 
@@ -268,6 +271,10 @@ def has_fallbacks(options: Options) -> bool:
     return has_spare_nodes and options.quorum.mode == "sloppy" and Kind.PLAIN in options.kinds
 
 
+def has_focus(name: str) -> Callable[[Options], bool]:
+    return lambda options: options.focus == name
+
+
 CASES = [
     Case(mutants.actor_without_epoch, {2}, BACKUPS),
     Case(mutants.restored_records_keep_their_actor, {2}, BACKUPS),
@@ -358,5 +365,22 @@ CASES = [
         released_bugs.loads_never_prune,
         {37},
         needs=lambda options: prunes(options) and Kind.MIXED in options.kinds,
+    ),
+    Case(
+        released_bugs.scrub_trusts_a_future_watermark,
+        {1, 43},
+        needs=lambda options: Fault.CLOCK_JUMP in options.faults,
+    ),
+    Case(paxos_mutants.recovery_chooses_by_revision, {29, 30, 38}, needs=has_focus("key-votes")),
+    Case(mutants.leaving_node_drops_undelivered_records, {15, 26}, needs=has_focus("handoff")),
+    Case(
+        released_bugs.rebuild_counts_a_source_that_skipped_the_range,
+        {10, 24, 34},
+        needs=has_focus("streaming"),
+    ),
+    Case(
+        released_bugs.full_node_refuses_to_send_records,
+        {42},
+        needs=lambda options: Fault.DISK_FULL in options.faults,
     ),
 ]

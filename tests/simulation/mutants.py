@@ -44,10 +44,12 @@ from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.ports import Record, StorageEngine
 from kvctl_node.protocol.client_messages import ClientPut, PutKind
 from kvctl_node.protocol.peer_messages import RelayedPut, ReplicaPut, ReplicaPutAck, ReplicaState
+from kvctl_node.protocol.repair_messages import ScrubQuery
 from kvctl_node.replication import tombstone_gc
 from kvctl_node.replication.anti_entropy import exchange
 from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
+from kvctl_node.replication.handoff.stray_cleanup import StrayCleanup
 from kvctl_node.replication.replica import local_replica as replica
 from kvctl_node.replication.replica import overwrite_fixups
 from kvctl_node.replication.replica.authority import ReplicaAuthority
@@ -275,6 +277,7 @@ def unreadable_record_loses_its_hint(patch: pytest.MonkeyPatch) -> None:
         return next_hints(self, target, queue, now)
 
     patch.setattr(HintedHandoff, "_next_hints", drop_unreadable)
+    patch.setattr(HintedHandoff, "requeue_orphans", lambda *_: True)  # It would undo the damage.
 
 
 def fallback_stores_no_hint(patch: pytest.MonkeyPatch) -> None:
@@ -359,12 +362,12 @@ def shared_actor_proves_no_reap(patch: pytest.MonkeyPatch) -> None:
     is_obsolete = StaleDiskScrub._is_obsolete
 
     def unless_shared(
-        self: StaleDiskScrub, key: bytes, stale: CausalContext, reaped_ms: int
+        self: StaleDiskScrub, key: bytes, stale: CausalContext, query: ScrubQuery
     ) -> bool:
         record = self._replica.read_or_none(self._ring.map.partition_of(key), key)
         local = decode_object(record.content).context if record else CausalContext()
         is_shared = any(local.highest_counter(actor) for actor, _, _ in stale.vector)
-        return not is_shared and is_obsolete(self, key, stale, reaped_ms)
+        return not is_shared and is_obsolete(self, key, stale, query)
 
     patch.setattr(StaleDiskScrub, "_is_obsolete", unless_shared)
 
@@ -456,3 +459,13 @@ def each_level_counts_global_majority(patch: pytest.MonkeyPatch) -> None:
         return Quorum((QuorumGroup(needed, self.by_node, self.size),), self.by_node)
 
     patch.setattr(ReplicaPlan, "quorum", count_all)
+
+
+def leaving_node_drops_undelivered_records(patch: pytest.MonkeyPatch) -> None:
+    """Drop a stray after one attempt to hand it off, if the node is being decommissioned."""
+    is_handed_off = StrayCleanup._is_handed_off
+    patch.setattr(
+        StrayCleanup,
+        "_is_handed_off",
+        lambda self, stray: self._ring.is_decommissioning or is_handed_off(self, stray),
+    )

@@ -7,7 +7,8 @@ because many small runs try more combinations than a few large ones.
 Fault budget: destroying W disks can lose an acknowledged write. Therefore, at most W - 1 nodes,
 chosen in advance (`expendable`), ever have their disks wiped, restored or corrupted. Linearizable
 keys, data centers and membership changes each lower that limit (`_expendable_max`). Transient read
-errors affect any disk.
+errors and false alarms affect any disk. A power failure stops every host, but until the `drills`,
+only the expendable disks lose commits in it.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import msgspec
 
@@ -28,6 +29,7 @@ from kvctl_node.config import (
     NodeSpec,
     QuorumConfig,
     RepairConfig,
+    StorageConfig,
     TimingConfig,
     TracingConfig,
 )
@@ -83,13 +85,36 @@ class Fault(Enum):
     LOSE = "an expendable node is force-removed, and may come back"
     QUORUM = "R, W and the quorum mode change"
     OPERATOR_INTERRUPT = "an operator's command is interrupted or killed"
+    POWER_FAILURE = "all hosts reboot at once, and may lose the commits that they had not synced"
+    FALSE_ALARM = "a node restarts and takes its intact disk for an old copy"
+    CLOCK_JUMP = "the clocks of most hosts are temporarily a week ahead"
 
 
 MEMBERSHIP_FAULTS = frozenset({Fault.MOVE, Fault.JOIN, Fault.LEAVE, Fault.CANCEL, Fault.LOSE})
 OPERATOR_FAULTS = MEMBERSHIP_FAULTS | {Fault.QUORUM, Fault.OPERATOR_INTERRUPT}
 MULTI_DC_FAULTS = frozenset({Fault.DC_OUTAGE})
-CLOCK_FAULTS = frozenset({Fault.CLOCK, Fault.LONE_CLOCK})
+CLOCK_FAULTS = frozenset({Fault.CLOCK, Fault.LONE_CLOCK, Fault.CLOCK_JUMP})
+POWER_FAULTS = (Fault.POWER_FAILURE, Fault.FALSE_ALARM)
 DESTRUCTIVE = frozenset({Fault.BIT_FLIP, Fault.WIPE, Fault.RESTORE, Fault.LOSE})
+
+
+class Focus(NamedTuple):
+    """A protocol that a run keeps busy, and during which it injects most of its faults."""
+
+    modes: tuple[str, ...]
+    faults: tuple[Fault, ...]
+    essential: tuple[Fault, ...] = ()
+    """The faults that every run has. It draws a subset of the others."""
+
+
+FOCUSES = {
+    "key-votes": Focus(("linearizable",), (Fault.KILL, Fault.CUT, Fault.WIPE, *POWER_FAULTS)),
+    "topology-votes": Focus(("membership",), (Fault.KILL, Fault.CUT, Fault.WIPE, *POWER_FAULTS)),
+    "gc": Focus(("expiry",), (Fault.KILL, Fault.PAUSE, Fault.READ_ERROR, *POWER_FAULTS)),
+    "handoff": Focus(("zones",), (Fault.KILL, Fault.DISK_FULL, Fault.READ_ERROR), (Fault.LEAVE,)),
+    "streaming": Focus((), (Fault.DISK_FULL, Fault.CUT), (Fault.READ_ERROR,)),
+}
+FOCUS_SHARE = 0.3
 
 
 class Action(Enum):
@@ -186,6 +211,11 @@ class Options:
     limits: dict[str, int] = field(default_factory=dict)
     constants: dict[str, int] = field(default_factory=dict)
     """The settings and module constants that have tiny values (see `tiny_limits`)."""
+    durability: str = "os"
+    focus: str = ""
+    """A key of `FOCUSES`, or "" if faults strike only at random times."""
+    linger_s: float = 0.0
+    """How long the faults continue after the clients have finished."""
 
     def config(self) -> ClusterConfig:
         """Build and validate the cluster configuration."""
@@ -207,6 +237,7 @@ class Options:
             ),
             timing=self.timing,
             repair=self.repair,
+            storage=StorageConfig(durability=self.durability),
             tracing=TracingConfig(self.traces_one_in),
             linearizable=(LINEARIZABLE_PREFIX,) if self.linearizable else (),
         )
@@ -229,7 +260,7 @@ class Options:
     def is_fault_free(self) -> bool:
         """Whether the run has no faults, and its links are reliable and fast enough."""
         is_fast = self.latency_s == self.healthy_latency_s and self.timeout_s >= 1.5
-        return is_fast and not self.faults and self.links == LinkQuality()
+        return is_fast and not (self.faults or self.focus) and self.links == LinkQuality()
 
     @property
     def names(self) -> list[str]:
@@ -237,16 +268,20 @@ class Options:
 
 
 def draw_options(seed: int, required: Collection[str] = ()) -> Options:
-    """Return the options that this seed determines, with at least the `required` modes."""
+    """Return the options that this seed determines, with the `required` modes and focus."""
     rng = random.Random(seed)
     modes = {name for name, (share, _) in MODES.items() if rng.random() < share}.union(required)
-    options = _draw_base(seed, rng)
+    options = replace(_draw_base(seed, rng), focus=_draw_focus(seed, required))
+    if options.focus:
+        modes.update(FOCUSES[options.focus].modes)
     steps = (
         _with_keys,
         _with_limits,
         _with_zones,
         _with_data_centers,
         _with_faults,
+        _with_power_faults,
+        _with_focus,
         _with_fault_budget,
     )
     for step in steps:
@@ -254,6 +289,12 @@ def draw_options(seed: int, required: Collection[str] = ()) -> Options:
     if options.is_fault_free:  # A tiny table drops reordered forwards, which is message loss.
         options.constants.pop("SEEN_FORWARDS_MAX", None)
     return options
+
+
+def _draw_focus(seed: int, required: Collection[str]) -> str:
+    rng = random.Random(f"{seed} focus")
+    drawn = rng.choice(list(FOCUSES)) if rng.random() < FOCUS_SHARE else ""
+    return next((name for name in FOCUSES if name in required), drawn)
 
 
 def _draw_base(seed: int, rng: random.Random) -> Options:
@@ -347,7 +388,7 @@ def _with_data_centers(options: Options, modes: set[str], rng: random.Random) ->
 def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Options:
     if "membership" not in modes and rng.random() < 0.15:
         return _with_contention(options, rng)
-    special = CLOCK_FAULTS | OPERATOR_FAULTS | MULTI_DC_FAULTS | {Fault.READ_ERROR}
+    special = CLOCK_FAULTS | OPERATOR_FAULTS | MULTI_DC_FAULTS | {Fault.READ_ERROR, *POWER_FAULTS}
     share = rng.choice([0.1, 0.2, 0.4, 0.7])
     faults = _draw_weights(rng, [fault for fault in Fault if fault not in special], share)
     if rng.random() < 0.25:
@@ -369,6 +410,62 @@ def _with_faults(options: Options, modes: set[str], rng: random.Random) -> Optio
     if rng.random() < 0.15:
         faults[Fault.READ_ERROR] = 2
     return replace(options, faults=faults, starts_partitioned=is_partitioned)
+
+
+def _with_power_faults(options: Options, modes: set[str], rng: random.Random) -> Options:
+    faults = options.faults and options.faults | _draw_weights(rng, POWER_FAULTS, 0.05)
+    return replace(options, faults=faults, durability=rng.choice(["os", "os", "fsync"]))
+
+
+def _with_focus(options: Options, modes: set[str], rng: random.Random) -> Options:
+    """Add the faults of the run's focus, and a workload that keeps its protocol busy."""
+    if not options.focus:
+        return options
+    focus = FOCUSES[options.focus]
+    faults = options.faults | _draw_weights(rng, focus.faults) | dict.fromkeys(focus.essential, 4)
+    options = replace(options, faults=faults, fault_interval_s=rng.choice([1.0, 3.0]))
+    if options.nodes >= 3 and not options.centers and rng.random() < 0.7:
+        quorum = QuorumConfig(mode=options.quorum.mode)  # Its quorums overlap in only one replica.
+        options = replace(options, quorum=quorum, links=LinkQuality())
+    kinds = options.kinds | {Kind.PLAIN: 3}
+    match options.focus:
+        case "key-votes":
+            kinds, clients = {Kind.REGISTER: 1}, max(4, options.clients)
+            return replace(
+                options,
+                kinds=kinds,
+                keys=1,
+                clients=clients,
+                via_share=1.0,
+                actions_max=100,
+                think_s=0.05,
+                batch_share=0.0,
+            )
+        case "gc":
+            jumps = rng.random() < 0.5  # A jump ends the grace period of every tombstone.
+            return replace(
+                options,
+                faults=faults | ({Fault.CLOCK_JUMP: 1} if jumps else {}),
+                actions=options.actions | {Action.DELETE: 3},
+                timing=msgspec.structs.replace(options.timing, hint_ttl_ms=1_000),
+                repair=msgspec.structs.replace(
+                    options.repair, reap_grace_ms=7_500, reap_interval_ms=500
+                ),
+                linger_s=4.0 if jumps else 10.0,
+            )
+        case "handoff":
+            quorum = msgspec.structs.replace(options.quorum, mode="sloppy")
+            return replace(
+                options, kinds=kinds, keys=8, quorum=quorum, starts_partitioned=True, linger_s=5.0
+            )
+        case "streaming":
+            quorum = msgspec.structs.replace(options.quorum, mode="strict")
+            repair = msgspec.structs.replace(options.repair, compare_interval_ms=8_000)
+            options = replace(options, quorum=quorum, repair=repair, fault_interval_s=3.0)
+            return replace(
+                options, faults=faults | {Fault.WIPE: 1}, kinds=kinds, keys=8, linger_s=3.0
+            )
+    return options
 
 
 def _with_contention(options: Options, rng: random.Random) -> Options:

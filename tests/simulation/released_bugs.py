@@ -21,6 +21,10 @@ from kvctl_node.core.admin.topology import TopologyHandlers
 from kvctl_node.core.node import Node
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.protocol.client_messages import ClientDescribe
+from kvctl_node.protocol.repair_messages import MerkleState, RepairKeysReply
+from kvctl_node.replication.anti_entropy.responder import AntiEntropyResponder
+from kvctl_node.replication.bootstrap import stale_disk_scrub
+from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
 from kvctl_node.replication.replica.local_replica import Replica
 
 
@@ -98,3 +102,33 @@ def queueing_uses_up_the_replica_timeout(patch: pytest.MonkeyPatch) -> None:
 def loads_never_prune(patch: pytest.MonkeyPatch) -> None:
     """Let every load of a counter or a set add a clock entry for good."""
     patch.setattr(Replica, "prune", lambda self, partition, key, local: local)
+
+
+def rebuild_counts_a_source_that_skipped_the_range(patch: pytest.MonkeyPatch) -> None:
+    """Count every finished exchange, even if its source could not list the range."""
+    has_enough = StreamingTracker.has_enough_sources
+
+    def count_all(self: StreamingTracker, partition: int, *, authoritative: Any, sources: Any):
+        sources = {*sources, *self._sources}
+        return has_enough(self, partition, authoritative=authoritative, sources=sources)
+
+    patch.setattr(StreamingTracker, "has_enough_sources", count_all)
+
+
+def full_node_refuses_to_send_records(patch: pytest.MonkeyPatch) -> None:
+    """Reject a whole repair request on a full disk, including the part that only reads."""
+    respond = AntiEntropyResponder.on_repair_keys
+
+    def refuse_if_full(self: AntiEntropyResponder, sender: str, message: Any, now: Any) -> None:
+        if self.replica.storage.accepts_writes():
+            respond(self, sender, message, now)
+        else:
+            self.outbox.send(sender, RepairKeysReply(message.id, MerkleState.REFUSED))
+
+    patch.setattr(AntiEntropyResponder, "on_repair_keys", refuse_if_full)
+
+
+def scrub_trusts_a_future_watermark(patch: pytest.MonkeyPatch) -> None:
+    """Compare timestamps with the GC watermarks even after the clock has been set back."""
+    patch.setattr(stale_disk_scrub, "consented_through_ms", lambda storage: 0)
+    patch.setattr(stale_disk_scrub, "untrusted_through_ms", lambda storage: 0)

@@ -5,7 +5,7 @@ A run has three phases:
     safety      clients work under faults, and every response and disk write is checked
     liveness    faults are healed and writes stop; primary replicas must converge in bounded time
     epilogue    a single client must see no siblings or resurrected deletes, even after a restart,
-                and must make progress under a lasting fault
+                and must make progress under a lasting fault; the `drills` follow
 
 A seed always produces the same run, even with observers attached, because the options, the nemesis,
 the network and each client have separate random number generators.
@@ -22,6 +22,7 @@ from zlib import crc32
 
 from kvctl.sim.driver import Driver, Task
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientRequest
+from kvctl_node.protocol.peer_messages import PeerMessage
 from tests.simulation.options import Fault, Options
 from tests.simulation.tiny_limits import patched_constants
 from tests.simulation.world.client_oracle import OUTAGES, ClientOracle
@@ -29,9 +30,10 @@ from tests.simulation.world.clients import Interrupt, User
 from tests.simulation.world.epilogue import Epilogue
 from tests.simulation.world.keys import Kind
 from tests.simulation.world.nemesis import Nemesis
+from tests.simulation.world.paxos_oracle import PaxosOracle
 from tests.simulation.world.recording_hosts import RecordingHosts
 from tests.simulation.world.session import Session
-from tests.simulation.world.transfers import back_up
+from tests.simulation.world.transfers import Dump, back_up
 from tests.simulation.world.update_oracle import DIGITS
 from tests.simulation.world.violation import Violation, as_violation
 
@@ -70,7 +72,12 @@ class Simulation(RecordingHosts):
         )
         self.client_oracle = ClientOracle(self)
         self.nemesis = Nemesis(self, options, random.Random(f"{options.seed} nemesis"))
-        self.backups: list[Path] = []
+        self._paxos_oracle = PaxosOracle(self)
+        self.network.tap = self._on_peer_message
+        self.backups: dict[Path, Dump] = {}
+        """The data that each backup read."""
+        self.extra_keys: list[bytes] = []
+        """The keys that the drills have added."""
         self._users: dict[Task, User] = {}
         """The users that have not finished."""
         self._increments: Counter[Kind] = Counter()
@@ -97,7 +104,8 @@ class Simulation(RecordingHosts):
         counts = dict.fromkeys(self.options.kinds, self.options.keys)
         for kind in counts.keys() & {Kind.COUNTER, Kind.SEQUENCE}:
             counts[kind] = 1 + self._increments[kind] // DIGITS
-        return [kind.key(number + 1) for kind, count in counts.items() for number in range(count)]
+        keys = [kind.key(number + 1) for kind, count in counts.items() for number in range(count)]
+        return keys + self.extra_keys
 
     def next_increment(self, kind: Kind) -> tuple[bytes, int]:
         """Return a key, and an amount by which it has not been incremented yet."""
@@ -138,6 +146,8 @@ class Simulation(RecordingHosts):
             self._users[self.driver.spawn(user.name, user.run, on_done=self._on_user_done)] = user
         self.time.run_until(lambda: not self._users, SAFETY_S_PER_ACTION * options.actions_max)
         self._actions_left = 0
+        if options.linger_s:
+            self.run_for(options.linger_s)
         with suppress(*OUTAGES):
             back_up(self, Session(self, "auditor", timeout_s=AUDIT_TIMEOUT_S).client)
         self.nemesis.heal()
@@ -155,7 +165,7 @@ class Simulation(RecordingHosts):
 
     def find_divergence(self) -> tuple[bytes, str]:
         """Also require the nodes to agree on the time again, if most clocks may have changed."""
-        if Fault.CLOCK in self.options.faults:
+        if {Fault.CLOCK, Fault.CLOCK_JUMP} & self.options.faults.keys():
             offsets_ms = [
                 host.wall_ahead_ms + host.node.parts.membership.clock.correction_ms
                 for host in self.hosts.values()
@@ -187,6 +197,10 @@ class Simulation(RecordingHosts):
     def on_exit(self, name: str, reason: str) -> None:
         super().on_exit(name, reason)
         self.nemesis.on_death(name)
+
+    def _on_peer_message(self, sender: str, receiver: str, message: PeerMessage) -> bool:
+        self._paxos_oracle.on_message(sender, receiver, message)
+        return self.nemesis.on_message(sender, receiver, message)
 
     # ------------------------------------------------------------ Users
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.gossip_scaling import measure
-from tests.simulation.options import MODES, Fault, Transfer, draw_options
+from tests.simulation.options import FOCUSES, MODES, Fault, Transfer, draw_options
 from tests.simulation.seeds import format_report, run_options
 from tests.simulation.tiny_limits import CONSTANTS, SETTINGS, modules_with
 from tests.simulation.world.keys import Kind
@@ -60,6 +60,8 @@ def test_a_range_of_seeds_covers_every_mode() -> None:
     assert {len(options.config().nodes) for options in drawn} == {2, 3, 4, 5, 6, 7}
     assert {len(options.replicas) for options in drawn} == {0, 2, 3}
     assert {options.quorum.mode for options in drawn} == {"strict", "sloppy"}
+    assert {options.focus for options in drawn} == {"", *FOCUSES}
+    assert {options.durability for options in drawn} == {"os", "fsync"}
     assert {options.is_fault_free for options in drawn} == {False, True}
     assert any(options.ttl_share and len(options.kinds) >= 5 for options in drawn)
     tables = {

@@ -24,7 +24,8 @@ def outbid(cluster, *names):
         promises.raise_floor(promises.promised(b"k") + 100)
 
 
-def test_recovery_follows_the_highest_ballot_and_not_the_highest_revision(cluster):
+def test_recovery_follows_the_highest_ballot_and_not_the_highest_revision():
+    cluster = PaxosCluster()
     cluster.propose_locally("n1", "first", "n2")
     cluster.propose_locally("n2", "second", "n1")
     assert cluster.read_without("n1", "n2") == b"first"

@@ -293,3 +293,12 @@ def lost_vote_returns_with_its_record(patch: pytest.MonkeyPatch) -> None:
         return reply
 
     patch.setattr(KeyAcceptor, "vote", keep_votes)
+
+
+def recovery_chooses_by_revision(patch: pytest.MonkeyPatch) -> None:
+    """Continue from the proposal with the highest revision instead of the highest ballot."""
+
+    def by_revision(*values, key=None):
+        return max(*values, key=key and (lambda proposal: (proposal.revision, proposal.ballot)))
+
+    patch.setattr(proposer, "max", by_revision, raising=False)

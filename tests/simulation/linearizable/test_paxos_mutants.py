@@ -7,6 +7,7 @@ from inspect import getmembers, isfunction
 import pytest
 
 from tests.scenarios.linearizable import test_catching_up as catching_up
+from tests.scenarios.linearizable import test_failed_rounds as failed_rounds
 from tests.scenarios.linearizable import test_forwarding as forwarding
 from tests.scenarios.linearizable import test_requests as requests
 from tests.scenarios.linearizable import test_rounds as rounds
@@ -15,6 +16,10 @@ from tests.simulation.linearizable import mutants
 from tests.simulation.mutants import response_sent_before_commit
 
 SCHEDULES = [
+    (
+        mutants.recovery_chooses_by_revision,
+        failed_rounds.test_recovery_follows_the_highest_ballot_and_not_the_highest_revision,
+    ),
     (
         mutants.accept_ignores_promises,
         rounds.test_only_one_of_two_competing_proposers_creates_the_key,

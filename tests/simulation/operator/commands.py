@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from msgspec import structs
 
 from kvctl.cluster.config.explain import update_quorum
+from kvctl.cluster.membership.finalize import resume_change
 from kvctl.engine.change_request import MembershipChange, decommission_request, replacement_request
 from kvctl.errors import ClusterUnreachableError
 from kvctl.sim.tasks import Task
@@ -276,7 +277,7 @@ class Operator:
         """Start the documented recovery of a healed cluster, once the running commands end."""
         if self._tasks or self._dead:
             commands = self._running()
-            for task in commands if self._dead else ():
+            for task in commands if self._dead or not self._world.can_decide() else ():
                 self._interrupt(task)
             self._spawn("# recovery", lambda: self._recover(commands, may_shrink))
 
@@ -297,6 +298,10 @@ class Operator:
                     members.cost(change)
                     plan = members.begin(change, timeout_s=TIMEOUT_S)
                     list(members.follow(change, plan, timeout_s=TIMEOUT_S))
+                if not world.can_decide():
+                    world.driver.sleep(2.0)
+                    with self._deployment.lock() as cluster:
+                        resume_change(cluster)  # as `kvctl up` does
                 members.wait_and_finalize(timeout_s=TIMEOUT_S)
                 return
             except StoreError as error:

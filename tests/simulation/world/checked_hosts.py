@@ -89,7 +89,7 @@ class CheckedHosts(SimulatedHosts):
             (self._topology_at(name) for name in self.hosts), key=lambda topology: topology.epoch
         )
 
-    def _can_decide(self) -> bool:
+    def can_decide(self) -> bool:
         """Return True if enough voters have their disks to decide without manual recovery."""
         disks = {host.node.identity.storage_uuid for host in self.hosts.values() if host.node}
         return is_quorum(self._newest_topology(), disks)
@@ -121,7 +121,7 @@ class CheckedHosts(SimulatedHosts):
             if unreachable:
                 return b"", f"{name} cannot reach {sorted(unreachable)}"
             consensus = host.node.parts.consensus
-            is_voting = consensus.acceptor.vote.document and self._can_decide()
+            is_voting = consensus.acceptor.vote.document and self.can_decide()
             has_proposal = consensus.requested is not None or is_voting
             if (
                 has_proposal

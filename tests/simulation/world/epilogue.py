@@ -19,6 +19,7 @@ from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import LinkQuality
 from tests.simulation.operator.recovery import check_recovery
 from tests.simulation.options import CLOCK_FAULTS, Fault
+from tests.simulation.world.drills import Drills
 from tests.simulation.world.keys import Kind, kind_of
 from tests.simulation.world.progress import check_lasting_fault, check_records_shrink
 from tests.simulation.world.sole_user import SoleUser
@@ -71,6 +72,7 @@ class Epilogue:
             if key not in deleted and len(values) != 1:
                 raise Violation(6, key, f"a single client's last put reads back as {values}")
         world.check_final_state()
+        Drills(world, user, rng).play()
 
     def _modify_twice(self, key: bytes) -> None:
         """Check that a read-modify-write and an overwrite each leave exactly one value."""

@@ -7,7 +7,7 @@ its own random number generator, so observing a run does not change the faults.
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -18,8 +18,10 @@ from kvctl.sim.network import Link, LinkQuality
 from kvctl_node.ports import Position, Record
 from kvctl_node.protocol.admin_messages import REPAIR
 from kvctl_node.protocol.client_messages import ClientAdmin
+from kvctl_node.protocol.peer_messages import PeerMessage
 from tests.simulation.operator.commands import Operator
 from tests.simulation.options import CLOCK_FAULTS, MEMBERSHIP_FAULTS, Fault, Options
+from tests.simulation.world.focused_faults import FocusedFaults
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
@@ -27,9 +29,14 @@ if TYPE_CHECKING:
 CUT_S = (0.05, 4.0)
 PAUSE_S = (0.05, 3.0)
 DOWN_S = (0.0, 3.0)
+BRIEFLY_DOWN_S = (0.0, 0.2)
 READ_ERROR_S = (0.01, 0.1, 0.5, 3.0)
 SLOW_TURN_S = (0.002, 0.08)
 DAY_MS = 24 * 60 * 60 * 1000
+WRITE_BACK_S = 1.0
+"""How often the operating system syncs a disk."""
+OPENINGS = {"gc": Fault.CLOCK_JUMP, "streaming": Fault.WIPE}
+"""The fault that sets the protocol of a focus in motion."""
 EFFECTS = {
     **dict.fromkeys(
         (Fault.CUT, Fault.PARTITION, Fault.DC_OUTAGE, Fault.BRIDGE, Fault.FLAPPING), "cut"
@@ -54,6 +61,8 @@ EFFECTS = {
     Fault.LOSE: ("remove --lost", "replace --lost"),
     Fault.QUORUM: "# config set",
     Fault.OPERATOR_INTERRUPT: "# signal",
+    Fault.POWER_FAILURE: "# power failure",
+    Fault.FALSE_ALARM: "# false alarm",
 }
 """The start of the line that the cluster logs when a fault takes effect."""
 
@@ -74,6 +83,9 @@ class Nemesis:
         """When each fault was attempted. One has no effect if, say, no node is left to kill."""
         self._stays_down = ""
         """The node being stopped, which must not be restarted automatically."""
+        self._target = ""
+        """The node that the current fault should affect, if it can."""
+        self._focused = FocusedFaults(cluster) if options.focus else None
         self.members = Operator(cluster, random.Random(f"{options.seed} operator"))
         self._injectors: dict[Fault, Callable[[], None]] = {
             Fault.CUT: self._cut_link,
@@ -99,11 +111,14 @@ class Nemesis:
             Fault.LONE_CLOCK: self._set_lone_clock,
             Fault.MOVE: self.members.rebalance,
             Fault.JOIN: self.members.join,
-            Fault.LEAVE: self.members.leave,
+            Fault.LEAVE: self._decommission,
             Fault.CANCEL: self.members.cancel,
             Fault.LOSE: self.members.force_remove,
             Fault.QUORUM: self.members.set_quorum,
             Fault.OPERATOR_INTERRUPT: self.members.interrupt,
+            Fault.POWER_FAILURE: lambda: cluster.cut_power(rng),
+            Fault.FALSE_ALARM: self._raise_false_alarm,
+            Fault.CLOCK_JUMP: self.jump_clocks,
         }
 
     def fired(self) -> set[Fault]:
@@ -122,8 +137,13 @@ class Nemesis:
             self._cut(self._links_between(*self._two_groups()), noticed_s + CUT_S[1])
             self._cluster.run_for(noticed_s)
         # The nodes reject a change while a member is unreachable, so one starts before the faults.
-        if changes := [f for f in self._options.faults if f in MEMBERSHIP_FAULTS - {Fault.CANCEL}]:
+        changes = [f for f in self._options.faults if f in MEMBERSHIP_FAULTS - {Fault.CANCEL}]
+        if changes and self._options.focus != "handoff":  # That focus needs its fallback nodes.
             self._injectors[self._rng.choice(changes)]()
+        if Fault.POWER_FAILURE in self._options.faults and self._options.durability == "os":
+            self._write_back()
+        if (opening := OPENINGS.get(self._options.focus)) in self._options.faults:
+            self._later(self._rng.uniform(*CUT_S), partial(self.strike, opening))
         if self._options.faults:
             self._schedule_fault()
 
@@ -134,9 +154,26 @@ class Nemesis:
     def _inject_fault(self) -> None:
         faults = self._options.faults
         fault = self._rng.choices(list(faults), list(faults.values()))[0]
-        self.attempts.append((self._cluster.time.time_s, fault))
-        self._injectors[fault]()
+        self.strike(fault)
         self._schedule_fault()
+
+    def strike(self, fault: Fault, target: str = "") -> None:
+        """Inject a fault, at `target` if possible, unless the cluster has been healed."""
+        if self._active:
+            self.attempts.append((self._cluster.time.time_s, fault))
+            self._target = target
+            self._injectors[fault]()
+
+    def _pick(self, names: Collection[str]) -> str:
+        return self._target if self._target in names else self._rng.choice(list(names))
+
+    def on_message(self, sender: str, receiver: str, message: PeerMessage) -> bool:
+        """Return False to drop a message."""
+        focused = self._active and self._focused
+        return not focused or focused.on_message(sender, receiver, message)
+
+    def _decommission(self) -> None:
+        self.members.leave(*{self._target}.intersection(self._cluster.config.names))
 
     def _later(self, delay_s: float, action: Callable[[], None]) -> None:
         """Schedule an action that is skipped if the cluster is healed first."""
@@ -157,6 +194,7 @@ class Nemesis:
             cluster.set_full(host.name, False)
             host.storage.fail_next_commit = False
             host.storage.recover_reads()
+            host.storage.unsynced = None
             host.crash_point = None
             if host.paused:
                 cluster.resume(host.name)
@@ -191,7 +229,7 @@ class Nemesis:
         self._later(length_s, restore_links)
 
     def _cut_link(self) -> None:
-        link = self._rng.choice(self._links())
+        link = self._rng.choice([link for link in self._links() if self._target in ("", *link)])
         self._cut({link}, self._rng.uniform(*CUT_S))
 
     def _partition(self) -> None:
@@ -266,7 +304,9 @@ class Nemesis:
         if self._cluster.hosts[name].retired or name == self._stays_down:
             return
         if self._active:
-            self._start_later(name, self._rng.uniform(*DOWN_S))
+            # A focused fault is most harmful if the node is back before the round has timed out.
+            is_brief = self._focused and self._rng.random() < 0.7
+            self._start_later(name, self._rng.uniform(*(BRIEFLY_DOWN_S if is_brief else DOWN_S)))
         else:
             self._cluster.time.after(0.01, lambda: self._cluster.start(name))
 
@@ -279,7 +319,7 @@ class Nemesis:
     def _kill(self) -> None:
         if not self._running():
             return
-        name = self._rng.choice(self._running())
+        name = self._pick(self._running())
         step = self._rng.choice([None, *CrashMoment])
         if step is None:
             self._cluster.kill(name)
@@ -290,7 +330,7 @@ class Nemesis:
         names = [node for node in self._running() if not self._cluster.hosts[node].paused]
         if not names:
             return
-        name = self._rng.choice(names)
+        name = self._pick(names)
         length_s = self._rng.uniform(*PAUSE_S)
         self._cluster.pause(name)
 
@@ -301,19 +341,26 @@ class Nemesis:
         self._later(length_s, resume)
 
     def _slow(self) -> None:
-        name = self._rng.choice(list(self._cluster.hosts))
+        name = self._pick(self._cluster.hosts)
         self._cluster.set_slow(name, self._rng.uniform(*SLOW_TURN_S))
         self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_slow, name, 0.0))
 
     def _set_clock(self) -> None:
-        name = self._rng.choice(list(self._cluster.hosts))
+        name = self._pick(self._cluster.hosts)
         size_ms = self._rng.choice([1_000, 60_000, DAY_MS])
         self._skew_clock(name, self._rng.randint(-size_ms, size_ms))
 
-    def _skew_clock(self, name: str, ahead_ms: int) -> None:
+    def jump_clocks(self) -> None:
+        """Set the clocks of a majority, or of all hosts, a week ahead."""
+        names, length_s = list(self._cluster.hosts), self._rng.uniform(2.0, 6.0)
+        for name in self._rng.sample(names, self._rng.choice([len(names) // 2 + 1, len(names)])):
+            self._skew_clock(name, 7 * DAY_MS, length_s)
+
+    def _skew_clock(self, name: str, ahead_ms: int, length_s: float = 0.0) -> None:
         normal_ms = self._normal_skew_ms.setdefault(name, self._cluster.hosts[name].wall_ahead_ms)
         self._cluster.set_clock(name, ahead_ms)
-        self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_clock, name, normal_ms))
+        length_s = length_s or self._rng.uniform(*CUT_S)
+        self._later(length_s, partial(self._cluster.set_clock, name, normal_ms))
 
     def _set_lone_clock(self) -> None:
         """Skew the same host's clock as before, and restart a node while others are down."""
@@ -336,26 +383,36 @@ class Nemesis:
     def _reboot(self) -> None:
         if not self._running():
             return
-        name = self._rng.choice(self._running())
+        name = self._pick(self._running())
         self._cluster.hosts[name].boots += 1
         self._cluster.kill(name)
 
     # ------------------------------------------------------------ Disk faults
 
+    def _write_back(self) -> None:
+        for name in self._options.expendable:
+            self._cluster.hosts[name].storage.unsynced = []
+        self._later(WRITE_BACK_S, self._write_back)
+
+    def _raise_false_alarm(self) -> None:
+        name = self._pick(self._cluster.hosts)
+        self._take_down(name)
+        self._cluster.mistake_for_copy(name)
+
     def _repair(self) -> None:
-        name = self._rng.choice(list(self._cluster.hosts))
+        name = self._pick(self._cluster.hosts)
         self._cluster.record_step(f"# repair {name}")
         self._cluster.send(name, ClientAdmin(0, REPAIR.name))
 
     def _fill_disk(self) -> None:
-        name = self._rng.choice(list(self._cluster.hosts))
+        name = self._pick(self._cluster.hosts)
         self._cluster.set_full(name, True)
         self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_full, name, False))
 
     def _corrupt_record(self) -> None:
         """Corrupt a record that a non-expendable disk also has, so that it can be repaired."""
         expendable = self._options.expendable
-        name = self._rng.choice(expendable)
+        name = self._pick(expendable)
         hosts = self._cluster.hosts
         storage = hosts[name].storage
         others = [host.storage for host in hosts.values() if host.name not in expendable]
@@ -369,8 +426,9 @@ class Nemesis:
             self._cluster.corrupt_record(name, position.key)
 
     def _fail_reads(self) -> None:
-        name = self._rng.choice(list(self._cluster.hosts))
-        storage, duration_s = self._cluster.hosts[name].storage, self._rng.choice(READ_ERROR_S)
+        name = self._pick(self._cluster.hosts)
+        durations_s = READ_ERROR_S[2:] if self._target else READ_ERROR_S  # to outlast a round
+        storage, duration_s = self._cluster.hosts[name].storage, self._rng.choice(durations_s)
         self._cluster.record_step(f"# read errors on {name} for {duration_s} s")
         if name in self._options.expendable:
             self._cluster.on_disk_lost(name)
@@ -396,7 +454,7 @@ class Nemesis:
         replica.read_for_update = recover_and_read
 
     def _wipe(self) -> None:
-        name = self._rng.choice(self._options.expendable)
+        name = self._pick(self._options.expendable)
         self._take_down(name)
         self._cluster.wipe(name)
         self._images.pop(name, None)
@@ -406,7 +464,7 @@ class Nemesis:
 
         The node may or may not have restarted between the backup and the restore.
         """
-        name = self._rng.choice(self._options.expendable)
+        name = self._pick(self._options.expendable)
         image = self._images.get(name)
         if image is None:
             self._images[name] = self._cluster.snapshot_disk(name)

@@ -5,6 +5,7 @@ The steps are printed with a violation, and `lab_export` replays them.
 
 from __future__ import annotations
 
+import random
 from typing import Any, NamedTuple
 
 from kvctl.lab.steps.in_flight import quote_arg
@@ -118,6 +119,24 @@ class RecordingHosts(CheckedHosts):
     def restore(self, name: str, image: DiskImage) -> None:
         self.record_step(f"restore {name}")
         super().restore(name, image)
+
+    def cut_power(self, rng: random.Random) -> None:
+        """Crash every host. A disk that tracks its unsynced commits loses any number of them."""
+        self.record_step("# power failure")
+        for name in self.running():
+            self.kill(name)
+        for name, host in self.hosts.items():
+            host.boots += 1
+            if (images := host.storage.unsynced) and (lost := rng.randint(0, len(images))):
+                self.record_step(f"# {name} loses its last {lost} commits")
+                host.storage.restore(images[-lost])
+                self._on_replaced(name)
+            host.storage.write_back()
+
+    def mistake_for_copy(self, name: str) -> None:
+        """Make a stopped node take its disk for an old copy. The oracle excuses no loss."""
+        self.record_step(f"# false alarm on {name}")
+        self.hosts[name].disk_was_restored = True
 
     def set_full(self, name: str, is_full: bool) -> None:
         """Mark a disk as full, or free it again."""

@@ -8,7 +8,7 @@
   acknowledged earlier.
 
 The last two checks examine every record, so they do not run on each message. They run when a node
-activates another ring, which is the only event that changes where reads go.
+activates another ring or finishes rebuilding a range, which changes the replicas that reads use.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ class TopologyOracle:
         """Every topology that a node has adopted, by epoch."""
         self._newest: dict[str, ClusterMap] = {}
         """The newest topology seen on each disk, by UUID."""
-        self._rings: dict[str, tuple[int, int]] = {}
-        """Each node's start count and the epoch of its active ring."""
+        self._rings: dict[str, tuple[int, int, int]] = {}
+        """Each node's start count, the epoch of its ring, and its number of rebuilding ranges."""
 
     @property
     def _quorum(self) -> QuorumConfig:
@@ -49,7 +49,7 @@ class TopologyOracle:
             self._check_topology(host.name, uuid, newest)
         if counted := node.parts.ring.lost & node.parts.membership.liveness.reachable:
             raise Violation(40, b"", f"{host.name} sends requests to {sorted(counted)}")
-        ring = (host.start_count, node.parts.ring.map.epoch)
+        ring = (host.start_count, node.parts.ring.map.epoch, len(node.parts.authority.rebuilding))
         if self._rings.get(host.name) != ring:
             self._rings[host.name] = ring
             for key, history in self._oracle.keys.items():

@@ -10,18 +10,41 @@ from typing import TYPE_CHECKING
 
 from kvctl.client import Client
 from kvctl.client.scans import ScanGaps
+from kvctl.sim.hosts import WALL_START_MS
 from kvctl.transfer.backup import Restorer, overlapping_read_quorum, read_manifest, write_backup
 from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, LoadedRecord
+from kvctl_node.causality.crdt import total_of
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.protocol.client_messages import ScanDone
 from tests.simulation.options import CLUSTER_ID, Transfer
 from tests.simulation.world.keys import Kind, kind_of
+from tests.simulation.world.oracle import decode_cached
 from tests.simulation.world.scan_oracle import ScanOracle
 from tests.simulation.world.violation import Violation
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
+
+Dump = dict[bytes, set[tuple[str, bytes | int, int | None]]]
+"""The (type, content, expiry) of each value, set element and counter total, by key."""
+LASTING_MS = WALL_START_MS + 365 * 86_400_000
+"""A time that no clock reaches. A dump omits the versions that expire before it."""
+
+
+def dump_of(entries: Iterable[tuple[bytes, bytes]]) -> Dump:
+    """Return the lasting data in (key, content) pairs, without using the backup format."""
+    dump: Dump = {}
+    for key, content in entries:
+        siblings = decode_cached(content).siblings if content else ()
+        for sibling in siblings:
+            value, expires_ms = sibling.value, sibling.expires_ms
+            if value is None or (expires_ms or LASTING_MS) < LASTING_MS:
+                continue
+            if sibling.type is ValueType.COUNTER:
+                value = total_of([other for other in siblings if other.expires_ms == expires_ms])
+            dump.setdefault(key, set()).add((sibling.type.name.lower(), value, expires_ms))
+    return dump
 
 
 def run_transfer(
@@ -42,7 +65,7 @@ def run_transfer(
     elif transfer is Transfer.BACKUP or not world.backups:
         back_up(world, client)
     else:
-        Restorer(client, _ignore).restore(rng.choice(world.backups), replace=True)
+        Restorer(client, _ignore).restore(rng.choice(list(world.backups)), replace=True)
 
 
 def scan(world: Simulation, client: Client, rng: random.Random) -> None:
@@ -69,7 +92,7 @@ def back_up(world: Simulation, client: Client) -> None:
     if (saved := read_manifest(directory).keys) != len(entries):
         raise Violation(34, b"", f"a backup saved {saved} of the {len(entries)} keys that it read")
     if entries:
-        world.backups.append(directory)
+        world.backups[directory] = dump_of(entries)
 
 
 def load(client: Client, records: Iterable[LoadedRecord]) -> None:

@@ -36,8 +36,12 @@ INVARIANTS: Final = {
     35: "a client that can reach a quorum succeeds despite a lasting fault",
     36: "a run without faults has no unknown outcomes",
     37: "after convergence, writes bring clocks and idempotency records within their limits",
+    38: "a chosen proposal is never replaced by an older write",
+    39: "a restored cluster equals its backup",
     40: "a member that is marked as lost counts toward no quorum",
     41: "the documented recovery commands restore the cluster",
+    42: "a node whose disk is full still serves as the source of a transfer",
+    43: "a power failure loses only unsynced commits, and a false alarm loses nothing",
 }
 
 
