@@ -12,6 +12,7 @@ import re
 import time
 from collections import Counter
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from itertools import count, product
 from random import Random
 from typing import Any, NamedTuple
@@ -20,6 +21,7 @@ import pytest
 from msgspec.structs import replace
 
 import kvctl
+from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.request_model import RangeHealth
 from kvctl.cli.app import find_command
 from kvctl.cli.registry import COMMANDS
@@ -127,6 +129,23 @@ class Experiment:
         assert outcomes == [True], self.dashboard.notice
         return warned
 
+    async def wait_for_rebuild(self) -> None:
+        """Let a rebuild finish unless a fault blocks it, or it would outdate the next preview."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(SETTLE_TIMEOUT_S):
+                while any(
+                    node.snapshot.unproven
+                    if node.answers
+                    else node.process is ProcessStatus.RUNNING
+                    for node in self.app.view.nodes.values()
+                ):
+                    await asyncio.sleep(0.05)
+
+    async def wait_for_poll(self) -> None:
+        now_ms = time.time() * 1000
+        while min(node.seen_ms for node in self.app.view.nodes.values()) < now_ms:
+            await asyncio.sleep(0.05)
+
     async def check(self, command: str) -> None:
         print(command)
         words, before, dry_run = command.split(), self.lost_quorums(), None
@@ -134,7 +153,10 @@ class Experiment:
             dry_run = self.cli(*words, "--dry-run", "-o", "json").document
         warned = await self.enter(words)
         await asyncio.to_thread(self.cluster.wait, "noticed")
-        entered_ms, deadline_s = time.time() * 1000, time.monotonic() + SETTLE_TIMEOUT_S
+        await self.wait_for_poll()
+        if words[0] == "wipe":
+            await self.wait_for_rebuild()
+        deadline_s = time.monotonic() + SETTLE_TIMEOUT_S
         async with self.cluster.async_client(timeout_s=REQUEST_TIMEOUT_S) as client:
             for attempt in count():
                 # A node forwards to a random replica, so successes add up over several attempts.
@@ -142,8 +164,6 @@ class Experiment:
                     self.succeeded.clear()
                 remaining = sorted(self.probes - self.succeeded)
                 await asyncio.gather(*(self.send(client, probe) for probe in remaining))
-                while min(node.seen_ms for node in self.app.view.nodes.values()) < entered_ms:
-                    await asyncio.sleep(0.05)
                 await self.dashboard.settle()
                 try:
                     self.check_screen()
