@@ -333,7 +333,7 @@ class Proposer(RequestCoordinator):
             elif quorum.is_missed:
                 self._fail(responses.no_majority(self.origin.request_id, quorum, self._plan))
                 return
-        if self.answered and quorum.is_complete:
+        if quorum.is_complete:
             self._finish(now)
 
     def _may_have_lost_own_vote(self) -> bool:

@@ -233,3 +233,12 @@ def test_slow_member_does_not_interrupt_a_query_to_a_witness():
     node.run(component, 0.1)
     node.ask(component, answer("b", query))
     assert not node.record()
+
+
+def test_second_scrub_asks_for_the_current_watermarks():
+    node = LoneNode()
+    node.store(content(context=clock(x=1)))
+    for reaped_ms in (0, 100):
+        assert node.record()
+        scrub(node, witnesses(reaped_ms=reaped_ms))
+    assert not node.record()
