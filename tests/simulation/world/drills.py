@@ -11,6 +11,8 @@ from contextlib import suppress
 from itertools import count
 from typing import TYPE_CHECKING
 
+import pytest
+
 from kvctl.transfer.backup import Restorer
 from tests.simulation.options import Fault, Transfer
 from tests.simulation.world.client_oracle import OUTAGES
@@ -87,8 +89,11 @@ class Drills:
         directory, rejections = self._rng.choice(list(world.backups)), []
         world.record_step("# restore")
         world.converge()
-        restorer = Restorer(client, lambda *rejection: rejections.append(rejection))
-        restorer.restore(directory, replace=True)
+        with pytest.MonkeyPatch.context() as patch:
+            if "requests_in_flight_max" in world.options.limits:  # A real batch fits the limit.
+                patch.setattr("kvctl.client.batch.default_in_flight", lambda nodes: 1)
+            restorer = Restorer(client, lambda *rejection: rejections.append(rejection))
+            restorer.restore(directory, replace=True)
         if rejections:
             raise Violation(39, b"", f"a healthy cluster rejected {rejections}")
         self._expect(39, world.backups[directory], {})
