@@ -99,7 +99,9 @@ class TopologyLog:
         self.active = self.newest
         return True
 
-    def is_caught_up(self, own_name: str, responses: Mapping[str, MapStatus]) -> bool:
+    def is_caught_up(
+        self, own_name: str, responses: Mapping[str, MapStatus], own_uuid: str = ""
+    ) -> bool:
         """Return whether the responses prove that no newer topology has been decided.
 
         Each response says whether the peer knows a newer topology and whether it has accepted a
@@ -112,6 +114,10 @@ class TopologyLog:
         possibly stale disks count too. Only `unlisted_nodes` could then know more, so they must
         respond as well. Catch-up does not wait for a vote that the remaining disks are too few to
         finish. The operator ends such a vote by admitting the new disks without consensus.
+
+        An unlisted node may have been discarded since startup, and would never respond. It is not
+        needed once the topology lists a quorum of the current disks, including `own_uuid`. A stale
+        disk gets a new UUID, so it has forgotten no vote on the successor of such a topology.
         """
         newest, responded = self.newest, set()
         intact: set[str] = set()
@@ -126,5 +132,8 @@ class TopologyLog:
                     undecided.add(status.uuid)
         if is_quorum(newest, intact):
             return is_quorum(newest, intact - undecided)
-        others = {*(voter.name for voter in newest.voters), *self.unlisted_nodes} - {own_name}
-        return responded >= others
+        required = {voter.name for voter in newest.voters}
+        disks = {responses[name].uuid for name in responded if not responses[name].undecided}
+        if not is_quorum(newest, {own_uuid, *disks}):
+            required |= self.unlisted_nodes
+        return responded >= required - {own_name}
