@@ -26,7 +26,7 @@ from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S
 from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.engine.config_diff import with_capacities, with_quorum
 from kvctl_node.config import QuorumConfig
-from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
+from kvctl_node.protocol.admin_messages import CHANGES, CONFIGURED, ChangesAnswer, ConfiguredRequest
 
 if TYPE_CHECKING:
     from kvctl.cluster.state.process_registry import ClusterRun
@@ -44,6 +44,18 @@ def finalize_change(cluster: LockedDeployment) -> None:
     for name in removable_nodes(cluster.config.names, responses, cluster.run):
         is_decommissioned = name in responses and not cluster.run.node(name).given_up
         cluster.discard_node(name, is_empty=is_decommissioned)
+    announce_configured(cluster, [name for name in responses if responses[name].in_doubt])
+
+
+def announce_configured(cluster: LockedDeployment, recipients: Sequence[str]) -> None:
+    """Tell nodes which nodes still exist, because one with a stale disk may wait for all of them.
+
+    Releases before 0.7.0 reject the command, and need a restart instead.
+    """
+    request = ConfiguredRequest(cluster.config.names)
+    if requests := {name: request for name in recipients if name in request.names}:
+        with cluster.admin() as nodes:
+            nodes.query(requests, CONFIGURED, may_refuse=True)
 
 
 def resume_change(cluster: LockedDeployment) -> None:

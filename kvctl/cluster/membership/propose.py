@@ -16,6 +16,7 @@ from contextlib import suppress
 import msgspec
 
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
+from kvctl.cluster.membership.finalize import announce_configured
 from kvctl.cluster.membership.lost_nodes import declare_lost, marked_lost_message
 from kvctl.cluster.membership.progress import best_informed, newest_response
 from kvctl.cluster.membership.restore_votes import Responses, new_disks
@@ -160,6 +161,8 @@ def begin_change(
                 for name in set(names).intersection(cluster.config.names):
                     cluster.discard_node(name, is_empty=True)
                 cluster.save(msgspec.structs.replace(before, members_changed=True))
+                if names:
+                    announce_configured(cluster, cluster.config.names)
             raise
         return begun
 

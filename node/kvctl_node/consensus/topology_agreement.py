@@ -317,8 +317,7 @@ class ConsensusCoordinator:
         """Mark the log as current once the responses rule out a newer topology."""
         if not self.topology_log.may_be_stale or not self._catch_up_id:
             return
-        responses = self._reports.responses_to(self._catch_up_id)
-        if self.topology_log.is_caught_up(self.name, responses, self.uuid):
+        if self.topology_log.is_caught_up(self.name, self._reports.responses_to(self._catch_up_id)):
             self.topology_log.mark_current()
             self._outbox.record("map_chain_read", epoch=self.topology_log.newest.epoch)
 

@@ -12,7 +12,7 @@ the node serves requests using the initial topology from its configuration (`Nod
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from kvctl_node.errors import ProtocolError
 from kvctl_node.membership.identity import CLUSTER_MAP, TOPOLOGY_MAY_BE_STALE
@@ -53,6 +53,10 @@ class TopologyLog:
     def unlisted_nodes(self) -> frozenset[str]:
         """The configured nodes that the newest topology lacks. They may have joined since."""
         return self._configured.difference(self.newest.by_name)
+
+    def retain_configured(self, names: Collection[str]) -> None:
+        """Forget the nodes that have left the configuration since startup, as a restart would."""
+        self._configured = self._configured.intersection(names)
 
     def learn(self, cluster_map: ClusterMap) -> bool:
         """Store a decided topology if it is newer than the known one. Return True if it was stored.
@@ -99,9 +103,7 @@ class TopologyLog:
         self.active = self.newest
         return True
 
-    def is_caught_up(
-        self, own_name: str, responses: Mapping[str, MapStatus], own_uuid: str = ""
-    ) -> bool:
+    def is_caught_up(self, own_name: str, responses: Mapping[str, MapStatus]) -> bool:
         """Return whether the responses prove that no newer topology has been decided.
 
         Each response says whether the peer knows a newer topology and whether it has accepted a
@@ -114,10 +116,6 @@ class TopologyLog:
         possibly stale disks count too. Only `unlisted_nodes` could then know more, so they must
         respond as well. Catch-up does not wait for a vote that the remaining disks are too few to
         finish. The operator ends such a vote by admitting the new disks without consensus.
-
-        An unlisted node may have been discarded since startup, and would never respond. It is not
-        needed once the topology lists a quorum of the current disks, including `own_uuid`. A stale
-        disk gets a new UUID, so it has forgotten no vote on the successor of such a topology.
         """
         newest, responded = self.newest, set()
         intact: set[str] = set()
@@ -132,8 +130,5 @@ class TopologyLog:
                     undecided.add(status.uuid)
         if is_quorum(newest, intact):
             return is_quorum(newest, intact - undecided)
-        required = {voter.name for voter in newest.voters}
-        disks = {responses[name].uuid for name in responded if not responses[name].undecided}
-        if not is_quorum(newest, {own_uuid, *disks}):
-            required |= self.unlisted_nodes
-        return responded >= required - {own_name}
+        others = {*(voter.name for voter in newest.voters), *self.unlisted_nodes} - {own_name}
+        return responded >= others

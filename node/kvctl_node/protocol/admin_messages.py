@@ -386,6 +386,12 @@ class ChangeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The version of the plan to start, or None to only compute a plan."""
 
 
+class ConfiguredRequest(msgspec.Struct, frozen=True):
+    """The nodes that the cluster's configuration lists now."""
+
+    names: tuple[str, ...]
+
+
 class LostRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Arguments for marking members as permanently lost."""
 
@@ -463,5 +469,7 @@ CHANGE = AdminCommand("change", ChangeRequest, PlanAnswer)
 """Plan a membership change, or start a planned one."""
 CANCEL = AdminCommand("cancel", NoArguments, ChangesAnswer)
 """Roll back a membership change, provided that reads have not switched to the new replicas."""
+CONFIGURED = AdminCommand("configured", ConfiguredRequest, ChangesAnswer)
+"""Make a node with a stale disk stop waiting for the nodes that kvctl has discarded."""
 LOST = AdminCommand("lost", LostRequest, ChangesAnswer)
 """Mark members as permanently lost through consensus."""

@@ -191,3 +191,17 @@ def test_hint_names_the_command_that_brings_a_node_back(up, fault, target, comma
     with pytest.raises(UnavailableError) as caught:
         members.begin(bootstrap_request(members.config))
     assert f"`kvctl {command}`" in caught.value.hint
+
+
+def test_stale_disks_stop_waiting_for_a_joining_node_once_it_is_discarded(up):
+    cluster, members = up(3)
+    cluster.add_host("n4")
+    cluster.kill("n4")
+    for name in ("n1", "n3"):
+        cluster.kill(name)
+        cluster.restore(name, cluster.snapshot_disk(name))
+        cluster.start(name)
+    assert not cluster.run_until(lambda: cluster.may_vote("n1"), 3)
+    members.wait_and_finalize(timeout_s=30)
+    assert cluster.run_until(lambda: all(map(cluster.may_vote, members.config.names)))
+    assert cluster.read("n1") == b"v"

@@ -20,11 +20,13 @@ from kvctl_node.protocol.admin_messages import (
     CANCEL,
     CHANGE,
     CHANGES,
+    CONFIGURED,
     LOST,
     RETRY_HINT,
     SILENT_PEER_HINT,
     ChangeRequest,
     ChangesAnswer,
+    ConfiguredRequest,
     LostRequest,
     NewMember,
     NoArguments,
@@ -42,7 +44,7 @@ from kvctl_node.topology.transitions import cancel_change, declare_lost, force_l
 
 
 class TopologyHandlers(msgspec.Struct, frozen=True):
-    """Handlers for the `changes`, `change`, `cancel` and `lost` admin commands."""
+    """Handlers for the `changes`, `change`, `cancel`, `configured` and `lost` admin commands."""
 
     consensus: ConsensusCoordinator
     ring: ActiveRing
@@ -57,6 +59,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         admin.register(CHANGES, self.on_changes)
         admin.register(CHANGE, self.on_change)
         admin.register(CANCEL, self.on_cancel)
+        admin.register(CONFIGURED, self.on_configured)
         admin.register(LOST, self.on_lost)
 
     # ------------------------------------------------------------ progress
@@ -290,6 +293,11 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             )
         self.consensus.request_topology(cancel_change(current), cancel_reason="canceled on request")
         return self.on_changes(arguments, now)
+
+    def on_configured(self, request: ConfiguredRequest, now: Instant) -> ChangesAnswer:
+        """Stop waiting for discarded nodes to confirm the topology."""
+        self.consensus.topology_log.retain_configured(request.names)
+        return self.on_changes(request, now)
 
     def on_lost(self, request: LostRequest, now: Instant) -> ChangesAnswer:
         """Propose marking nodes as permanently lost. Raises `InvalidRequestError`."""

@@ -56,19 +56,6 @@ def test_topology_log_is_caught_up(
     assert log.is_caught_up("n1", statuses) is is_at_the_end
 
 
-@pytest.mark.parametrize(
-    ("own_uuid", "is_caught_up"), [("disk-of-n1", True), ("a disk that is not admitted", False)]
-)
-def test_admitted_disk_does_not_wait_for_a_discarded_node(
-    own_uuid: str, is_caught_up: bool
-) -> None:
-    log = TopologyLog(MemoryStorageEngine(), founding_map(3), may_be_stale=True)
-    log.learn(current := founding_map(2))
-    assert log.unlisted_nodes == {"n3"}
-    assert not log.is_caught_up("n1", {}, own_uuid)
-    assert log.is_caught_up("n1", {"n2": make_status(current, "n2")}, own_uuid) is is_caught_up
-
-
 def test_only_responses_to_latest_poll_count() -> None:
     reports, status = MemberReports(), make_status(founding_map(3), "n2")
     reports.record("n2", status, 1.0)
