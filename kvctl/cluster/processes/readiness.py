@@ -190,6 +190,8 @@ def check_readiness(
             if node == peer or (node not in awaited_names and peer not in awaited_names):
                 continue
             if not can_reach(snapshots[node], peer) and not _is_cut(snapshots, node, peer):
+                if snapshots[peer].screening:
+                    return f"{peer} is waiting for other replicas to check its stale disk"
                 return f"{node} cannot reach {peer}"
     return ""
 

@@ -50,6 +50,8 @@ def test_one_unreachable_direction_delays_readiness(blind: str, unseen: str) -> 
     snapshots[blind] = snapshot(blind, *(name for name in NAMES if name != unseen))
     assert check_readiness(NAMES, PROCESSES, snapshots) == f"{blind} cannot reach {unseen}"
     assert check_readiness([unseen], PROCESSES, snapshots) != ""
+    snapshots[unseen].screening = "in progress"
+    assert "stale disk" in check_readiness(NAMES, PROCESSES, snapshots)
 
 
 def test_start_ignores_unrelated_links_and_hung_nodes() -> None:
