@@ -126,6 +126,22 @@ def test_reap_outranks_a_consent_mark_that_only_one_member_has(cluster, name):
     assert events(cluster, "forgotten_copies_dropped")
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_consent_that_a_rolled_back_disk_gives_later_does_not_hide_a_missed_reap(cluster, restarts):
+    cluster.put("n1", "k", "v", w=3)
+    images = backup_disks(cluster, "n2")
+    delete_and_reap(cluster, "k")
+    cluster.isolate({"n2"})
+    restore_disks(cluster, images)
+    reap_watermark.advance_consent(cluster.hosts["n2"].storage, cluster.wall_ms)
+    cluster.run_for(1)
+    if restarts:
+        restart(cluster, "n2")
+    cluster.heal()
+    await_healthy(cluster)
+    assert is_reaped(cluster, "k")
+
+
 def test_one_node_that_starts_with_a_slow_clock_does_not_disable_the_scrub(cluster):
     cluster.put("n1", "k", "v", w=3)
     images = backup_disks(cluster, "n2")

@@ -59,7 +59,7 @@ partition, and a witness reports it as not obsolete.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -69,7 +69,7 @@ from kvctl_node.causality.register import ACTOR, is_proposal
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.feature_gate import FeatureGate
-from kvctl_node.ports import Instant, Position, StoredEntry
+from kvctl_node.ports import Instant, Position, StorageEngine, StoredEntry
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import ScrubQuery, ScrubReply
 from kvctl_node.protocol.status import NodeSnapshot
@@ -92,6 +92,27 @@ from kvctl_node.topology.active_ring import ActiveRing
 PAGE_KEYS = 256
 PAGE_BYTES_MAX = 4 * 1024 * 1024
 SALVAGE_POLL_S = 0.2
+_DISK_AGE = "scrub_disk_age"
+"""Metadata key: the encoded `_DiskAge` of an unfinished scrub, or empty."""
+
+
+class _DiskAge(NamedTuple):
+    """The GC rounds that the disk had seen at startup, as `ScrubQuery` reports them.
+
+    The live values would hide missed rounds, because peers can advance them before the scrub ends.
+    """
+
+    consented_through_ms: int
+    obsolete_through_ms: int
+    predates_clock_gc: bool
+
+    @classmethod
+    def load(cls, storage: StorageEngine, clock_gc: FeatureGate) -> _DiskAge:
+        if stored := storage.metadata(_DISK_AGE):
+            return cls(*msgspec.msgpack.decode(stored))
+        return cls(
+            consented_through_ms(storage), obsolete_through_ms(storage), not clock_gc.is_open
+        )
 
 
 class _Candidate(msgspec.Struct, frozen=True):
@@ -125,7 +146,6 @@ class StaleDiskScrub:
         outbox: Outbox,
         clock_gc: FeatureGate,
     ) -> None:
-        self._predates_clock_gc = not clock_gc.is_open  # Read before any peer can open the gate.
         self._config = config
         self._ring = ring
         self._replica = replica
@@ -133,6 +153,7 @@ class StaleDiskScrub:
         self._outbox = outbox
         self._storage = replica.storage
         self._authority = replica.authority
+        self._disk_age = _DiskAge.load(self._storage, clock_gc)
         self.dropped = 0
         """The number of obsolete records dropped since startup."""
         self._witnesses: dict[str, int] = {}
@@ -149,6 +170,7 @@ class StaleDiskScrub:
     def begin(self) -> None:
         """Start the scrub, after the disk has been found to be stale."""
         self._authority.begin_scrub()
+        self._storage.set_metadata(_DISK_AGE, msgspec.msgpack.encode(self._disk_age))
         candidates, next_position = self._read_candidates(Position(0, b""))
         if self._ring.map.n == 1 or not (candidates or next_position):
             self._finish()
@@ -269,9 +291,7 @@ class StaleDiskScrub:
             node: ScrubQuery(
                 message_id,
                 tuple((candidate.key, encode_context(candidate.context)) for candidate in batch),
-                consented_through_ms(self._storage),
-                obsolete_through_ms(self._storage),
-                self._predates_clock_gc,
+                *self._disk_age,
             )
             for node, batch in by_witness.items()
         }
@@ -329,6 +349,7 @@ class StaleDiskScrub:
     def _finish(self) -> None:
         """End the scrub. The node then responds to probes, so its peers see that it is back."""
         self._authority.finish_scrub()
+        self._storage.set_metadata(_DISK_AGE, b"")
 
     # ------------------------------------------------------------ witness
 

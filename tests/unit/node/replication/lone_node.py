@@ -49,7 +49,7 @@ class LoneNode:
     def __init__(self, owners="abc", moving_to="", *, dcs="", r=2, w=2, **settings):
         nodes, quorum = tuple(map(NodeSpec, NAMES)), QuorumConfig(3, r, w)
         self.config = ClusterConfig(nodes=nodes, quorum=quorum, partitions=8, **settings)
-        hosts = SimulatedHosts(self.config, random.Random(0), latency_s=(0, 0))
+        self._hosts = hosts = SimulatedHosts(self.config, random.Random(0), latency_s=(0, 0))
         hosts.start("a")
         self.parts, self.storage = hosts.node("a").parts, hosts.hosts["a"].storage
         self.ring, self.reachable = self.parts.ring, self.parts.membership.liveness.reachable
@@ -58,6 +58,15 @@ class LoneNode:
         self.place(owners, moving_to)
         self.now = Instant(0.0, NOW_MS)
         self.storage.unsynced = []
+
+    def restart(self):
+        """Start the node again on its disk, with the placement from its configuration."""
+        self.storage.commit()
+        self._hosts.kill("a")
+        self._hosts.start("a")
+        self.parts = self._hosts.node("a").parts
+        self.ring, self.reachable = self.parts.ring, self.parts.membership.liveness.reachable
+        self.reachable.update(self.ring.peers())
 
     def place(self, owners, moving_to=""):
         ring, ranges = self.ring, range(8)

@@ -208,6 +208,9 @@ def test_record_is_obsolete_only_on_a_disk_that_missed_a_round(held, missed, too
     copies, component = ((b"k", encode_context(clock(x=50))),), node.parts.stale_disk_scrub
     assert node.ask(component, ScrubQuery(1, copies, *missed)).forgotten == (True,)
     assert node.ask(component, ScrubQuery(1, copies, *took_part)).forgotten == (False,)
+    node.restart()
+    node.place("abc")
+    component = node.parts.stale_disk_scrub
     component.begin()
     *_, (_, _, query) = node.run(component, 1, witnesses())
     assert query == ScrubQuery(query.id, query.copies, 100, 200, False)
