@@ -40,7 +40,9 @@ def test_the_corrected_program_passes(name, runs):
 
 @pytest.mark.parametrize("pool", ["ConnectionPool", "BlockingConnectionPool"])
 @pytest.mark.parametrize(
-    "url", [f"redis://:secret@{ADDRESS}/3?protocol=2", f"rediss://u:p@{ADDRESS}", "unix://{}/s"]
+    "url",
+    [f"redis://:secret@{ADDRESS}/3?protocol=2", f"rediss://u:p@{ADDRESS}", "unix://{}/s"],
+    ids=["tcp", "tls", "unix"],
 )
 def test_each_function_has_its_own_pool_whatever_the_url(url, pool, tmp_path):
     blocking, awaitable = (
