@@ -74,6 +74,7 @@ class Browser:
         self.console: list[str] = []
         """The page's console messages and exceptions."""
         self._program = program
+        self._url = "about:blank"
         self._directory = directory
         self._session = aiohttp.ClientSession()
         self._process: subprocess.Popen[bytes] | None = None
@@ -151,6 +152,8 @@ class Browser:
             self._on_sent(params["response"]["payloadData"])
         elif method == "Network.webSocketFrameReceived":
             self._on_received(params["response"])
+        elif method == "Page.frameNavigated":
+            self._url = params["frame"]["url"]
         elif method == "Log.entryAdded":
             self.console.append(params["entry"]["text"])
         elif method == "Runtime.exceptionThrown":
@@ -176,6 +179,7 @@ class Browser:
     async def leave(self) -> None:
         """Navigate to a blank page, and discard the terminal screen."""
         await self.open("about:blank")
+        await self.until(lambda _: self._url == "about:blank")  # Calls fail until it has committed.
         self._screen = None
 
     @property
