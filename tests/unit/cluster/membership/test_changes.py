@@ -104,7 +104,7 @@ def test_port_allocation_failure_for_a_new_node_is_reported(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(propose, "plan_change", lambda *_: PLAN)
-    state = mock_deployment(config=CONFIG)
+    state = mock_deployment(Mock(), config=CONFIG)
     state.start_new_nodes.side_effect = PortTakenError("no port.")
     with pytest.raises(PortTakenError):
         begin_change(state, bootstrap_request(CONFIG), None, timeout_s=1)
@@ -230,7 +230,8 @@ def test_joining_node_is_kept_once_the_change_is_proposed(
     monkeypatch: pytest.MonkeyPatch, phase: str
 ) -> None:
     discarded: list[str] = []
-    state = mock_deployment(config=CONFIG)
+    nodes = Mock()
+    state = mock_deployment(nodes, config=CONFIG)
     monkeypatch.setattr(propose, "plan_change", lambda *_: PLAN)
     monkeypatch.setattr(propose, "_connect_new_nodes", lambda *_: None)
     state.start_new_nodes.side_effect = [{} if phase == "asks" else KeyboardInterrupt]
@@ -239,6 +240,9 @@ def test_joining_node_is_kept_once_the_change_is_proposed(
     with pytest.raises(KeyboardInterrupt):
         begin_change(state, MembershipChange(joining=(NodeSpec("n4"),)), None, timeout_s=1)
     assert discarded == ([] if phase == "asks" else ["n4"])
+    assert [query.args[1].name for query in nodes.query.mock_calls] == ["configured"] * len(
+        discarded
+    )
     proposals = [call(["n4"], proposed_epoch=PLAN.epoch + 1)] if phase == "asks" else []
     assert state.update_nodes.call_args_list == proposals
 
