@@ -1,8 +1,8 @@
-"""Node ports, which are chosen once, kept while they stay free, and checked before every start.
+"""The ports of nodes and gateways, which are chosen once and checked before every start.
 
 Ports are chosen below the ephemeral range (from 32768 on Linux and 49152 on macOS). Otherwise any
-outgoing connection could take the port of a node that is down. A port counts as free if it can be
-bound with SO_REUSEADDR, as ZeroMQ does, so connections in TIME_WAIT do not matter.
+outgoing connection could take the port of a node or gateway that is down. A port counts as free if
+it can be bound with SO_REUSEADDR, as ZeroMQ does, so connections in TIME_WAIT do not matter.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import socket
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -19,6 +20,7 @@ import psutil
 
 from kvctl.engine.up_config import PORTS_PER_NODE, number_ports
 from kvctl.errors import PortTakenError
+from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory, cluster_directories
 from kvctl.processes.discovery import describe_process
 from kvctl_node.config import NodeSpec
@@ -55,19 +57,31 @@ def is_listening(pid: int, port: int) -> bool:
 
 
 @contextmanager
-def reserve_port(host: str) -> Iterator[int]:
-    """Yield a free ephemeral port, on which a server that sets SO_REUSEADDR can listen.
+def reserve_port(directory: ClusterDirectory, host: str) -> Iterator[int]:
+    """Yield a free port, on which a server that sets SO_REUSEADDR can listen.
 
-    On Linux, the port stays bound during the block, so that the kernel gives it to no other
-    process. Elsewhere, that would also lock out the server.
+    The ports of all clusters in the home are avoided. On Linux, the port stays bound during the
+    block, so that no concurrent call chooses it. Elsewhere, that would also lock out the server.
+    Raises `PortTakenError`.
     """
-    with socket.socket() as holder:
-        holder.bind((host, 0))
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        port = holder.getsockname()[1]
-        if sys.platform != "linux":
-            holder.close()
-        yield port
+    reserved = _saved_ports(directory.home)
+    for port in random.Random().sample(range(_FIRST_PORT, _LAST_PORT + 1), _ATTEMPTS):
+        if port in reserved:
+            continue
+        with socket.socket() as holder:
+            try:
+                holder.bind((host, port))
+            except OSError:
+                continue
+            holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            if sys.platform != "linux":
+                holder.close()
+            yield port
+            return
+    raise PortTakenError(
+        f"cannot find a free port between {_FIRST_PORT} and {_LAST_PORT}",
+        hint="choose a port with --port",
+    )
 
 
 def find_ports(
@@ -78,15 +92,19 @@ def find_ports(
     With `reassign`, all nodes get new ports. The ports of other clusters in this home are avoided,
     even if those clusters are down. Raises `PortTakenError`.
     """
-    reserved = assigned_ports(nodes)
-    for other in cluster_directories(directory.home):
-        if other.path == directory.path:
-            continue
-        try:
-            reserved |= assigned_ports(load_config(other.config_path).nodes)  # of any engine
-        except StoreError:
-            continue  # incomplete or unreadable, which `doctor` reports
+    reserved = assigned_ports(nodes) | _saved_ports(directory.home)
     return choose_ports(without_ports(nodes) if reassign else nodes, reserved=reserved)
+
+
+def _saved_ports(home: Path) -> set[int]:
+    """Return the ports of all nodes and gateways in the home, whether or not they are running."""
+    ports: set[int] = set()
+    for directory in cluster_directories(home):
+        with suppress(StoreError):  # incomplete or unreadable, which `doctor` reports
+            ports |= assigned_ports(load_config(directory.config_path).nodes)  # of any engine
+            gateways = (kind.read_settings(directory) for kind in GATEWAYS)
+            ports |= {settings.port for settings in gateways if settings}
+    return ports
 
 
 def choose_ports(

@@ -129,7 +129,7 @@ def set_gateway(
     if current is not None and not is_serving(state.directory, current, kind):
         current = None
     if settings is not None and settings.port == 0:
-        with reserve_port(HOST) as port:
+        with reserve_port(state.directory, HOST) as port:
             set_gateway(state, replace(settings, port=current.port if current else port), kind)
         return
     if settings is not None:

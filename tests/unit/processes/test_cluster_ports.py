@@ -5,23 +5,30 @@ from __future__ import annotations
 import os
 import random
 import socket
+import sys
 from collections.abc import Iterator
 from unittest.mock import Mock
 
 import psutil
 import pytest
 
+from kvctl.engine.up_config import number_ports
 from kvctl.errors import PortTakenError
+from kvctl.gateway.gateway_types import REDIS
+from kvctl.gateway.settings import GatewaySettings
+from kvctl.paths import cluster_directory
 from kvctl.processes import ports
 from kvctl.processes.ports import (
     assigned_ports,
     check_ports,
     choose_ports,
+    find_ports,
     is_free,
     process_listening_at,
     process_using_port,
+    reserve_port,
 )
-from kvctl_node.config import NodeSpec
+from kvctl_node.config import ClusterConfig, NodeSpec
 
 THREE_NODES = tuple(NodeSpec(name=name) for name in ("n1", "n2", "n3"))
 
@@ -30,6 +37,11 @@ THREE_NODES = tuple(NodeSpec(name=name) for name in ("n1", "n2", "n3"))
 def listener() -> Iterator[socket.socket]:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         yield taken
+
+
+@pytest.fixture
+def home(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
 
 
 def test_chosen_ports_are_free_distinct_and_below_the_ephemeral_range() -> None:
@@ -49,6 +61,29 @@ def test_ports_of_stopped_clusters_are_not_chosen() -> None:
     first = choose_ports(THREE_NODES, rng=random.Random(7))
     second = choose_ports(THREE_NODES, reserved=assigned_ports(first), rng=random.Random(7))
     assert assigned_ports(first).isdisjoint(assigned_ports(second))
+
+
+def test_gateway_port_is_below_the_ephemeral_range_and_held_for_its_server(home) -> None:
+    directory = cluster_directory("shop")
+    with reserve_port(directory, "127.0.0.1") as port, pytest.MonkeyPatch.context() as patch:
+        assert port < 32_768
+        if sys.platform == "linux":
+            patch.setattr(random.Random, "sample", lambda *_: [port])
+            with pytest.raises(PortTakenError), reserve_port(directory, "127.0.0.1"):
+                pass
+        socket.create_server(("127.0.0.1", port)).close()
+
+
+def test_ports_of_stopped_gateways_and_nodes_are_not_chosen(home, monkeypatch) -> None:
+    stopped, new = cluster_directory("stopped"), cluster_directory("new")
+    stopped.path.mkdir(parents=True)
+    stopped.save(ClusterConfig(number_ports(THREE_NODES, 15_200), name="stopped"))
+    REDIS.write_settings(stopped, GatewaySettings(port=15_220))
+    monkeypatch.setattr(random.Random, "sample", lambda *_: [15_200, 15_220, 15_221])
+    with reserve_port(new, "127.0.0.1") as port:
+        assert port == 15_221
+    monkeypatch.setattr(random.Random, "randrange", Mock(side_effect=[15_200, 15_220, 15_230]))
+    assert min(assigned_ports(find_ports(new, THREE_NODES))) == 15_230
 
 
 def test_a_port_with_a_listener_is_not_chosen(listener: socket.socket) -> None:
