@@ -256,7 +256,7 @@ class Node:
                 self.parts.streaming_tracker.on_first_topology()
             if self._is_fenced(self._ring.name) and self._consensus.is_member:
                 self._membership.retire_lost_disk()
-                self._distrust_disk("it was declared lost")
+                self._distrust_disk("it was declared lost", is_rolled_back=False)
 
     def _is_fenced(self, name: str) -> bool:
         """Return whether a member is marked as lost, and must not count toward any quorum.
@@ -267,11 +267,11 @@ class Node:
         """
         return name in self._ring.lost
 
-    def _distrust_disk(self, reason: str) -> None:
+    def _distrust_disk(self, reason: str, *, is_rolled_back: bool) -> None:
         """Catch up with the topology, scrub the disk and rebuild, as after a restore."""
         self.parts.streaming_tracker.rebuild(reason)
         self._consensus.on_stale_disk()
-        self._scrub.begin()
+        self._scrub.begin(is_rolled_back=is_rolled_back)
 
     def _update_own_membership(self) -> None:
         """Check whether the active topology lists this node as a member.
@@ -391,7 +391,7 @@ class Node:
     def on_gossip_digest(self, sender: str, message: GossipDigest, now: Instant) -> None:
         """Handle a gossip digest, and start a rebuild if it shows that this disk is outdated."""
         if self._membership.on_gossip_digest(sender, message, now):
-            self._distrust_disk("its peers remember a later disk")
+            self._distrust_disk("its peers remember a later disk", is_rolled_back=True)
 
     def on_ping_ack(self, sender: str, message: PingAck, now: Instant) -> None:
         """Handle a probe response, and resume waiting work if the peer has become reachable."""

@@ -4,10 +4,11 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.sim.cluster import SimulatedCluster
-from kvctl_node.protocol.client_messages import PutDone
+from kvctl_node.protocol.admin_messages import LOST
+from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import PingAck
 from kvctl_node.replication.replica import reap_watermark
-from tests.scenarios.repair.helpers import events, restart
+from tests.scenarios.repair.helpers import cut_off, events, restart
 from tests.scenarios.repair.test_old_backups import (
     await_healthy,
     backup_disks,
@@ -140,6 +141,24 @@ def test_consent_that_a_rolled_back_disk_gives_later_does_not_hide_a_missed_reap
     cluster.heal()
     await_healthy(cluster)
     assert is_reaped(cluster, "k")
+
+
+def test_node_that_is_declared_lost_has_not_missed_the_reaps_since_its_start(cluster):
+    cluster.put("n1", "gone", "v", expires_ms=cluster.wall_ms + 5000, w=3)
+    others = [cluster.hosts[name].storage for name in ("n1", "n2")]
+    for storage in others:
+        storage.full = True
+    assert isinstance(cluster.put("n3", "k", "only on n3", w=1, kind=PutKind.BLIND), PutDone)
+    assert cluster.run_until(lambda: is_reaped(cluster, "gone"), 60)
+    cut_off(cluster, "n3")
+    for storage in others:
+        storage.full = False
+    cluster.command("n1", LOST, names=["n3"])
+    cluster.run_for(2)
+    cluster.heal()
+    assert cluster.run_until(lambda: events(cluster, "screening_finished"))
+    await_healthy(cluster)
+    assert values(cluster.get("n1", "k", r=3)) == ["only on n3"]
 
 
 def test_one_node_that_starts_with_a_slow_clock_does_not_disable_the_scrub(cluster):

@@ -153,6 +153,7 @@ class StaleDiskScrub:
         self._outbox = outbox
         self._storage = replica.storage
         self._authority = replica.authority
+        self._clock_gc = clock_gc
         self._disk_age = _DiskAge.load(self._storage, clock_gc)
         self.dropped = 0
         """The number of obsolete records dropped since startup."""
@@ -167,8 +168,13 @@ class StaleDiskScrub:
 
     # ------------------------------------------------------------ scheduling
 
-    def begin(self) -> None:
-        """Start the scrub, after the disk has been found to be stale."""
+    def begin(self, *, is_rolled_back: bool = True) -> None:
+        """Start the scrub, after the disk has been found to be stale.
+
+        A disk that was not rolled back also reflects the GC rounds that it has seen since startup.
+        """
+        if not is_rolled_back:
+            self._disk_age = _DiskAge.load(self._storage, self._clock_gc)
         self._authority.begin_scrub()
         self._storage.set_metadata(_DISK_AGE, msgspec.msgpack.encode(self._disk_age))
         candidates, next_position = self._read_candidates(Position(0, b""))
