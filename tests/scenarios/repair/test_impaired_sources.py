@@ -143,18 +143,23 @@ def test_full_fallback_delivers_each_hint_once_without_rewriting_its_record():
 
 
 @pytest.mark.parametrize("n", [1, 2], ids=["on a fallback", "on a primary"])
-@pytest.mark.parametrize("is_written_before_scan", [False, True])
-def test_hints_that_an_earlier_release_left_unqueued_are_delivered(n, is_written_before_scan):
+@pytest.mark.parametrize(
+    ("starts_full", "is_written_before_scan"), [(False, False), (True, False), (True, True)]
+)
+def test_hints_that_an_earlier_release_left_unqueued_are_delivered(
+    n, starts_full, is_written_before_scan
+):
     cluster, keys = cluster_with_hints(n)
     storage = cluster.hosts["n1"].storage
     storage.hints.committed.clear()
-    storage.full = is_written_before_scan  # The scans at startup then cannot queue the hints.
+    storage.full = starts_full  # The scans at startup then cannot queue the hints.
     restart(cluster, "n1")
     cluster.run_for(1)
     storage.full = False
     for key in keys if is_written_before_scan else ():
         cluster.put("n1", key, "new")
-    assert hint_count(cluster) == len(keys)
+    wait_s = 0 if is_written_before_scan else 5
+    assert cluster.run_until(lambda: hint_count(cluster) == len(keys), wait_s)
     cluster.start("n2")
     cluster.run_for(3)
     for key in keys:

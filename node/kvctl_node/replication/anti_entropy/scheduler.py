@@ -117,6 +117,8 @@ class AntiEntropyScheduler:
         self._next_slice_s = 0.0
         self._next_poll_s = 0.0
         self._next_tree_rebuild_s = 0.0
+        self._has_orphans = False
+        """Whether the last tree build found orphaned hints that a full disk could not queue."""
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {
@@ -149,6 +151,7 @@ class AntiEntropyScheduler:
         self._start_tree_rebuild(now)
 
     def _start_tree_rebuild(self, now: Instant) -> None:
+        self._has_orphans = False
         self._next_tree_rebuild_s = now.monotonic_s + self._config.rebuild_interval_ms / 1000
         self._tree.schedule_rebuild(0, self._tree.partitions)
 
@@ -194,7 +197,7 @@ class AntiEntropyScheduler:
         self._next_slice_s = now.monotonic_s + SLICE_INTERVAL_S
         entries = self._tree.build_slice(self._replica.storage, SLICE_KEYS)
         self._replica.conflicts.on_scanned(entries)
-        self._handoff.requeue_orphans(entries, now)
+        self._has_orphans |= not self._handoff.requeue_orphans(entries, now)
         if self._tree.is_building:
             return
         self._replica.conflicts.on_scan_complete()
@@ -214,7 +217,8 @@ class AntiEntropyScheduler:
         discarded.
         """
         self._quarantine.poll()
-        if now.monotonic_s >= self._next_tree_rebuild_s:
+        may_requeue = self._has_orphans and self._replica.storage.accepts_writes()
+        if may_requeue or now.monotonic_s >= self._next_tree_rebuild_s:
             self._start_tree_rebuild(now)
         is_urgent = any(item.plan.trigger != "background" for item in self._running.values())
         trigger = self._streaming_tracker.trigger
