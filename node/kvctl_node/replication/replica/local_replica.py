@@ -55,10 +55,9 @@ from kvctl_node.replication.replica.long_clocks import LongClocks
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.promises import Promises
 from kvctl_node.replication.replica.reap_watermark import (
+    BackdatingCheck,
     advance_obsolete_watermark,
     advance_prune_watermark,
-    distrust_timestamps,
-    future_watermark_ms,
     newest_stamp_ms,
     obsolete_through_ms,
     oldest_stamp_ms,
@@ -120,27 +119,7 @@ class Replica:
         self.conflicted = self.conflicts.keys
         self._first_stamp_ms = 0
         """When this process first minted a version. Older ones may predate the restart."""
-        self._future_watermark_ms = 0
-        """The highest GC watermark while the clock is behind it, and otherwise 0."""
-        self._checked_ms = 0
-
-    def check_clock(self, now_ms: int) -> None:
-        """Compare the cluster time with the GC watermarks (see `reap_watermark`)."""
-        self._future_watermark_ms = future_watermark_ms(self.storage, now_ms, self._timing)
-        self._checked_ms = now_ms
-
-    def _check_backdated(self, objects: Sequence[StoredObject]) -> None:
-        """Distrust the watermark if an object was written at the current time, which is behind it.
-
-        Writes with other timestamps show only that this node has not corrected its clock yet.
-        """
-        window_ms = self._timing.message_lifetime_s * 1000 + self._timing.gossip_interval_ms
-        if any(
-            abs(stamp_ms - self._checked_ms) <= window_ms
-            for stored in objects
-            for _, _, stamp_ms in (*stored.context.vector, *stored.context.detached)
-        ):
-            distrust_timestamps(self.storage, self._future_watermark_ms)
+        self.backdating = BackdatingCheck(storage, timing)
 
     def read_for_quorum(self, partition: int, key: bytes) -> tuple[Record | None, bool]:
         """Return the record or None, and whether that result counts toward R. HOT PATH.
@@ -449,8 +428,8 @@ class Replica:
             self._on_full_clock(key, stored)
         if len(stored.siblings) > 1 or self.conflicted:
             self.conflicts.update(key, stored)
-        if self._future_watermark_ms:
-            self._check_backdated([stored])
+        if self.backdating.watermark_ms:
+            self.backdating.on_store([stored])
         self.storage.put(partition, key, record)
         self.merkle.on_change(partition, key, local, record)
 
@@ -464,8 +443,8 @@ class Replica:
                 self._on_full_clock(key, stored)
             if len(stored.siblings) > 1 or conflicted:
                 self.conflicts.update(key, stored)
-        if self._future_watermark_ms:
-            self._check_backdated(objects)
+        if self.backdating.watermark_ms:
+            self.backdating.on_store(objects)
         self.storage.put_new(placed, records)
         self.merkle.on_new(placed, records)
 

@@ -25,7 +25,10 @@ untrusted. The scrub never drops a record with such a timestamp.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from kvctl_node.causality.causal_context import CausalContext
+from kvctl_node.causality.dvvset import StoredObject
 from kvctl_node.config import TimingConfig
 from kvctl_node.ports import StorageEngine
 
@@ -144,6 +147,34 @@ def future_watermark_ms(storage: StorageEngine, now_ms: int, timing: TimingConfi
 def distrust_timestamps(storage: StorageEngine, through_ms: int) -> None:
     """Mark the timestamps up to `through_ms` as untrusted, durably with this turn."""
     _advance(storage, _UNTRUSTED_THROUGH, through_ms)
+
+
+class BackdatingCheck:
+    """The detector of writes that are made while the cluster clock is behind a watermark."""
+
+    def __init__(self, storage: StorageEngine, timing: TimingConfig) -> None:
+        self._storage, self._timing = storage, timing
+        self.watermark_ms = 0
+        """The highest GC watermark while the clock is behind it, and otherwise 0."""
+        self._now_ms = 0
+
+    def on_tick(self, now_ms: int) -> None:
+        """Compare the cluster time with the watermarks."""
+        self.watermark_ms = future_watermark_ms(self._storage, now_ms, self._timing)
+        self._now_ms = now_ms
+
+    def on_store(self, objects: Sequence[StoredObject]) -> None:
+        """Distrust the watermark if an object was written at the current time, which is behind it.
+
+        Writes with other timestamps show only that this node has not corrected its clock yet.
+        """
+        window_ms = self._timing.message_lifetime_s * 1000 + self._timing.gossip_interval_ms
+        if any(
+            abs(stamp_ms - self._now_ms) <= window_ms
+            for stored in objects
+            for _, _, stamp_ms in (*stored.context.vector, *stored.context.detached)
+        ):
+            distrust_timestamps(self._storage, self.watermark_ms)
 
 
 def check_inherited_watermarks(
