@@ -16,10 +16,12 @@ from __future__ import annotations
 import secrets
 import shutil
 from collections.abc import Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
 from kvctl.cluster.lifecycle.upgrade import check_disk_space, upgrade_data
+from kvctl.cluster.membership.restore_votes import unblock_stale_disks
 from kvctl.cluster.processes.orphans import stop_displaced
 from kvctl.cluster.processes.readiness import wait_until_ready
 from kvctl.cluster.processes.spawn import fork_nodes, spawn_node
@@ -78,6 +80,7 @@ def start_nodes(
                     warn=state.caller.warn,
                     show_progress=show_progress,
                     extends_timeout=state.caller.extends_timeout,
+                    on_rebuild=partial(unblock_stale_disks, notify=state.caller.notify),
                 )
         except NodeStartError:
             # A node that was just killed may have appeared to be running, so start it too.

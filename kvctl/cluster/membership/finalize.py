@@ -21,12 +21,17 @@ import msgspec
 
 from kvctl.cluster.membership.deployment import LockedDeployment
 from kvctl.cluster.membership.progress import are_voting, is_partway, newest_response
-from kvctl.cluster.membership.restore_votes import force_admission, is_change_stalled
+from kvctl.cluster.membership.restore_votes import (
+    announce_configured,
+    force_admission,
+    is_change_stalled,
+    is_readmission_stalled,
+)
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S
 from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.engine.config_diff import with_capacities, with_quorum
 from kvctl_node.config import QuorumConfig
-from kvctl_node.protocol.admin_messages import CHANGES, CONFIGURED, ChangesAnswer, ConfiguredRequest
+from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
 
 if TYPE_CHECKING:
     from kvctl.cluster.state.process_registry import ClusterRun
@@ -44,18 +49,9 @@ def finalize_change(cluster: LockedDeployment) -> None:
     for name in removable_nodes(cluster.config.names, responses, cluster.run):
         is_decommissioned = name in responses and not cluster.run.node(name).given_up
         cluster.discard_node(name, is_empty=is_decommissioned)
-    announce_configured(cluster, [name for name in responses if responses[name].in_doubt])
-
-
-def announce_configured(cluster: LockedDeployment, recipients: Sequence[str]) -> None:
-    """Tell nodes which nodes still exist, because one with a stale disk may wait for all of them.
-
-    Releases before 0.7.0 reject the command, and need a restart instead.
-    """
-    request = ConfiguredRequest(cluster.config.names)
-    if requests := {name: request for name in recipients if name in request.names}:
+    if in_doubt := [name for name in responses if responses[name].in_doubt]:
         with cluster.admin() as nodes:
-            nodes.query(requests, CONFIGURED, may_refuse=True)
+            announce_configured(nodes, in_doubt)
 
 
 def resume_change(cluster: LockedDeployment) -> None:
@@ -63,7 +59,7 @@ def resume_change(cluster: LockedDeployment) -> None:
 
     The change is finalized now if possible, and otherwise by a background process. This is needed
     if the cluster was stopped during the change, or if the command that began the change was
-    killed. If the change cannot continue because too many disks are stale, they are admitted.
+    killed. Stale disks are admitted if a change or a lost member's return depends on their votes.
     """
     finalize_change(cluster)
     with cluster.admin() as nodes:
@@ -71,7 +67,7 @@ def resume_change(cluster: LockedDeployment) -> None:
     newest = newest_response(responses)
     if newest is None:
         return
-    if is_change_stalled(responses):
+    if is_change_stalled(responses) or is_readmission_stalled(responses):
         force_admission(cluster)
     if (
         newest.pending

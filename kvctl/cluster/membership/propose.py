@@ -16,10 +16,9 @@ from contextlib import suppress
 import msgspec
 
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
-from kvctl.cluster.membership.finalize import announce_configured
 from kvctl.cluster.membership.lost_nodes import declare_lost, marked_lost_message
 from kvctl.cluster.membership.progress import best_informed, newest_response
-from kvctl.cluster.membership.restore_votes import Responses, new_disks
+from kvctl.cluster.membership.restore_votes import Responses, announce_configured, new_disks
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
 from kvctl.cluster.state.process_registry import ChangeRecord
 from kvctl.engine.change_request import MembershipChange
@@ -162,7 +161,8 @@ def begin_change(
                     cluster.discard_node(name, is_empty=True)
                 cluster.save(msgspec.structs.replace(before, members_changed=True))
                 if names:
-                    announce_configured(cluster, cluster.config.names)
+                    with cluster.admin() as remaining:
+                        announce_configured(remaining, cluster.config.names)
             raise
         return begun
 

@@ -11,13 +11,20 @@ topology, and has the disks admitted to it without a vote.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.progress import are_voting, best_informed
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl_node.errors import UnavailableError
-from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
+from kvctl_node.protocol.admin_messages import (
+    CHANGES,
+    CONFIGURED,
+    LOST,
+    ChangesAnswer,
+    ConfiguredRequest,
+    LostRequest,
+)
 from kvctl_node.topology.cluster_map import can_decide
 
 _ADMISSION_TIMEOUT_S = 10.0
@@ -67,14 +74,41 @@ def _wait_for_vote(cluster: Deployment, nodes: AdminClient) -> bool:
 def force_admission(cluster: LockedDeployment) -> None:
     """Have one node admit the new disks and inform the others, unless that already happened."""
     with cluster.admin() as nodes:
-        if not (forced := forced_admission_request(nodes)):
-            return
-        name, request = forced
-        if nodes.query_one(name, LOST, request).epoch != request.force_from:  # 0.2.0 ignores it
-            cluster.notify(
-                "registered the new disks without consensus, because too few nodes still have "
-                "their original disks"
-            )
+        _force_admission(nodes, cluster.notify)
+
+
+def unblock_stale_disks(
+    nodes: AdminClient, running: Sequence[str], notify: Callable[[str], None]
+) -> None:
+    """End the waits for a discarded node, or for a readmission vote that cannot be held.
+
+    The caller must hold the cluster's lock.
+    """
+    responses = nodes.broadcast(CHANGES, running)
+    announce_configured(nodes, [name for name in responses if responses[name].in_doubt])
+    if not nodes.unresponsive(responses) and is_readmission_stalled(responses):
+        _force_admission(nodes, notify)
+
+
+def announce_configured(nodes: AdminClient, recipients: Sequence[str]) -> None:
+    """Tell nodes which nodes still exist, because one with a stale disk may wait for all of them.
+
+    Releases before 0.7.0 reject the command, and need a restart instead.
+    """
+    request = ConfiguredRequest(nodes.names)
+    if requests := {name: request for name in recipients if name in request.names}:
+        nodes.query(requests, CONFIGURED, may_refuse=True)
+
+
+def _force_admission(nodes: AdminClient, notify: Callable[[str], None]) -> None:
+    if not (forced := forced_admission_request(nodes)):
+        return
+    name, request = forced
+    if nodes.query_one(name, LOST, request).epoch != request.force_from:  # 0.2.0 ignores it
+        notify(
+            "registered the new disks without consensus, because too few nodes still have their "
+            "original disks"
+        )
 
 
 def forced_admission_request(nodes: AdminClient) -> tuple[str, LostRequest] | None:
@@ -110,6 +144,13 @@ def is_change_stalled(responses: Responses) -> bool:
     """Return True if a change or a vote is open, but too few disks can vote to continue it."""
     is_open = are_voting(responses) or any(response.pending for response in responses.values())
     return is_open and bool(admission_coordinator(responses))
+
+
+def is_readmission_stalled(responses: Responses) -> bool:
+    """Return True if a lost member has returned, but too few disks can vote to readmit it."""
+    newest = responses[best_informed(responses)[0]]
+    has_returned = not new_disks(responses, newest).keys().isdisjoint(newest.lost)
+    return has_returned and bool(admission_coordinator(responses))
 
 
 def stranded_nodes(responses: Responses) -> list[str]:

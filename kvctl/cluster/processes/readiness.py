@@ -8,7 +8,7 @@ the process exits during the wait, its own error message is raised.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
 from kvctl.cluster.membership.restore_votes import stranded_nodes
 from kvctl.cluster.monitoring.admin_client import AdminClient
@@ -83,12 +83,14 @@ def wait_until_ready(
     warn: Callable[[str], None] = ignore_message,
     show_progress: Callable[[str, float], None] = ignore_progress,
     extends_timeout: bool = False,
+    on_rebuild: Callable[[AdminClient, Sequence[str]], None] | None = None,
 ) -> Snapshots:
     """Wait until the awaited nodes are serving and linked to all other running nodes.
 
     This also waits until rebuilds have progressed enough for every read to reach its quorum. A
     node that needs stopped nodes to become ready is not waited for, and is reported to `warn`. With
-    `extends_timeout`, the timeout counts from the last progress.
+    `extends_timeout`, the timeout counts from the last progress. While a node has a stale or new
+    disk, `on_rebuild` is called in each round with the nodes that responded.
 
     `processes` contains all running nodes, including the awaited ones. Other nodes are ignored if
     they are paused or unresponsive. Returns the last snapshots. Raises `NodeStartError` if an
@@ -119,6 +121,8 @@ def wait_until_ready(
                 if stranded:
                     warn(_stranded_warning(stranded, nodes.unresponsive(processes)))
                 return snapshots
+            if on_rebuild and any(node.rebuilding or node.screening for node in snapshots.values()):
+                on_rebuild(nodes, tuple(snapshots))
             progress.update(snapshots)
             show_progress(*progress.describe(len(running)))
     raise WaitTimeoutError(

@@ -63,12 +63,14 @@ def test_bootstrap_and_decommission_are_transparent_to_clients() -> None:
         assert cluster.client().get("0-0").found
 
 
-def test_disk_of_a_force_removed_node_is_kept_even_if_it_was_restarted() -> None:
+def test_force_removed_node_restarts_without_a_quorum_and_its_disk_is_kept() -> None:
     with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         directory = cluster.directory
         with LocalDeployment(directory, Caller()).lock() as locked:
             declare_lost(locked, ["n3"], timeout_s=30)  # As if the command were killed here.
+        cluster.wipe("n1")  # n2 alone cannot vote to readmit n3.
         cluster.start("n3")
+        cluster.wait("converged")
         cluster.remove_node("n3")
         assert (directory.path / "removed" / "n3.1").exists()
 

@@ -104,7 +104,7 @@ def test_port_allocation_failure_for_a_new_node_is_reported(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(propose, "plan_change", lambda *_: PLAN)
-    state = mock_deployment(Mock(), config=CONFIG)
+    state = mock_deployment(Mock(names=CONFIG.names), config=CONFIG)
     state.start_new_nodes.side_effect = PortTakenError("no port.")
     with pytest.raises(PortTakenError):
         begin_change(state, bootstrap_request(CONFIG), None, timeout_s=1)
@@ -230,7 +230,7 @@ def test_joining_node_is_kept_once_the_change_is_proposed(
     monkeypatch: pytest.MonkeyPatch, phase: str
 ) -> None:
     discarded: list[str] = []
-    nodes = Mock()
+    nodes = Mock(names=CONFIG.names)
     state = mock_deployment(nodes, config=CONFIG)
     monkeypatch.setattr(propose, "plan_change", lambda *_: PLAN)
     monkeypatch.setattr(propose, "_connect_new_nodes", lambda *_: None)
