@@ -178,15 +178,27 @@ class Simulation(RecordingHosts):
 
     def converge(self) -> None:
         """Wait until the cluster converges. Raise `Violation` on timeout."""
-        deadline_s, problem = self.time.time_s + CONVERGENCE_S_MAX, "all"
+        started_s, problem = self.time.time_s, "all"
+        deadline_s = started_s + CONVERGENCE_S_MAX
         while problem:
             self.run_for(POLL_INTERVAL_S)
             key, problem = self.find_divergence()
+            problem = problem or self._find_probe_older_than(self.time.time_s - started_s)
             if not self.nemesis.members.is_idle:  # Its commands have their own timeouts.
                 deadline_s, problem = self.time.time_s + CONVERGENCE_S_MAX, "operator"
             if problem and self.time.time_s >= deadline_s:
                 number = 7 if key else 17
                 raise Violation(number, key, f"{problem} {CONVERGENCE_S_MAX} s after healing")
+
+    def _find_probe_older_than(self, age_s: float) -> str:
+        """Describe a probe from before the wait that may still time out, as `kvctl wait` does."""
+        for name in self.running():
+            liveness = self.node(name).parts.membership.liveness
+            now = self.host_time(self.hosts[name])
+            for peer in sorted(liveness.reachable):
+                if (liveness.ms_unanswered(peer, now) or 0) > age_s * 1000:
+                    return f"{peer} has not answered a probe from {name}"
+        return ""
 
     # ------------------------------------------------------------ Host callbacks
 

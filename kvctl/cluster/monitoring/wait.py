@@ -8,6 +8,9 @@
                     agree, and each pair of nodes has equal Merkle roots
 
 Every node must respond, except for `seen` and `noticed`, which use the nodes that do.
+
+A probe that was lost during a short fault can time out after the fault has healed, and fail the
+requests in flight. `ready` and `converged` therefore first wait for the probes that predate them.
 """
 
 from __future__ import annotations
@@ -55,10 +58,15 @@ def wait_for(
     invalid condition, and `WaitTimeoutError` with the reason that it was unmet.
     """
     started_s = time.monotonic()
+    awaits_probes = text.strip() in ("ready", "converged")
     while True:
         condition = parse_condition(text, config.names)
         with AdminClient(directory, config, timeout_s=min(_REQUEST_TIMEOUT_S, timeout_s)) as nodes:
-            while missing := condition(nodes):
+            while True:
+                missing = check_probes(nodes, time.monotonic() - started_s) if awaits_probes else ""
+                awaits_probes = bool(missing)
+                if not (missing := missing or condition(nodes)):
+                    return time.monotonic() - started_s
                 if time.monotonic() - started_s >= timeout_s:
                     raise WaitTimeoutError(
                         f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: {missing}",
@@ -69,8 +77,6 @@ def wait_for(
                 if newest.nodes != config.nodes:
                     config = newest
                     break
-            else:
-                return time.monotonic() - started_s
 
 
 def timeout_hint(text: str, missing: str) -> str:
@@ -93,6 +99,17 @@ def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
         return lambda nodes: check_seen(nodes, *seen)
     named = {"ready": check_ready, "converged": check_converged, "noticed": check_noticed}
     return named.get(text.strip(), check_no_hints)
+
+
+def check_probes(nodes: AdminClient, age_s: float) -> str:
+    """Check that every node responds, and that no probe older than `age_s` can still time out."""
+    snapshots = nodes.connections.query_status(nodes.names, timeout_s=_REQUEST_TIMEOUT_S)
+    return _describe_unresponsive(nodes, snapshots) or summarize_list(
+        f"{peer} has not answered a health check from {name}"
+        for name, snapshot in snapshots.items()
+        for peer, link in snapshot.peers.items()
+        if link.reachable and (link.unanswered_ms or 0) > age_s * 1000
+    )
 
 
 def check_ready(nodes: AdminClient) -> str:

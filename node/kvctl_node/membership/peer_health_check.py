@@ -172,6 +172,11 @@ class PeerLiveness:
         received_s = self.last_received_s.get(peer)
         return None if received_s is None else int((now.monotonic_s - received_s) * 1000)
 
+    def ms_unanswered(self, peer: str, now: Instant) -> int | None:
+        """Return the age of the peer's oldest outstanding probe, or None if it has none."""
+        since_s = self.awaiting_since_s.get(peer)
+        return None if since_s is None else int((now.monotonic_s - since_s) * 1000)
+
     def check_invariants(self) -> None:
         """Assert that reachability is consistent with the connection and probe state."""
         assert self.reachable <= self.connected & set(self.peers)

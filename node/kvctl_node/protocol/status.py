@@ -91,6 +91,8 @@ class PeerSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     reachable: bool = False
     heard_ms: int | None = None
     """Time since the last message from the peer, or None if none has been received."""
+    unanswered_ms: int | None = None
+    """Time since the oldest health check that the peer has not answered, or None."""
 
 
 class MemberBelief(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):

@@ -1,11 +1,13 @@
-"""Tests that run the code behind `kvctl node` against a simulated cluster."""
+"""Tests that run the code behind `kvctl node` and `kvctl wait` against a simulated cluster."""
 
 from contextlib import ExitStack
+from unittest.mock import Mock
 
 import pytest
 
 from kvctl.cluster.membership.lost_nodes import declare_lost
-from kvctl.cluster.membership.restore_votes import force_admission
+from kvctl.cluster.membership.restore_votes import unblock_stale_disks
+from kvctl.cluster.monitoring import wait
 from kvctl.engine.change_request import bootstrap_request, decommission_request
 from kvctl.errors import TakenBackError, WaitTimeoutError
 from kvctl.sim.cluster import SimulatedCluster
@@ -91,7 +93,13 @@ def test_vote_on_a_lost_node_does_not_depend_on_an_isolated_proposer(up):
     assert cluster.node("n2").parts.consensus.topology_log.newest.lost == {"n5"}
 
 
-def test_lost_node_that_no_quorum_can_readmit_rejoins_by_force(up):
+def unblock(members):
+    """Do what `kvctl start` does while it waits for a node with a stale disk."""
+    unblock_stale_disks(members._cluster.admin(), members.config.names, members._cluster.notify)
+
+
+@pytest.mark.parametrize("remedy", [unblock, SimulatedMembers.resume])
+def test_lost_node_that_no_quorum_can_readmit_rejoins_by_force(up, remedy):
     cluster, members = up(3)
     declare_lost(members._cluster, ["n3"], timeout_s=30)
     cluster.hosts["n3"].retired = False
@@ -100,9 +108,22 @@ def test_lost_node_that_no_quorum_can_readmit_rejoins_by_force(up):
     cluster.start("n1")
     cluster.start("n3")
     assert not cluster.run_until(lambda: cluster.can_reach("n2", "n3"), 10)
-    force_admission(members._cluster)
+    remedy(members)
     assert cluster.run_until(lambda: cluster.may_vote("n3"))
     assert cluster.read("n3") == b"v"
+
+
+def test_lost_node_is_not_readmitted_by_force_while_a_quorum_is_only_partitioned(up):
+    cluster, members = up(3)
+    declare_lost(members._cluster, ["n3"], timeout_s=30)
+    cluster.hosts["n3"].retired = False
+    cluster.isolate(["n1"])
+    cluster.start("n3")
+    cluster.run_for(5)
+    unblock(members)
+    cluster.heal()
+    assert cluster.run_until(lambda: cluster.may_vote("n3"))
+    assert topology(cluster).epoch < FORCED_EPOCH_GAP
 
 
 def test_step_that_was_accepted_before_an_upgrade_can_still_be_decided(monkeypatch):
@@ -193,7 +214,8 @@ def test_hint_names_the_command_that_brings_a_node_back(up, fault, target, comma
     assert f"`kvctl {command}`" in caught.value.hint
 
 
-def test_stale_disks_stop_waiting_for_a_joining_node_once_it_is_discarded(up):
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_stale_disks_stop_waiting_for_a_joining_node_once_it_is_discarded(up, is_killed):
     cluster, members = up(3)
     cluster.add_host("n4")
     cluster.kill("n4")
@@ -202,6 +224,26 @@ def test_stale_disks_stop_waiting_for_a_joining_node_once_it_is_discarded(up):
         cluster.restore(name, cluster.snapshot_disk(name))
         cluster.start(name)
     assert not cluster.run_until(lambda: cluster.may_vote("n1"), 3)
-    members.wait_and_finalize(timeout_s=30)
+    if is_killed:  # before the command could announce it
+        members._cluster.discard_node("n4", is_empty=True)
+        unblock(members)
+    else:
+        members.wait_and_finalize(timeout_s=30)
     assert cluster.run_until(lambda: all(map(cluster.may_vote, members.config.names)))
     assert cluster.read("n1") == b"v"
+
+
+@pytest.mark.parametrize("condition", ["ready", "converged"])
+def test_no_timeout_of_a_healed_partition_fires_after_a_wait(up, monkeypatch, condition):
+    cluster, members = up(2)
+    cluster.run_for(3)
+    deployment, liveness = members._cluster, cluster.node("n1").parts.membership.liveness
+    monkeypatch.setattr(wait, "time", deployment)
+    monkeypatch.setattr(wait, "AdminClient", lambda *_, **__: deployment.admin())
+    cluster.isolate(["n1"])
+    assert cluster.run_until(lambda: liveness.awaiting_since_s)
+    cluster.run_for(cluster.config.timing.link_dead_after_ms / 1000 - 0.2)
+    cluster.heal()
+    assert cluster.can_reach("n1", "n2")
+    wait.wait_for(Mock(load=lambda: cluster.config), cluster.config, condition, timeout_s=10)
+    assert not cluster.run_until(lambda: not cluster.can_reach("n1", "n2"), 3)

@@ -81,7 +81,9 @@ def build_snapshot(
         else {},
         peers={
             peer: PeerSnapshot(
-                reachable=peer in liveness.reachable, heard_ms=liveness.ms_since_received(peer, now)
+                reachable=peer in liveness.reachable,
+                heard_ms=liveness.ms_since_received(peer, now),
+                unanswered_ms=liveness.ms_unanswered(peer, now),
             )
             for peer in liveness.peers
         },
