@@ -10,7 +10,8 @@
 Every node must respond, except for `seen` and `noticed`, which use the nodes that do.
 
 A probe that was lost during a short fault can time out after the fault has healed, and fail the
-requests in flight. `ready` and `converged` therefore first wait for the probes that predate them.
+requests in flight. `ready` and `converged` therefore first wait for the probes that predate them,
+for as long as the timeout allows.
 """
 
 from __future__ import annotations
@@ -63,15 +64,17 @@ def wait_for(
         condition = parse_condition(text, config.names)
         with AdminClient(directory, config, timeout_s=min(_REQUEST_TIMEOUT_S, timeout_s)) as nodes:
             while True:
-                missing = check_probes(nodes, time.monotonic() - started_s) if awaits_probes else ""
-                awaits_probes = bool(missing)
-                if not (missing := missing or condition(nodes)):
-                    return time.monotonic() - started_s
-                if time.monotonic() - started_s >= timeout_s:
-                    raise WaitTimeoutError(
-                        f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: {missing}",
-                        hint=timeout_hint(text, missing),
-                    )
+                age_s = time.monotonic() - started_s
+                awaits_probes = awaits_probes and age_s < timeout_s and _has_old_probe(nodes, age_s)
+                if not awaits_probes:
+                    if not (missing := condition(nodes)):
+                        return time.monotonic() - started_s
+                    if time.monotonic() - started_s >= timeout_s:
+                        raise WaitTimeoutError(
+                            f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: "
+                            f"{missing}",
+                            hint=timeout_hint(text, missing),
+                        )
                 time.sleep(poll_interval_s(_POLL_INTERVAL_S, len(config.nodes)))
                 newest = directory.load()
                 if newest.nodes != config.nodes:
@@ -101,14 +104,13 @@ def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
     return named.get(text.strip(), check_no_hints)
 
 
-def check_probes(nodes: AdminClient, age_s: float) -> str:
-    """Check that every node responds, and that no probe older than `age_s` can still time out."""
+def _has_old_probe(nodes: AdminClient, age_s: float) -> bool:
+    """Return True if a probe that is older than `age_s` can still time out."""
     snapshots = nodes.connections.query_status(nodes.names, timeout_s=_REQUEST_TIMEOUT_S)
-    return _describe_unresponsive(nodes, snapshots) or summarize_list(
-        f"{peer} has not answered a health check from {name}"
-        for name, snapshot in snapshots.items()
-        for peer, link in snapshot.peers.items()
-        if link.reachable and (link.unanswered_ms or 0) > age_s * 1000
+    return any(
+        peer.reachable and (peer.unanswered_ms or 0) > age_s * 1000
+        for snapshot in snapshots.values()
+        for peer in snapshot.peers.values()
     )
 
 

@@ -245,5 +245,8 @@ def test_no_timeout_of_a_healed_partition_fires_after_a_wait(up, monkeypatch, co
     cluster.run_for(cluster.config.timing.link_dead_after_ms / 1000 - 0.2)
     cluster.heal()
     assert cluster.can_reach("n1", "n2")
-    wait.wait_for(Mock(load=lambda: cluster.config), cluster.config, condition, timeout_s=10)
+    directory = Mock(load=lambda: cluster.config)
+    wait.wait_for(directory, cluster.config, "ready", timeout_s=0.001)  # A probe alone is no error.
+    assert liveness.awaiting_since_s
+    wait.wait_for(directory, cluster.config, condition, timeout_s=10)
     assert not cluster.run_until(lambda: not cluster.can_reach("n1", "n2"), 3)
