@@ -39,7 +39,7 @@ CRITICAL_CODE = [
         "replication/replica/voting_rights.py",
         "replication/tombstone_gc.py",
     )
-]
+] + [Path("kvctl/transfer/backup.py")]
 """The code that deletes data or counts toward a quorum."""
 TESTS = [
     "tests/contracts/test_consent.py",
@@ -47,6 +47,7 @@ TESTS = [
     "tests/scenarios",
     "tests/simulation/consensus",
     "tests/simulation/test_simulation_seeds.py::test_seed_violates_no_invariant",
+    "tests/unit/transfer/test_backup.py",
     *(f"tests/unit/node/{name}" for name in ("causality", "consensus", "core", "replication")),
 ]
 """Tests that run the node in their own process. A mutant does not reach a subprocess."""

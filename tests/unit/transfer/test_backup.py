@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from unittest.mock import MagicMock, Mock
 
@@ -28,6 +29,22 @@ def test_first_of_two_concurrent_backups_to_finish_is_kept_intact(tmp_path: Path
         write_backup(client_with("a"), "shop", tmp_path, r=2, on_key=overtake)
     assert read_manifest(tmp_path).keys == 2
     assert {path.name for path in tmp_path.iterdir()} == {RECORDS_FILE, MANIFEST_FILE}
+
+
+def test_backup_syncs_its_records_then_its_manifest_then_its_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced = []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_ino))
+    write_backup(client_with("a"), "shop", tmp_path, r=2)
+    paths = (tmp_path / RECORDS_FILE, tmp_path / MANIFEST_FILE, tmp_path)
+    assert synced[-3:] == [path.stat().st_ino for path in paths]
+
+
+def test_existing_backup_is_rejected_before_the_cluster_is_read(tmp_path: Path) -> None:
+    write_backup(client_with("a"), "shop", tmp_path, r=2)
+    with pytest.raises(InvalidRequestError, match="already contains a backup"):
+        write_backup(client_with("b"), "shop", tmp_path, r=2, on_key=pytest.fail)
 
 
 def test_restore_deletes_with_the_context_from_its_scan(

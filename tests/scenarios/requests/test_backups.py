@@ -1,0 +1,228 @@
+"""Tests of the client's backup and restore code against simulated clusters."""
+
+from contextlib import ExitStack
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from kvctl.sim.driver import Driver
+from kvctl.transfer import backup, jsonl, reader_types
+from kvctl.transfer.backup import Restorer, read_manifest, write_backup
+from kvctl_node.config import QuorumConfig
+from kvctl_node.errors import InvalidRequestError, UnavailableError
+from kvctl_node.protocol.client_messages import PutDone, PutKind
+from kvctl_node.protocol.peer_messages import ReplicaPutAck
+from tests.scenarios.linearizable.helpers import PaxosCluster
+
+
+@pytest.fixture
+def up(monkeypatch):
+    """A function that starts a cluster, and returns it with a client."""
+
+    def start(linearizable=("lock",), **options):
+        cluster = PaxosCluster(linearizable=linearizable, **options)
+        driver = stack.enter_context(Driver(cluster, 0))
+        monkeypatch.setattr(reader_types, "time", SimpleNamespace(time=driver.wall))
+        return cluster, driver.client("user")
+
+    with ExitStack() as stack:
+        yield start
+
+
+def restore(client, directory, *, replace=True):
+    """Return the nonzero counts of a restore, and its rejections as (line, key) pairs."""
+    rejections, sizes = [], []
+    restorer = Restorer(client, lambda line, key, _: rejections.append((line, key)))
+    deleted = restorer.restore(directory, replace=replace, on_line=sizes.append)
+    assert len(sizes) == read_manifest(directory).keys
+    counts = restorer.counts() | {"deleted": deleted, "converted": restorer.converted}
+    return {name: count for name, count in counts.items() if count}, rejections
+
+
+def contents(client):
+    return {
+        result.text: sorted(
+            (sorted(item.elements) if item.type == "set" else item.value, item.expires_ms)
+            for item in result.siblings
+        )
+        for result in client.scan(r="all")
+    }
+
+
+def create_set_concurrently(cluster, client, key, **expiry_by_element):
+    cluster.isolate(["n1"])
+    cluster.run_for(6)
+    for via, (element, expires_ms) in zip(("n1", "n2"), expiry_by_element.items(), strict=True):
+        client.set_add(key, element, expires_ms=expires_ms, via=via, w=1)
+    cluster.heal()
+    cluster.run_for(3)
+
+
+def test_restore_reproduces_every_kind_of_key_and_then_has_nothing_to_write(up, tmp_path):
+    cluster, client = up()
+    later_ms = cluster.wall_ms + 60_000
+    client.put("plain", "v")
+    for value in ("a", "b"):
+        client.put("conflict", value, blind=True)
+    client.put("lock", "held", expires_ms=later_ms)
+    client.increment("counter", 7)
+    client.set_add("set", "x", "y")
+    before = contents(client)
+    report = write_backup(client, "shop", tmp_path, r=3)
+    manifest = read_manifest(tmp_path)
+    assert (manifest.cluster, manifest.keys, manifest.siblings) == ("shop", 5, 1)
+    size = (tmp_path / backup.RECORDS_FILE).stat().st_size
+    assert msgspec.structs.astuple(report)[:4] == (str(tmp_path), 5, 1, size)
+
+    client.delete("plain")
+    client.put("conflict", "resolved")
+    client.put("lock", "held")
+    client.increment("counter", 1)
+    client.set_remove("set", "x")
+    client.put("extra", "v")
+    assert restore(client, tmp_path) == ({"loaded": 5, "deleted": 1}, [])
+    assert contents(client) == before
+
+    cluster, client = up()
+    assert restore(client, tmp_path) == ({"loaded": 5}, [])
+    assert contents(client) == before
+    disk = cluster.hosts["n1"].storage.image().records
+    assert restore(client, tmp_path) == ({"loaded": 5}, [])
+    assert cluster.hosts["n1"].storage.image().records == disk
+
+
+def test_restore_without_replace_needs_an_empty_cluster(up, tmp_path):
+    _, client = up()
+    client.put("k", "saved")
+    write_backup(client, "shop", tmp_path, r=3)
+    client.put("k", "newer")
+    with pytest.raises(InvalidRequestError):
+        restore(client, tmp_path, replace=False)
+    assert client.get("k").value == b"newer"
+
+    client.delete("k")
+    restorer = Restorer(client, pytest.fail)
+    assert restorer.restore(tmp_path, replace=False, on_line=lambda _: client.put("new", "v")) == 0
+    assert contents(client) == {"k": [(b"saved", None)], "new": [(b"v", None)]}
+
+
+def test_restore_drops_only_the_versions_that_have_expired_since(up, tmp_path):
+    cluster, client = up()
+    soon_ms, later_ms = cluster.wall_ms + 12_000, cluster.wall_ms + 60_000
+    for key in ("gone", "also gone", "partly"):
+        client.put(key, "short", expires_ms=soon_ms)
+    client.put("partly", "long", blind=True, expires_ms=later_ms)
+    create_set_concurrently(cluster, client, "set", short=soon_ms, long=later_ms)
+    write_backup(client, "shop", tmp_path, r=3)
+    cluster.run_for(4)
+    client.put("gone", "newer")
+    client.put("partly", "newer")
+    client.delete("set")
+    assert restore(client, tmp_path) == ({"loaded": 2, "expired": 2, "deleted": 1}, [])
+    assert contents(client) == {"partly": [(b"long", later_ms)], "set": [([b"long"], later_ms)]}
+
+
+def test_linearizable_key_takes_a_counter_but_a_rejected_key_prevents_all_deletes(up, tmp_path):
+    _, source = up(linearizable=())
+    source.increment("lock/counter", 7)
+    source.put("lock/value", "v")
+    source.increment("counter", 1)
+    for value in ("a", "b"):
+        source.put("lock/conflict", value, blind=True)
+    line = 1 + list(contents(source)).index("lock/conflict")
+    write_backup(source, "shop", tmp_path, r=3)
+    _, client = up()
+    client.put("extra", "v")
+    client.put("lock/value", "other")
+    client.put("lock/conflict", "a")
+    counts, rejections = restore(client, tmp_path)
+    assert counts == {"loaded": 3, "converted": 1, "refused": 1}
+    assert rejections == [(line, "lock/conflict")]
+    found = [client.get(key).value for key in ("lock/counter", "lock/value", "extra")]
+    assert found == [b"7", b"v", b"v"]
+
+    revision = client.get("lock/counter").revision
+    client.delete("lock/value")
+    restore(client, tmp_path)
+    assert client.get("lock/counter").revision == revision
+    assert client.get("lock/value").value == b"v"
+
+
+def test_line_that_is_too_long_is_rejected_and_the_others_are_restored(up, tmp_path, monkeypatch):
+    _, source = up()
+    for key in "abc":
+        source.put(key, "v")
+    first, *others = contents(source)
+    source.put(first, "v" * 1000)
+    write_backup(source, "shop", tmp_path, r=3)
+    monkeypatch.setattr(jsonl, "LINE_BYTES_MAX", 500)
+    _, client = up()
+    assert restore(client, tmp_path) == ({"loaded": 2, "refused": 1}, [(1, "")])
+    assert list(contents(client)) == others
+
+
+def test_restore_with_an_unknown_outcome_deletes_nothing(up, tmp_path):
+    cluster, client = up()
+    client.put("k", "saved")
+    write_backup(client, "shop", tmp_path, r=3)
+    client.put("k", "newer", w=3)
+    client.put("extra", "v", w=3)
+    cluster.tap = lambda _, __, message: not isinstance(message, ReplicaPutAck)
+    assert restore(client, tmp_path) == ({"indeterminate": 1}, [(1, "k")])
+    assert client.get("extra").found
+
+
+def test_backup_fails_rather_than_omit_a_write_on_an_unreachable_node(up, tmp_path):
+    cluster, client = up(quorum=QuorumConfig(3, 1, 1, "strict"))
+    cluster.isolate(["n3"])
+    assert isinstance(cluster.put("n3", "k", "only on n3", kind=PutKind.BLIND), PutDone)
+    cluster.kill("n3")
+    cluster.run_for(0.1)
+    with pytest.raises(UnavailableError):
+        write_backup(client, "shop", tmp_path, r=1)
+    with pytest.raises(UnavailableError):
+        write_backup(client, "shop", tmp_path, r=3, complete=False)
+    assert not list(tmp_path.iterdir())
+    assert write_backup(client, "shop", tmp_path, r=1, complete=False).keys == 0
+
+
+@pytest.mark.parametrize(
+    ("r", "w", "expected"), [(1, 1, 3), (1, 2, 2), (1, 3, 1), (2, 3, 2), (3, 2, 3)]
+)
+def test_backup_reads_enough_replicas_to_overlap_every_write(r, w, expected):
+    assert backup.overlapping_read_quorum(QuorumConfig(3, r, w)) == expected
+
+
+def test_backup_has_the_oldest_format_that_covers_its_data(up, tmp_path):
+    cluster, client = up()
+    later_ms = cluster.wall_ms + 60_000
+    writes = (
+        lambda: client.put("plain", "v"),
+        lambda: client.put("expiring", "v", expires_ms=later_ms),
+        lambda: client.set_add("set", "x"),
+        lambda: create_set_concurrently(cluster, client, "mixed", x=None, y=later_ms),
+    )
+    for expected, write in enumerate(writes, 1):
+        write()
+        write_backup(client, "shop", tmp_path / str(expected), r=3)
+        assert read_manifest(tmp_path / str(expected)).format == expected
+
+
+@pytest.mark.parametrize(
+    ("change", "problem"), [({"format": backup.FORMAT + 1}, "newer"), ({"sha256": ""}, "checksum")]
+)
+def test_backup_that_is_newer_or_corrupt_is_rejected(up, tmp_path, change, problem):
+    write_backup(up()[1], "shop", tmp_path, r=3)
+    manifest = msgspec.structs.replace(read_manifest(tmp_path), **change)
+    (tmp_path / backup.MANIFEST_FILE).write_bytes(msgspec.json.encode(manifest))
+    with pytest.raises(InvalidRequestError, match=problem):
+        read_manifest(tmp_path)
+
+
+@pytest.mark.parametrize("manifest", [None, b"{"])
+def test_backup_without_a_readable_manifest_is_rejected(tmp_path, manifest):
+    if manifest:
+        (tmp_path / backup.MANIFEST_FILE).write_bytes(manifest)
+    with pytest.raises(InvalidRequestError, match="corrupt" if manifest else "complete"):
+        read_manifest(tmp_path)
