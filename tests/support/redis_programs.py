@@ -1,4 +1,4 @@
-"""Four redis-py programs with classic bugs, and their corrections, for `kvctl.simulate`."""
+"""Redis-py programs with classic bugs, and their corrections, for `kvctl.simulate`."""
 
 import asyncio
 from contextlib import suppress
@@ -43,10 +43,11 @@ def missing_expiry(sim, fixed):
     assert store.ttl("hits") != -1
 
 
-def expired_lock(sim, fixed):
+def expired_lock(sim, fixed, timeout=2, blocking_timeout=None):
     def add():
         has_added = False
-        with suppress(redis.exceptions.LockError), store.lock("lock", timeout=2) as lock:
+        lock = store.lock("lock", timeout=timeout, blocking_timeout=blocking_timeout)
+        with suppress(redis.exceptions.LockError), lock:
             total = int(store.get("total") or 0) + 1
             if fixed:
                 has_added = set_if_holder(["lock", "total"], [lock.local.token, total])
@@ -56,6 +57,10 @@ def expired_lock(sim, fixed):
 
     outcomes = sim.run(add, add)
     assert int(store.get("total") or 0) >= sum(bool(outcome.value) for outcome in outcomes)
+
+
+def impatient_contender(sim, fixed):
+    expired_lock(sim, fixed, timeout=30, blocking_timeout=3)
 
 
 def gather_race(sim, fixed):
@@ -72,7 +77,13 @@ def gather_race(sim, fixed):
 
 PROGRAMS = {
     program.__name__: program
-    for program in (retried_increment, missing_expiry, expired_lock, gather_race)
+    for program in (
+        retried_increment,
+        missing_expiry,
+        expired_lock,
+        impatient_contender,
+        gather_race,
+    )
 }
 
 

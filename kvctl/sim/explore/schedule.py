@@ -21,7 +21,8 @@ from typing import NamedTuple
 from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.errors import InvalidRequestError
 
-INTENSITIES = ((1, 1), (1.5, 1), (1.5, 2), (3, 6))
+FAULTS_MAX = 6
+INTENSITIES = ((1, 1), (1.5, 1), (1.5, 2), (3, FAULTS_MAX))
 """Choices for a run's target and maximum number of faults. Many runs have only one, because a
 second fault can hide the first, for example by crashing a function that would wait forever.
 """
@@ -29,6 +30,8 @@ INITIAL_FAULT_PROBABILITY = 0.3
 """How often `sim.run` starts on a cluster that has already detected a fault."""
 UNIFORM_SHARE = 0.4
 """The share of runs whose first fault is at a uniformly chosen step."""
+TAKEOVER_PROBABILITY = 0.8
+"""How often a polling function outwaits the lease of a paused one, instead of giving up first."""
 PAUSES_S = (0.1, 0.3, 1, 3, 12)
 STARTUP_MS = 100
 """The time from the start of the cluster to that of the test, which is what a replay shows."""
@@ -135,6 +138,8 @@ class RandomSchedule(Schedule):
         self._rate = min(0.5, target / max(expected_length, 1))
         self._visits: Counter[Hashable] = Counter()
         self._first_fault_index: int | None = None
+        self._lease_ends_s = 0.0
+        """The time by which a paused function's lease will have expired, until it is used."""
         if expected_times_s:
             rng = random.Random(f"focus {seed}")
             index = rng.randrange(len(expected_times_s))
@@ -153,6 +158,9 @@ class RandomSchedule(Schedule):
         if self._first_fault_index is not None and not self.faults:
             probability = float(len(self.times_s) >= self._first_fault_index)
         self.times_s.append(step.time_s)
+        if takeover := self._draw_takeover(step):
+            self.faults.append(takeover)
+            return takeover
         kinds = [kind for kind in weights if kind in self._kinds]
         if not kinds or len(self.faults) >= self._faults_max or self._rng.random() >= probability:
             return None
@@ -163,6 +171,20 @@ class RandomSchedule(Schedule):
         (kind,) = self._rng.choices(kinds, [weights[kind] for kind in kinds])
         self.faults.append(self._draw(step, kind))
         return self.faults[-1]
+
+    def _draw_takeover(self, step: Step) -> Fault | None:
+        """Maybe delay a repeated request until the lease of a paused function has expired.
+
+        A first attempt is never delayed that long, because tests assume that functions overlap.
+        """
+        wait_s = self._lease_ends_s - step.time_s
+        is_retry = step.weights is not AT_SLEEP and self._visits[step.position[0], step.site] > 1
+        if wait_s <= 0 or not is_retry or step.lease_s or len(self.faults) >= FAULTS_MAX:
+            return None
+        self._lease_ends_s = 0.0
+        if self._rng.random() >= TAKEOVER_PROBABILITY:
+            return None
+        return Fault(step.position, Kind.APP_PAUSE, round(wait_s + 0.1, 1))
 
     def _pause_into_next_minute_s(self, step: Step) -> float:
         """Return the shortest pause that crosses a minute boundary, or 0 if none would matter."""
@@ -175,6 +197,7 @@ class RandomSchedule(Schedule):
             return Fault(position, kind, rng.choice((0, 0, 0.005, 1)))
         if kind is Kind.APP_PAUSE:
             if step.lease_s and rng.random() < 0.8:
+                self._lease_ends_s = step.time_s + step.lease_s
                 return Fault(position, kind, round(step.lease_s + rng.choice((1, 3, 6))))
             shortest_s = self._pause_into_next_minute_s(step)
             return Fault(position, kind, rng.choice([s for s in PAUSES_S if s >= shortest_s]))

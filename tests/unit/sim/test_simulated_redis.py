@@ -23,6 +23,7 @@ EVIDENCE = {
     "retried_increment": r"redis_programs.py:\d+ +INCRBY balance 100 -> 200",
     "missing_expiry": "hit crashes",
     "expired_lock": "SET total 1 -> OK",
+    "impatient_contender": "SET total 1 -> OK",
     "gather_race": r"redis_programs.py:\d+ +EXISTS seat -> 0",
 }
 
