@@ -45,6 +45,7 @@ from kvctl.text.node_names import split_list
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
+from kvctl_node.config.dc_defaults import overlap_warnings
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError, StoreError
@@ -91,6 +92,8 @@ def check(
         config = read_config_file(file, run.out.warn)
     except ConfigError as error:
         raise CheckFailedError(error.message, hint=error.hint) from error
+    for warning in overlap_warnings(config):
+        run.out.warn(warning)
     quorum = config.quorum
     summary = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}"
     run.out.result(

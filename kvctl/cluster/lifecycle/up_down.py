@@ -33,6 +33,7 @@ from kvctl.schemas.cluster import DownDocument
 from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
+from kvctl_node.config.dc_defaults import overlap_warnings
 from kvctl_node.errors import ConfigError, StoreError
 
 
@@ -85,6 +86,7 @@ def bring_up(
             ),
             announcements=announcements + port_messages + rebuilding,
             warnings=(
+                *(overlap_warnings(state.config) if is_new else ()),
                 *write_rejection_warnings(snapshots).values(),
                 *sidecar_errors,
                 *([version_warning] if outdated else []),

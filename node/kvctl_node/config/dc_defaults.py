@@ -34,11 +34,17 @@ def apply_dc_defaults(
             f"using N={n} R={quorum.r} W={quorum.w}, because n = {config.quorum.n} does not match "
             f"the {n} replicas in the data centers; remove `n` to set R and W yourself"
         )
-    if quorum.r + quorum.w <= quorum.n:
-        warn(
-            f"R={quorum.r} and W={quorum.w} do not overlap among the N={quorum.n} replicas of all "
-            "data centers, so a `quorum` read can miss an acknowledged write"
-        )
     if "clock_entries" not in explicit.limits:
         limits = replace(limits, clock_entries=max(limits.clock_entries, 2 * quorum.n + 4))
     return replace(config, replicas=replicas, quorum=quorum, limits=limits)
+
+
+def overlap_warnings(config: ClusterConfig) -> tuple[str, ...]:
+    """Return a warning if R and W, which count the replicas of all data centers, do not overlap."""
+    quorum = config.quorum
+    if not config.replicas or quorum.r + quorum.w > quorum.n:
+        return ()
+    return (
+        f"R={quorum.r} and W={quorum.w} do not overlap among the N={quorum.n} replicas of all data "
+        "centers, so a `quorum` read can miss an acknowledged write",
+    )

@@ -23,6 +23,20 @@ def test_up_and_backup_accept_named_quorums(
     assert run("backup", str(tmp_path / "backup"), "-r", "all", "-o", "json").document["keys"] == 1
 
 
+@pytest.mark.parametrize(("in_file", "option"), [(1, "all"), (2, "one")])
+def test_up_checks_the_overlap_of_the_quorums_that_it_uses(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, in_file: int, option: str
+) -> None:
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path / "home"))
+    nodes = 'nodes = [{name = "n1", dc = "a"}, {name = "n2", dc = "b"}]'
+    (file := tmp_path / "dcs.toml").write_text(f"quorum = {{r = 1, w = {in_file}}}\n{nodes}")
+    run = Command(monkeypatch)
+    assert ("do not overlap" in run("config", "check", str(file)).stderr) == (in_file == 1)
+    started = run("up", "--config", str(file), "-w", option, "--no-wait")
+    run("down", "--purge")
+    assert (started.code, "do not overlap" in started.stderr) == (ExitCode.DONE, option == "one")
+
+
 def test_check_accepts_and_records_named_quorums(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

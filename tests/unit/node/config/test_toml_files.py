@@ -3,6 +3,7 @@
 import pytest
 
 from kvctl_node.config import QuorumConfig
+from kvctl_node.config.dc_defaults import overlap_warnings
 from kvctl_node.config.loader import parse_config
 from kvctl_node.config.parsing import read_toml
 from kvctl_node.errors import ConfigError
@@ -26,7 +27,8 @@ def dc_file(quorum, dcs="aaabbb"):
 def test_an_explicit_quorum_is_honored_or_reported(quorum, r, w, warning):
     assert parse_config(dc_file(quorum), toml=True, source="f").quorum == QuorumConfig(6, r, w)
     warnings = []
-    parse_config(dc_file(quorum), toml=True, source="f", warn=warnings.append)
+    config = parse_config(dc_file(quorum), toml=True, source="f", warn=warnings.append)
+    warnings += overlap_warnings(config)
     assert [warning in text for text in warnings] == [True] * bool(warning)
 
 
