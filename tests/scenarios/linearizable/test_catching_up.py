@@ -1,5 +1,6 @@
 """Directed schedules for lost disks and membership changes."""
 
+import pytest
 from msgspec.structs import replace
 
 from kvctl_node.config import QuorumConfig, RepairConfig, TimingConfig
@@ -220,7 +221,9 @@ def test_set_that_shrinks_after_a_loss_catches_up_from_a_majority():
     _check_catch_up_after_force_removal(nodes=3)
 
 
-def test_replica_of_a_shrinking_set_catches_up_from_a_majority():
+@pytest.mark.parametrize("new_w", [1, 2])  # A step of a change in two data centers can keep W=1.
+def test_replica_of_a_shrinking_set_catches_up_from_a_majority(new_w, monkeypatch):
+    monkeypatch.setattr("kvctl_node.topology.rebalance_planning.majority", lambda n: new_w)
     cluster = PaxosCluster(quorum=READ_ONE)
     cluster.write_without("n1", "v", "n2")
     cluster.hold("n2", kind=MerkleQuery)

@@ -3,11 +3,18 @@
 import pytest
 
 from kvctl.sim.hosts import CrashMoment
+from kvctl_node.causality.register import decode_proposal
 from kvctl_node.config import RepairConfig, TimingConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone
-from kvctl_node.protocol.peer_messages import Forward
-from kvctl_node.protocol.register_messages import KeyAccept, KeyAccepted, KeyPromise
+from kvctl_node.protocol.peer_messages import Forward, PeerFrame
+from kvctl_node.protocol.register_messages import (
+    KeyAccept,
+    KeyAccepted,
+    KeyOutbid,
+    KeyPrepare,
+    KeyPromise,
+)
 from kvctl_node.replication.replica import promises
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import (
@@ -139,6 +146,33 @@ def test_expired_value_does_not_return_on_a_slower_clock():
     cluster.write("n2", "v", expires_ms=cluster.now.wall_ms + 240)
     assert cluster.read("n1") is None
     assert cluster.read("n2") is None
+
+
+def test_request_survives_more_rounds_than_its_id_can_count():
+    cluster, outbid = PaxosCluster(), []
+
+    def outbid_first_rounds(sender, receiver, message):
+        if not isinstance(message, KeyPrepare) or len(outbid) == 40:
+            return True
+        if receiver == "n2":
+            outbid.append(message.id)
+            reply = PeerFrame("n2", 1, [KeyOutbid(message.id, message.ballot)])
+            cluster.time.after(0.001, lambda: cluster.arrive("n1", reply))
+        return False
+
+    cluster.tap = outbid_first_rounds
+    assert isinstance(cluster.write("n1", "v"), PutDone)
+    assert len(set(outbid)) == 40 and 0 < min(outbid) < max(outbid) < 1 << 62
+
+
+def test_read_replaces_an_expired_value_with_a_tombstone_of_the_current_time():
+    cluster = PaxosCluster()
+    cluster.write("n1", "v", expires_ms=(expires_ms := cluster.now.wall_ms + 500))
+    cluster.run_for(1)
+    assert cluster.read("n1") is None
+    tombstone = decode_proposal(cluster.primary_records("k")["n1"])
+    assert (tombstone.value, tombstone.expires_ms) == (None, None)
+    assert tombstone.stamp_ms > expires_ms
 
 
 def test_revisions_keep_growing_after_a_tombstone_is_reaped():

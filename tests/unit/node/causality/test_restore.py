@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import Any
 
 import msgspec
@@ -189,6 +190,15 @@ def test_backup_at_every_limit_is_restored_in_canonical_form(monkeypatch) -> Non
     )
     restored = restore_backup(backup)
     assert [(s.value, s.basis) for s in restored.siblings] == [(v, 0) for v in reversed(values)]
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+def test_restore_accepts_eight_times_the_sibling_limit_besides_set_elements(excess: int) -> None:
+    types = (ValueType.SET,) + (ValueType.VALUE,) * (8 * 99 + excess)
+    siblings = tuple(("n1", counter, b"v") for counter in range(1, len(types) + 1))
+    with pytest.raises(InvalidRequestError, match="siblings") if excess else nullcontext():
+        restored = restore_backup(BackupObject({"n1": len(types)}, siblings, types=types))
+        assert len(restored.siblings) == len(types)
 
 
 def test_types_and_expiry_are_restored() -> None:

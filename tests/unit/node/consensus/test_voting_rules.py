@@ -160,3 +160,11 @@ def test_missed_topology_spreads_without_other_traffic(voter):
     assert voter.receive(status) is None
     voter.consensus.force(voter.next, voter.now)
     assert voter.receive(status) == MapNews(voter.next.document)
+
+
+@pytest.mark.parametrize(("epoch", "is_reported"), [(1, True), (2, False)])
+def test_other_topology_at_the_same_epoch_is_reported_as_a_fork(voter, epoch, is_reported):
+    status, events = voter.consensus.status(), voter.parts.outbox.events
+    for message in (status, replace(status, epoch=epoch, hash=b"another history")):
+        voter.consensus.on_map_status("b", message, voter.now)
+    assert str(events).count("map_differs") == is_reported

@@ -20,9 +20,10 @@ from kvctl_node.ring.partitioner import partition_of
 NOW_MS = WALL_START_MS
 NAMES = "abcdef"
 KEY_IN_RANGE = [
-    next(key for key in (b"k%d" % n for n in count()) if partition_of(key, 8) == index)
+    next(key for key in (b"\0%d" % n for n in count()) if partition_of(key, 8) == index)
     for index in range(8)
 ]
+"""A key in each range. It sorts first, so a scan that starts anywhere later misses it."""
 
 
 def clock(**entries):

@@ -333,6 +333,16 @@ def test_scan_and_rescan_find_a_stray_in_any_range(key):
     assert not node.record(key)
 
 
+def test_scan_continues_past_a_corrupt_range():
+    node, (first, *_, last) = LoneNode("bcd"), KEY_IN_RANGE
+    for key in (first, last):
+        node.store(key=key)
+    node.corrupt(first)
+    node.parts.stray_cleanup.on_new_ring()
+    node.run(node.parts.stray_cleanup, 1, held_by("bc"))
+    assert not node.record(last)
+
+
 def test_stray_that_is_queued_behind_a_running_scan_is_not_forgotten(monkeypatch):
     monkeypatch.setattr(stray_cleanup, "BATCH_KEYS", 1)
     node, (first, second, *others) = LoneNode("bcd"), KEY_IN_RANGE

@@ -1,10 +1,12 @@
 """The conditions under which the scrub drops a record, and the watermarks that it relies on."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
 from kvctl.sim.memory_storage import MemoryStorageEngine
-from kvctl_node.causality.dvvset import encode_context, encode_object
+from kvctl_node.causality.dvvset import decode_object, encode_context, encode_object
 from kvctl_node.causality.register import Proposal
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.protocol.repair_messages import ScrubQuery, ScrubReply
@@ -245,3 +247,54 @@ def test_second_scrub_asks_for_the_current_watermarks():
         assert node.record()
         scrub(node, witnesses(reaped_ms=reaped_ms))
     assert not node.record()
+
+
+def test_missed_clock_gc_does_not_condemn_a_record_with_a_short_clock():
+    node = LoneNode(limits=LimitsConfig(clock_entries=3))
+    watermarks.advance_obsolete_watermark(node.storage, 200, 3)
+    node.store(content(context=clock(y=1)))
+    query = ScrubQuery(1, ((b"k", encode_context(clock(x=50))),), 100, 199, False)
+    assert node.ask(node.parts.stale_disk_scrub, query).forgotten == (False,)
+
+
+def test_finished_scrub_does_not_make_the_disk_look_old_after_a_restart():
+    node = LoneNode()
+    node.store(content(context=clock(x=1)))
+    scrub(node, witnesses(reaped_ms=0))
+    watermarks.advance_reap_watermark(node.storage, 100)
+    node.restart()
+    node.place("abc")
+    node.parts.stale_disk_scrub.begin()
+    *_, (_, _, query) = node.run(node.parts.stale_disk_scrub, 1, witnesses())
+    assert query.copies and query.consented_through_ms == 100
+
+
+def test_corrupt_record_shields_only_its_predecessor_and_the_rest_of_its_range():
+    node = LoneNode()
+    keys = [key for key in (b"k%03d" % n for n in range(99)) if node.position(key)[0] == 3][:6]
+    for key in keys:
+        node.store(content(context=clock(x=1)), key)
+    node.corrupt(keys[4])
+    scrub(node, witnesses())
+    assert [key for _, key in sorted(node.storage.committed_positions())] == keys[3:]
+
+
+def test_status_shows_the_scrub_only_while_it_runs():
+    node, snapshot = LoneNode(), SimpleNamespace()
+    node.store()
+    for answer, is_running in [(witnesses(silent="bc"), True), (witnesses(), False)]:
+        scrub(node, answer)
+        node.parts.stale_disk_scrub.fill_in(snapshot)
+        assert bool(snapshot.screening) == is_running
+
+
+@pytest.mark.parametrize(("age_ms", "is_backdated"), [(0, True), (5000, True), (60_000, False)])
+def test_write_behind_a_watermark_is_noticed_for_as_long_as_it_can_be_in_flight(
+    age_ms, is_backdated
+):
+    storage = MemoryStorageEngine()
+    watermarks.advance_reap_watermark(storage, NOW_MS + 1)
+    check = watermarks.BackdatingCheck(storage, TimingConfig())
+    check.on_tick(NOW_MS)
+    check.on_store([decode_object(content(context=clock(x=NOW_MS - age_ms)))])
+    assert bool(watermarks.untrusted_through_ms(storage)) == is_backdated

@@ -151,7 +151,8 @@ def test_exchange_counts_alone_only_after_the_writes_in_flight_expire(rows, w, a
     for seconds in (0, after_s):
         node.advance(seconds)
         tracker.on_tick(node.now)
-    assert_needs(node, sources, answers(node))
+    assert_needs(node, sources, lambda: len(node.parts.authority.rebuilding) < len(ALL))
+    assert answers(node)()
 
 
 def test_source_that_never_responds_does_not_starve_the_others():
