@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.consensus.paxos import Acceptor
 from kvctl_node.errors import ProtocolError
 from kvctl_node.protocol.consensus_messages import (
@@ -63,6 +64,13 @@ def test_vote_is_synced_and_rejects_lower_ballots(voter, vote):
     assert Acceptor(voter.storage, 2).vote.promised == HIGH
     assert Acceptor(voter.storage, 3).promise(LOW)
     assert voter.prepare(LOW) == voter.accept(LOW) == MapOutbid(2, LOW, HIGH)
+
+
+def test_vote_on_a_new_disk_or_in_a_later_epoch_survives_a_restart():
+    storage = MemoryStorageEngine()
+    for epoch in (2, 3):
+        assert Acceptor(storage, epoch).promise(HIGH)
+        assert not Acceptor(storage, epoch).promise(LOW)
 
 
 def test_accepted_topology_is_reported_and_proposed_again(voter):

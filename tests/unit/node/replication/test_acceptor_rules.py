@@ -90,3 +90,11 @@ def test_accepted_proposals_update_the_merkle_tree(node):
         ask(node, accept(ballot))
         merkle.check_invariants(node.storage)
     assert merkle.count_keys(range(8)) == 1
+
+
+def test_full_promise_table_raises_the_floor_once(monkeypatch):
+    monkeypatch.setattr("kvctl_node.replication.replica.promises.PROMISES_MAX", 2)
+    promises = Promises(MemoryStorageEngine())
+    for ballot, key in enumerate((b"a", b"b", b"c", b"d"), 1):
+        promises.promise(key, ballot)
+    assert [promises.promised(key) for key in (b"a", b"c", b"other")] == [2, 3, 2]
