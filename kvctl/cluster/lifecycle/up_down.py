@@ -79,11 +79,7 @@ def bring_up(
             cluster=directory.name,
             created=is_new,
             linearizable=state.config.linearizable,
-            started=tuple(
-                snapshot
-                for snapshot in state.config.names
-                if snapshot in started or snapshot in resumed
-            ),
+            started=tuple(name for name in state.config.names if name in (*started, *resumed)),
             announcements=announcements + port_messages + rebuilding,
             warnings=(
                 *(overlap_warnings(state.config) if is_new else ()),
