@@ -4,10 +4,16 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
-from kvctl.processes.discovery import track_child
+import psutil
+
+from kvctl.processes.discovery import process_arguments, track_child
+from kvctl.processes.polling import poll
+
+_EXEC_TIMEOUT_S = 2.0
 
 
 def start_session(
@@ -29,4 +35,18 @@ def start_session(
     )
     track_child(child.pid)
     child.returncode = 0  # `reap` waits for it; this suppresses Popen's ResourceWarning
+    _wait_for_command_line(child.pid)
     return child
+
+
+def _wait_for_command_line(pid: int) -> None:
+    """Wait until a new process can be found by its arguments, or has exited.
+
+    On Linux, `Popen` returns during exec, while the command line is still empty. A search for the
+    process would then conclude that it has exited.
+    """
+    with suppress(psutil.NoSuchProcess):
+        process = psutil.Process(pid)
+        for _ in poll(_EXEC_TIMEOUT_S, every_s=0.001):
+            if process_arguments(process) or process.status() == psutil.STATUS_ZOMBIE:
+                return

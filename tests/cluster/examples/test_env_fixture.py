@@ -45,6 +45,7 @@ def test_every_interface_reaches_the_test_cluster(app, kvctl_client, kvctl_env):
 
 def test_other_tests_keep_their_environment(kvctl_proc, kvctl_client, untouched):
     kvctl_client.put("left behind", "x")
+    assert kvctl_proc.gateway().running  # psutil takes a pid of None for this process
     gateway = psutil.Process(kvctl_proc.gateway().pid)
     gateway.kill()
     gateway.wait()
