@@ -337,11 +337,13 @@ class SqliteStorageEngine:
         """Run a bounded slice of maintenance. Return True if more work is ready.
 
         A full disk does not raise an error. It is reported in `stats().background_error`, and the
-        work is retried.
+        work is retried. Raises `DirectoryGoneError`.
         """
         self._has_space = self._check_space()
         if self._has_space:
             self.request_flush(self._reclaimer.poll(self.last_written_segment, self._log_bytes))
+        else:
+            self.commit_marker.check_in_place()  # A missing directory has no free space either.
         # Wait for earlier flushes, so that a requested flush never causes backpressure.
         if self._flush_through >= self._active.segment and not self._frozen:
             self.freeze_memtable()

@@ -15,11 +15,7 @@ from kvctl.processes.discovery import terminate_processes
 from tests.cluster.manage.homes import ShopHome
 
 Eventually = Callable[[Callable[[], object]], None]
-NOT_ACKNOWLEDGED = (
-    kvctl.IndeterminateError,
-    kvctl.ClusterUnreachableError,
-    kvctl.OverloadedError,  # The free space check found no directory.
-)
+NOT_ACKNOWLEDGED = (kvctl.IndeterminateError, kvctl.ClusterUnreachableError)
 
 
 @pytest.fixture

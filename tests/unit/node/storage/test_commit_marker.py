@@ -297,3 +297,11 @@ def test_moved_replaced_or_removed_directory_is_detected(tmp_path: Path) -> None
         with pytest.raises(DirectoryGoneError, match=r"n1 was removed"):
             operation()
     marker.close()
+
+
+def test_a_moved_directory_is_not_taken_for_a_full_disk(tmp_path: Path) -> None:
+    engine = open_engine(tmp_path / "n1")
+    (tmp_path / "n1").rename(tmp_path / "moved")
+    with pytest.raises(DirectoryGoneError, match="moved"):
+        engine.maintain()
+    engine.close()
