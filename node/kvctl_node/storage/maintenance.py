@@ -312,6 +312,7 @@ class Maintenance:
         [corrupt] = merged.run
         corrupt.corrupt_partitions = merged.lost_partitions
         corrupt.unreadable_records = merged.lost_records
+        corrupt.intact_blocks = merged.intact_blocks
         if not corrupt.corrupt_partitions or self._is_abandoned(corrupt):
             self._install(merged)
         else:

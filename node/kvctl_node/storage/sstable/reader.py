@@ -20,10 +20,11 @@ from __future__ import annotations
 import errno
 import os
 import sqlite3
-from bisect import bisect_left
-from collections.abc import Iterator
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from operator import itemgetter
 from pathlib import Path
 from typing import NoReturn
 
@@ -55,6 +56,7 @@ _SELECT_BLOCK = (
     f"ELSE records END {_FROM_BLOCK}"
 )
 _SELECT_RECORDS = f"SELECT records {_FROM_BLOCK}"
+_SELECT_BLOCK_BY_ROW = "SELECT checksum, header, records FROM blocks WHERE rowid = ?"
 _SELECT_NEXT = "SELECT min(first) FROM blocks WHERE first > ?"
 
 RECORD_CORRUPT = "record checksum mismatch"
@@ -111,6 +113,10 @@ class SSTable:
         """Token ranges with unreadable data. Empty until a salvage has identified them."""
         self.unreadable_records = 0
         """Number of records that the salvage could not read."""
+        self.intact_blocks: Sequence[tuple[bytes, int]] = ()
+        """The first sort key and row ID of each block that the salvage could read. Reads use these
+        where SQLite's index is corrupt, so that they see every record that the salvage will keep.
+        """
         self.abandoned_partitions = frozenset[int]()
         """Token ranges in which the node has abandoned this SSTable's unreadable data."""
         self.low = b"" if description.low is None else encode_sort_key(*description.low)
@@ -230,12 +236,14 @@ class SSTable:
 
     def _skip_block(self, sort_key: bytes) -> bytes:
         """Return the start of the next block, or of the next token range if that is unknown."""
+        index = bisect_right(self.intact_blocks, sort_key, key=itemgetter(0))
+        starts = [first for first, _ in self.intact_blocks[index : index + 1]]
         with suppress(*CORRUPTION_ERRORS):
             if self._connection is not None:
                 [first] = self._connection.execute(_SELECT_NEXT, (sort_key,)).fetchone()
                 if isinstance(first, bytes) and first > sort_key:
-                    return first
-        return encode_sort_key(decode_sort_key(sort_key).partition + 1, b"")
+                    starts.append(first)
+        return min(starts, default=encode_sort_key(decode_sort_key(sort_key).partition + 1, b""))
 
     def may_contain_prefix(self, partition: int, prefix: bytes) -> bool:
         """Return False if the token range definitely has no key that starts with `prefix`.
@@ -271,10 +279,24 @@ class SSTable:
             and cached.header.sort_keys[0] <= sort_key < cached.header.next_sort_key
         ):
             return cached
+        try:
+            block = self._read_block(sort_key, _SELECT_BLOCK, sort_key)
+        except CorruptRecordError:
+            index = bisect_right(self.intact_blocks, sort_key, key=itemgetter(0))
+            if not index:
+                raise
+            block = self._read_block(
+                sort_key, _SELECT_BLOCK_BY_ROW, self.intact_blocks[index - 1][1]
+            )
+        self._cached_block = block
+        return block
+
+    def _read_block(self, sort_key: bytes, query: str, argument: bytes | int) -> Block:
+        """Return the block that a query selects, after verifying that it covers `sort_key`."""
         if self._connection is None:
             self._raise_corrupt(self.corruption or "the file is closed")
         try:
-            row = self._connection.execute(_SELECT_BLOCK, (sort_key,)).fetchone()
+            row = self._connection.execute(query, (argument,)).fetchone()
             if row is None:
                 self._raise_corrupt("the first rows are missing")
             checksum, header, records = row
@@ -287,7 +309,6 @@ class SSTable:
             self._raise_corrupt("rows are out of order")
         if block.header.next_sort_key and block.header.next_sort_key <= sort_key:
             self._raise_corrupt("rows are missing")
-        self._cached_block = block
         return block
 
     def _raise_corrupt(self, reason: str, cause: Exception | None = None) -> NoReturn:

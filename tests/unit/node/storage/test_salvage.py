@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import random
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -19,6 +21,7 @@ from tests.unit.node.storage.stores import (
 )
 
 KEYS = range(200)
+INDEX = ("sqlite_autoindex_blocks_1",)
 
 
 def scan(engine, prefix=b"", **options):
@@ -89,11 +92,32 @@ def test_only_unreadable_records_are_skipped_and_discarded(tmp_path: Path, corru
     assert engine.wait_until_idle(30)
     pending = engine.stats().unreadable_records
     assert pending == lost if lost else pending <= len(unreadable)
+    listed, _ = scan(engine, skip_corrupt=True)
     engine.discard_quarantined(engine.corrupt_partitions())
     engine.commit()
     assert engine.wait_until_idle(30)
     salvaged, _ = scan(engine)
     assert readable.items() <= salvaged.items() <= newest.items()
+    assert salvaged.items() <= listed.items()
     stats = engine.stats()
     assert (stats.unreadable_records, stats.discarded_records) == (0, pending)
+    engine.close()
+
+
+def test_a_partial_scan_finds_what_a_salvage_recovers_without_the_block_index(tmp_path) -> None:
+    """Otherwise, a salvage would bring back records that the stale-disk scrub has not seen."""
+
+    def corrupt(content):
+        with closing(sqlite3.connect(max((tmp_path / "sstables").iterdir()))) as database:
+            [(page,)] = database.execute("SELECT rootpage FROM sqlite_master WHERE name = ?", INDEX)
+        content = content[: 4096 * (page - 1)] + bytes(4096) + content[4096 * page :]
+        return content.replace(b"content-00577", b"content-90577")
+
+    newest = write_corrupt_overwrites(tmp_path, corrupt)
+    del newest[key_position(77)]
+    engine = open_engine(tmp_path)
+    assert get_each(engine)[0] == {}
+    assert engine.wait_until_idle(30)
+    assert get_each(engine) == (newest, {key_position(77)})
+    assert scan(engine, skip_corrupt=True) == (newest, {key_position(77)[0]})
     engine.close()
