@@ -25,7 +25,7 @@ FAULTS = ("partition", "crash", "pause", "full", "wipe", "hold", "lose hints", "
 
 
 class FaultyRun:
-    """A cluster under random faults, with a record of the faults in force."""
+    """A cluster under random faults, with a record of the active faults."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)

@@ -7,7 +7,7 @@ A socket monitor reports when a link comes up (the handshake succeeded, so our k
 and when it goes down (the connection closed). This is the earliest sign that a peer process has
 died. The core detects unresponsive peers separately, through probes.
 
-libzmq does not reconnect by itself, because the peer may come back with or without a Unix socket.
+Automatic reconnection is disabled, because the peer may come back with or without a Unix socket.
 Each attempt chooses the transport again and uses a new ZeroMQ socket. Attempts back off
 exponentially, but a peer that connects to this node is tried at once.
 """

@@ -13,7 +13,7 @@ cluster has other names.
 Invariants:
 
 * The directory is checked before every bind and connect, because a cleaner may delete it and
-  another user may then create it. ZeroMQ must therefore never reconnect to a Unix socket by itself.
+  another user may then create it. Automatic reconnection to a Unix socket must therefore be off.
 * The connecting side still proves that it has a secret key (`CurveKey.password`).
 """
 
