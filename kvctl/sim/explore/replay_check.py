@@ -18,8 +18,8 @@ from kvctl.sim.explore.timeline import Event, render
 __tracebackhide__ = True
 
 _LEAK_HINT = (
-    "create all state inside the test, because globals and fixtures outlive a run, and give any "
-    "`random.Random` a seed"
+    "create all state inside the test, because globals and fixtures outlive a run; seed any "
+    "`random.Random`, and replace native random generators"
 )
 
 

@@ -32,6 +32,8 @@ UNIFORM_SHARE = 0.4
 """The share of runs whose first fault is at a uniformly chosen step."""
 TAKEOVER_PROBABILITY = 0.8
 """How often a polling function outwaits the lease of a paused one, instead of giving up first."""
+LEASED_WRITE_WEIGHT = 4
+"""How many times as often a fault strikes a write under a lease, where a stale owner does harm."""
 LATE_START_SHARE = 0.5
 """The share of runs in which a function starts late, if it is much shorter than the others."""
 PAUSES_S = (0.1, 0.3, 1, 3, 12)
@@ -202,6 +204,8 @@ class RandomSchedule(Schedule):
         if number:
             self._visits[function, step.site] += 1
             share = (1 if weights is AT_WRITE else 0.5) / self._visits[function, step.site]
+            if step.holds_lease and weights is AT_WRITE:
+                share *= LEASED_WRITE_WEIGHT
             self.length += share
             probability = self._rate * share
         if self._first_fault_index is not None and not self.faults:

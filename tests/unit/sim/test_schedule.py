@@ -27,3 +27,12 @@ def test_replay_without_a_start_time_uses_the_usual_one() -> None:
     text = "2953680240 2.1:lost-request"
     schedule = parse_schedule(text, NODES)
     assert (str(schedule), schedule.start_ms) == (text, WALL_START_MS)
+
+
+def test_a_write_under_a_lease_draws_more_faults() -> None:
+    def count_faults(holds_lease):
+        step = Step((1, 1), AT_WRITE, 0, holds_lease=holds_lease)
+        schedules = (RandomSchedule(seed, list(Kind), NODES, 20, ()) for seed in range(500))
+        return sum(schedule.fault_at(step) is not None for schedule in schedules)
+
+    assert count_faults(True) > 2 * count_faults(False) > 0
