@@ -26,7 +26,6 @@ from kvctl.sim.explore.process import Process
 from kvctl.sim.explore.schedule import (
     AT_SLEEP,
     AT_START,
-    PAUSES_S,
     STARTUP_MS,
     Fault,
     Kind,
@@ -91,9 +90,7 @@ class ClusterNeededError(SimulationError):
 class Run:
     """The state of one run. Call `execute` once."""
 
-    def __init__(
-        self, config: ClusterConfig | None, limits: Limits, schedule: Schedule, *, can_pause: bool
-    ) -> None:
+    def __init__(self, config: ClusterConfig | None, limits: Limits, schedule: Schedule) -> None:
         """Without a `config`, the run has no cluster."""
         self.limits, self.schedule = limits, schedule
         self.events: list[Event] = []
@@ -124,8 +121,7 @@ class Run:
         else:
             self.scheduler = Scheduler(SimulatedClock(), self.started_ms, limits.stall_s)
         self.clock = self.scheduler.clock
-        self.expiries = Expiries(self.clock)
-        self.start_gate = StartGate(self.clock, PAUSES_S[-1] if can_pause else 0)
+        self.expiries, self.start_gate = Expiries(self.clock), StartGate(self.clock)
         self._started_s = self.clock.time_s
         self._timeout_s = limits.timeout_s or DEFAULT_TIMEOUT_S
         self.deadline_s = self._started_s + self._timeout_s
@@ -232,13 +228,6 @@ class Run:
         if self.failure is None:
             self.events.append(event)
         return event
-
-    def start_late(self, steps: int) -> None:
-        """Block while the other functions take some steps. This does not count as run time."""
-        started_s = self.clock.time_s
-        self.start_gate.wait(steps)
-        self.scheduler.sleep(self.latency_s[1])  # Let the last of those requests arrive.
-        self.deadline_s += self.clock.time_s - started_s
 
     def inject_initial_fault(self) -> None:
         """Inject any fault that precedes the next function, and let the nodes detect it."""

@@ -132,8 +132,8 @@ def simulate(
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
             cluster = None if redis and not gateway_reason else config
-            searcher = Search(test, cluster, kinds, limits, reset_clocks, mark_output, serve_redis)
-            searcher.explore(pinned, **budget)
+            searcher = Search(test, cluster, limits, reset_clocks, mark_output, serve_redis)
+            searcher.explore(kinds, pinned, **budget)
 
     def search(test: Callable[[Simulation], object]) -> None:
         if current_actor.get() is not None:
@@ -174,7 +174,6 @@ class Search:
 
     test: Callable[[Simulation], object]
     config: ClusterConfig | None
-    kinds: Sequence[Kind]
     limits: Limits
     reset_clocks: Callable[[], None]
     mark_output: Callable[[str], None]
@@ -183,7 +182,9 @@ class Search:
     _has_requests: bool = field(default=False, init=False)
     _reported_escapes: set[str] = field(default_factory=set, init=False)
 
-    def explore(self, pinned: Schedule | None, *, runs: int, seed: int) -> None:
+    def explore(
+        self, kinds: Sequence[Kind], pinned: Schedule | None, *, runs: int, seed: int
+    ) -> None:
         """Execute the runs, and raise the exception of the first one that fails."""
         if pinned is not None:
             self._replay(pinned)
@@ -196,7 +197,7 @@ class Search:
         cold_failure = None
         for number in range(1, runs + 1):
             # The first run has no faults, and measures the test's length.
-            enabled, phase = self.kinds if number > 1 else (), (seed + number) * _GOLDEN_RATIO % 1
+            enabled, phase = kinds if number > 1 else (), (seed + number) * _GOLDEN_RATIO % 1
             schedule = RandomSchedule(
                 seeds.getrandbits(32), enabled, nodes, mean_length, times_s, steps, phase
             )
@@ -253,7 +254,7 @@ class Search:
 
     def _execute(self, schedule: Schedule) -> Run:
         self.reset_clocks()
-        run = Run(self.config, self.limits, schedule, can_pause=Kind.APP_PAUSE in self.kinds)
+        run = Run(self.config, self.limits, schedule)
 
         sim = Simulation(run, has_redis=self.serve_redis is not None)
 

@@ -102,7 +102,8 @@ class Simulation:
         """Call a function, and wait for its threads unless it has failed the test."""
         run, actor = self._run, actor_of(self._run)
         if late_start and late_start.function == actor.number:
-            run.start_late(late_start.steps)
+            run.start_gate.wait(late_start.steps)
+            run.scheduler.sleep(run.latency_s[1])  # Let the last of those requests arrive.
             actor.is_hurried = True
         else:
             actor.think()

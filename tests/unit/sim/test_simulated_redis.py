@@ -48,7 +48,7 @@ def test_a_takeover_and_a_late_start_replay(name):
     assert replayed.splitlines()[-1].split() == failure.split()
 
 
-def test_sleeps_order_functions_that_cannot_pause():
+def test_sleeps_still_order_functions():
     def slow():
         for _ in range(10):
             store.ping()
@@ -58,31 +58,6 @@ def test_sleeps_order_functions_that_cannot_pause():
             store.ping()
 
     simulate(slow, lambda: store.set("k", 1), redis=True, faults=[], runs=12)
-
-
-def test_a_function_that_can_pause_starts_beyond_the_sleeps_of_another():
-    def export():
-        for number in range(4):
-            store.set("progress", number)
-            time.sleep(0.5)
-        store.set("state", "torn")
-        store.set("state", "whole")
-
-    def audit():
-        assert store.get("state") != b"torn"
-
-    with pytest.raises(AssertionError) as failure:
-        simulate(export, audit, redis=True, faults=["app-pause"], runs=200)
-    assert "failed with no faults" in failure.value.__notes__[0]
-
-
-def test_a_late_start_does_not_count_toward_the_timeout():
-    def poll():
-        for _ in range(4):
-            time.sleep(1)
-
-    simulate(poll, lambda: (store.ping(), time.sleep(4)), redis=True, timeout_s=5, runs=1,
-             replay="0 2:after:4")  # fmt: skip
 
 
 @pytest.mark.parametrize("runs", [8, pytest.param(2000, marks=pytest.mark.long)])
