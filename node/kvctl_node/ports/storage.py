@@ -222,7 +222,10 @@ class StorageEngine(Protocol):
         """Make the turn's writes durable. On `StorageError`, the process must exit."""
 
     def maintain(self) -> bool:
-        """Do a bounded amount of background maintenance. Return True if more work is ready."""
+        """Do a bounded amount of background maintenance. Return True if more work is ready.
+
+        On `StorageError`, the process must exit.
+        """
 
     def stats(self) -> StorageStats: ...
 

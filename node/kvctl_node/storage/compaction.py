@@ -47,8 +47,6 @@ class CompactionResult(NamedTuple):
     lost_partitions: frozenset[int]
     """Token ranges in which part of the run was unreadable."""
     lost_records: int
-    intact_blocks: Sequence[tuple[bytes, int]]
-    """For a salvage, the first sort key and row ID of each readable block of the input."""
 
 
 def size_tier(file_bytes: int, base_bytes: int, fanout: int) -> int:
@@ -101,8 +99,7 @@ def compact(
         directory, table_id, span, batches, bloom, job_name="compaction", on_step=on_step
     )
     lost = frozenset[int]().union(*(scanner.lost_partitions for scanner in scanners))
-    unread = sum(scanner.unread_records for scanner in scanners)
-    return CompactionResult(run, table, lost, unread, scanners[0].intact_blocks)
+    return CompactionResult(run, table, lost, sum(scanner.unread_records for scanner in scanners))
 
 
 def merge(

@@ -55,6 +55,7 @@ from kvctl_node.storage.disk.durable_file import sync_file
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.sqlite_database import Database
 from kvctl_node.storage.sstable.reader import SSTable
+from kvctl_node.storage.sstable.scanner import read_intact_blocks
 from kvctl_node.storage.sstable.table_set import TableSet
 from kvctl_node.storage.sstable.writer import flush
 
@@ -240,13 +241,21 @@ class Maintenance:
             older_tables = (
                 tables[tables.index(corrupt) + 1 :] if corrupt.abandoned_partitions else []
             )
-            salvage = partial(self._merge, [corrupt], older_tables)
+            salvage = partial(self._salvage, corrupt, older_tables)
             self.jobs.submit("salvage", salvage, self._on_salvaged)
         is_quiet = eager or time.monotonic() >= self._quiet_at_s
         run = self._requested_run() or self._due_run(1 if is_quiet else COMPACTION_BACKLOG_FACTOR)
         self._compact_through = 0
         if run and not self.is_merging:
             self.jobs.submit("compaction", partial(self._merge, run, []), self._on_merged)
+
+    def _salvage(self, corrupt: SSTable, older_tables: Sequence[SSTable]) -> CompactionResult:
+        """Locate the intact blocks, which needs no disk space, and rewrite the SSTable."""
+        if not corrupt.intact_blocks:
+            corrupt.intact_blocks = sorted(
+                (block.header.sort_keys[0], block.row_id) for block in read_intact_blocks(corrupt)
+            )
+        return self._merge([corrupt], older_tables)
 
     def _merge(self, run: Sequence[SSTable], older_tables: Sequence[SSTable]) -> CompactionResult:
         """Merge SSTables if the disk has space for the output. Runs in a background thread."""
@@ -310,9 +319,9 @@ class Maintenance:
 
     def _on_salvaged(self, merged: CompactionResult) -> None:
         [corrupt] = merged.run
+        corrupt.open()  # If a transient error prevented this, the salvage can read more than a get.
         corrupt.corrupt_partitions = merged.lost_partitions
         corrupt.unreadable_records = merged.lost_records
-        corrupt.intact_blocks = merged.intact_blocks
         if not corrupt.corrupt_partitions or self._is_abandoned(corrupt):
             self._install(merged)
         else:

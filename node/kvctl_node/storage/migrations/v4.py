@@ -71,7 +71,7 @@ def migrate_table(old: SSTable, table_id: int, on_progress: Callable[[int], obje
     path.unlink(missing_ok=True)
     with closing(sqlite3.connect(path, isolation_level=None)) as database:
         database.executescript(CREATE_SSTABLE_SQL)
-        for _, block in read_intact_blocks(old):
+        for block in read_intact_blocks(old):
             header, records = _migrate_block(block)
             row = (block.header.sort_keys[0], header_checksum(table_id, header), header, records)
             database.execute("INSERT INTO blocks VALUES (?, ?, ?, ?)", row)

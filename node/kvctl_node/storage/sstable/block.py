@@ -57,6 +57,8 @@ class Block(msgspec.Struct, frozen=True):
 
     header: BlockHeader
     records: bytes
+    row_id: int = 0
+    """The row of the SSTable from which the block was read."""
 
     def payloads(self, first: int = 0, stop: int | None = None) -> list[bytes] | None:
         """Return the payloads at indexes [first, stop), or None if any of them is corrupt."""
@@ -88,9 +90,9 @@ def header_checksum(table_id: int, header: bytes) -> int:
     return crc32(header, table_id)
 
 
-def decode_block(header: bytes, records: bytes) -> Block:
+def decode_block(header: bytes, records: bytes, row_id: int = 0) -> Block:
     """Decode a block whose header checksum has been verified. Raises `msgspec.DecodeError`."""
-    return Block(_decode_header(header), records)
+    return Block(_decode_header(header), records, row_id)
 
 
 def entries_per_block(sort_keys: Sequence[bytes], payloads: Sequence[bytes]) -> int:

@@ -50,13 +50,13 @@ LARGE_BLOCK_BYTES = 32 * 1024
 
 A scan needs the next key of every SSTable, but the records of only a few.
 """
-_FROM_BLOCK = "FROM blocks WHERE first <= ? ORDER BY first DESC LIMIT 1"
-_SELECT_BLOCK = (
-    f"SELECT checksum, header, CASE WHEN length(records) > {LARGE_BLOCK_BYTES} THEN x'' "
-    f"ELSE records END {_FROM_BLOCK}"
+_SELECT = (
+    f"SELECT rowid, checksum, header, CASE WHEN length(records) > {LARGE_BLOCK_BYTES} THEN x'' "
+    "ELSE records END FROM blocks"
 )
-_SELECT_RECORDS = f"SELECT records {_FROM_BLOCK}"
-_SELECT_BLOCK_BY_ROW = "SELECT checksum, header, records FROM blocks WHERE rowid = ?"
+_SELECT_BLOCK = f"{_SELECT} WHERE first <= ? ORDER BY first DESC LIMIT 1"
+_SELECT_ROW = f"{_SELECT} WHERE rowid = ?"
+_SELECT_RECORDS = "SELECT records FROM blocks WHERE rowid = ?"
 _SELECT_NEXT = "SELECT min(first) FROM blocks WHERE first > ?"
 
 RECORD_CORRUPT = "record checksum mismatch"
@@ -157,8 +157,8 @@ class SSTable:
         return connection
 
     def open(self) -> None:
-        """Open the file for reading. Raises `OSError` if file descriptors are exhausted."""
-        self._connection = self.connect()
+        """Open the file, unless it is open. Raises `OSError` if file descriptors are exhausted."""
+        self._connection = self._connection or self.connect()
 
     def close(self) -> None:
         self._cached_block = None
@@ -185,7 +185,7 @@ class SSTable:
         """Return a verified record of a block, or None for a removal marker."""
         try:
             if not block.records and self._connection is not None:
-                rows = self._connection.execute(_SELECT_RECORDS, (block.header.sort_keys[index],))
+                rows = self._connection.execute(_SELECT_RECORDS, (block.row_id,))
                 block = Block(block.header, rows.fetchone()[0])
             payloads = block.payloads(index, index + 1)
         except CORRUPTION_ERRORS as error:
@@ -285,9 +285,7 @@ class SSTable:
             index = bisect_right(self.intact_blocks, sort_key, key=itemgetter(0))
             if not index:
                 raise
-            block = self._read_block(
-                sort_key, _SELECT_BLOCK_BY_ROW, self.intact_blocks[index - 1][1]
-            )
+            block = self._read_block(sort_key, _SELECT_ROW, self.intact_blocks[index - 1][1])
         self._cached_block = block
         return block
 
@@ -299,10 +297,10 @@ class SSTable:
             row = self._connection.execute(query, (argument,)).fetchone()
             if row is None:
                 self._raise_corrupt("the first rows are missing")
-            checksum, header, records = row
+            row_id, checksum, header, records = row
             if header_checksum(self.description.table_id, header) != checksum:
                 self._raise_corrupt("block checksum mismatch")
-            block = decode_block(header, records)
+            block = decode_block(header, records, row_id)
         except CORRUPTION_ERRORS as error:
             self._raise_corrupt(str(error), error)
         if block.header.sort_keys[0] > sort_key:

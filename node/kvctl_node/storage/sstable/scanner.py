@@ -44,8 +44,6 @@ class TableScanner:
         """Number of records not read so far. After the scan, these are the unreadable ones."""
         self.sort_keys: list[bytes] = []
         """Buffered sort keys that have not been taken yet, in ascending order."""
-        self.intact_blocks: list[tuple[bytes, int]] = []
-        """The first sort key and row ID of each block so far, if the SSTable is quarantined."""
         self._payloads: list[bytes] = []
         """Payload of each entry in `sort_keys`."""
         self._table = table
@@ -90,12 +88,10 @@ class TableScanner:
         expected, last = self._table.low, self._table.high
         if not last:
             return
-        for row_id, block in read_intact_blocks(self._table):
+        for block in read_intact_blocks(self._table):
             sort_keys = block.header.sort_keys
             if sort_keys[0] < expected or sort_keys[-1] > last:
                 continue  # The block is misplaced or belongs to another SSTable.
-            if self._table.corruption:
-                self.intact_blocks.append((sort_keys[0], row_id))
             if sort_keys[0] > expected:
                 self._add_hole(expected, sort_keys[0])
             payloads = block.payloads()
@@ -125,8 +121,8 @@ class TableScanner:
         self.lost_partitions.update(range(first, last + 1))
 
 
-def read_intact_blocks(table: SSTable) -> Iterator[tuple[int, Block]]:
-    """Yield (row ID, block) for every block that SQLite can read and whose header is intact.
+def read_intact_blocks(table: SSTable) -> Iterator[Block]:
+    """Yield every block that SQLite can read and whose header is intact.
 
     A corrupt file cannot report its number of blocks, so the number of records serves as an upper
     bound. Raises `OSError` if file descriptors are exhausted.
@@ -138,7 +134,7 @@ def read_intact_blocks(table: SSTable) -> Iterator[tuple[int, Block]]:
         for number in range(1, table.description.row_count + 1):
             block = _read_block(connection, table.description.table_id, number)
             if block is not None:
-                yield number, block
+                yield block
                 if block.header.sort_keys[-1] == table.high:
                     return
 
@@ -147,7 +143,7 @@ def _read_block(connection: sqlite3.Connection, table_id: int, number: int) -> B
     try:
         _, checksum, header, records = connection.execute(_SELECT_ROW, (number,)).fetchone()
         if header_checksum(table_id, header) == checksum:
-            return decode_block(header, records)
+            return decode_block(header, records, number)
     except CORRUPTION_ERRORS:  # A missing row raises `TypeError`.
         return None
     return None

@@ -9,8 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.processes.polling import poll
+from kvctl_node.config import StorageConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
+from kvctl_node.replication.bootstrap.scrub_witness import is_salvaging
+from kvctl_node.storage.sstable.block import encode_sort_key
 from tests.unit.node.storage.stores import (
     PARTITIONS,
     flush,
@@ -104,20 +108,60 @@ def test_only_unreadable_records_are_skipped_and_discarded(tmp_path: Path, corru
     engine.close()
 
 
-def test_a_partial_scan_finds_what_a_salvage_recovers_without_the_block_index(tmp_path) -> None:
+def read_block_index(path: Path) -> tuple[bytes, list[bytes]]:
+    """Return the only page of SQLite's index of the blocks, and the sort keys in it."""
+    with closing(sqlite3.connect(path)) as database:
+        [(page,)] = database.execute("SELECT rootpage FROM sqlite_master WHERE name = ?", INDEX)
+        firsts = [first for (first,) in database.execute("SELECT first FROM blocks ORDER BY first")]
+    return path.read_bytes()[4096 * (page - 1) : 4096 * page], firsts
+
+
+@pytest.mark.parametrize("free_bytes", [1 << 40, 0], ids=["salvaged", "no-space-to-salvage"])
+def test_a_partial_scan_needs_no_block_index(tmp_path: Path, free_bytes) -> None:
     """Otherwise, a salvage would bring back records that the stale-disk scrub has not seen."""
 
     def corrupt(content):
-        with closing(sqlite3.connect(max((tmp_path / "sstables").iterdir()))) as database:
-            [(page,)] = database.execute("SELECT rootpage FROM sqlite_master WHERE name = ?", INDEX)
-        content = content[: 4096 * (page - 1)] + bytes(4096) + content[4096 * page :]
-        return content.replace(b"content-00577", b"content-90577")
+        page, _ = read_block_index(max((tmp_path / "sstables").iterdir()))
+        return content.replace(page, bytes(4096)).replace(b"content-00577", b"content-90577")
 
     newest = write_corrupt_overwrites(tmp_path, corrupt)
     del newest[key_position(77)]
-    engine = open_engine(tmp_path)
+    engine = open_engine(tmp_path, free_bytes=lambda: free_bytes)
     assert get_each(engine)[0] == {}
-    assert engine.wait_until_idle(30)
+    for _ in poll(30, every_s=0.001):
+        engine.maintain()
+        if not is_salvaging(engine):
+            break
     assert get_each(engine) == (newest, {key_position(77)})
     assert scan(engine, skip_corrupt=True) == (newest, {key_position(77)[0]})
+    engine.close()
+
+
+def test_a_large_block_is_read_despite_a_wrong_entry_in_the_block_index(tmp_path: Path) -> None:
+    engine = open_engine(tmp_path, StorageConfig())
+    records = {key_position(n): record(n, 40_000 if n == 8 else 40) for n in KEYS}
+    for position, value in records.items():
+        engine.put(*position, value)
+    flush(engine)
+    engine.close()
+    [path] = (tmp_path / "sstables").iterdir()
+    page, firsts = read_block_index(path)
+    wrong_page = page.replace(firsts[1], encode_sort_key(*key_position(8)))
+    assert wrong_page != page
+    path.write_bytes(path.read_bytes().replace(page, wrong_page))
+    engine = open_engine(tmp_path)
+    assert engine.get(*key_position(0)) == records[key_position(0)]  # This caches the block.
+    assert engine.get(*key_position(8)) == records[key_position(8)]
+    engine.close()
+
+
+def test_an_sstable_that_failed_to_open_is_readable_once_it_has_been_salvaged(tmp_path) -> None:
+    newest = write_corrupt_overwrites(tmp_path, lambda data: data.replace(b"t-00577", b"t-90577"))
+    del newest[key_position(77)]
+    path = max((tmp_path / "sstables").iterdir())
+    path.rename(tmp_path / "away")
+    engine = open_engine(tmp_path)
+    (tmp_path / "away").rename(path)
+    assert engine.wait_until_idle(30)
+    assert scan(engine, skip_corrupt=True)[0] == newest
     engine.close()

@@ -58,9 +58,9 @@ def test_prefix_scan_reads_only_matching_blocks(tmp_path, table, monkeypatch):
     blocks, records = [], []
     payloads = Block.payloads
 
-    def count_block(header, content):
+    def count_block(header, *rest):
         blocks.append(header)
-        return decode_block(header, content)
+        return decode_block(header, *rest)
 
     def count_records(block, *which):
         found = payloads(block, *which)
