@@ -18,7 +18,7 @@ from typing import Any
 from unittest import mock
 
 from kvctl.sim.explore.run import Actor, current_actor
-from kvctl.sim.explore.timeline import is_application, is_users, locate_caller
+from kvctl.sim.explore.timeline import is_application, is_user_code, locate_caller
 from kvctl.sim.tasks import Signal, TaskThread
 
 __tracebackhide__ = True
@@ -83,11 +83,11 @@ class Lock(metaclass=_LockType):
     def _report_sharing(self, actor: Actor, caller: FrameType) -> None:
         """Warn if the user's code relies on a lock that separate processes would not share."""
         function = actor.process.number
-        if function and self._function not in (0, function) and is_users(caller):
+        if function and self._function not in (0, function) and is_user_code(caller):
             actor.report_escape(
                 "lock",
                 f"{actor.task.name} waited for another function's lock at {locate_caller()}, "
-                "which would not exclude another process",
+                "but separate processes would not share that lock",
                 "create a lock in each function; to test threads, start them in one function",
             )
 

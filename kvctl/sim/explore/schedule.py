@@ -33,7 +33,7 @@ UNIFORM_SHARE = 0.4
 TAKEOVER_PROBABILITY = 0.8
 """How often a polling function outwaits the lease of a paused one, instead of giving up first."""
 LEASED_WRITE_WEIGHT = 4
-"""How many times as often a fault strikes a write under a lease, where a stale owner does harm."""
+"""The multiplier of the fault probability for writes made while holding a lease."""
 LATE_START_SHARE = 0.5
 """The share of runs in which a function starts late, if it is much shorter than the others."""
 PAUSES_S = (0.1, 0.3, 1, 3, 12)

@@ -240,7 +240,7 @@ class Search:
         """Report a search that passed vacuously. `errors` are those of runs without faults."""
         if not returned:
             raise SimulationError(
-                f"no function completed in {pluralize(runs, 'run')}, so nothing was searched",
+                f"no function completed in {pluralize(runs, 'run')}",
                 hint="pass the code under test to `sim.run`, and check that it can succeed",
             ) from next(iter(errors.values()), None)
         if self.serve_redis and not self._has_requests:

@@ -113,7 +113,10 @@ class Simulation:
             if actor.tolerates(error):
                 actor.process.join()
             if self._has_redis and isinstance(getattr(error, "obj", None), RunClient):
-                error.add_note("hint: `sim.run` passes kvctl's client; bind yours with `partial`")
+                error.add_note(
+                    "hint: `sim.run` passes kvctl's client as the first argument; "
+                    "use `functools.partial` to pass a Redis client instead"
+                )
             raise
         actor.process.join()
         return result

@@ -83,7 +83,7 @@ def _is_shown(module: str) -> bool:
     return is_application(module) and module.partition(".")[0] not in _REDIS_CLIENTS
 
 
-def is_users(frame: FrameType) -> bool:
+def is_user_code(frame: FrameType) -> bool:
     """Return whether a frame is in the user's own code, and not in a dependency."""
     path = frame.f_code.co_filename
     is_installed = "site-packages" in path or "dist-packages" in path
@@ -94,7 +94,7 @@ def find_line(frames: Iterable[tuple[FrameType, int]], default: Line = NO_LINE) 
     """Return the first line in the user's code, or else `default` or the first in a dependency."""
     for frame, line in frames:
         if _is_shown(frame.f_globals.get("__name__", "")):
-            if is_users(frame):
+            if is_user_code(frame):
                 return frame.f_code.co_filename, line
             if default == NO_LINE:
                 default = frame.f_code.co_filename, line

@@ -343,7 +343,7 @@ class SqliteStorageEngine:
         if self._has_space:
             self.request_flush(self._reclaimer.poll(self.last_written_segment, self._log_bytes))
         else:
-            self.commit_marker.check_in_place()  # A missing directory has no free space either.
+            self.commit_marker.check_in_place()  # A missing directory also looks like a full disk.
         # Wait for earlier flushes, so that a requested flush never causes backpressure.
         if self._flush_through >= self._active.segment and not self._frozen:
             self.freeze_memtable()

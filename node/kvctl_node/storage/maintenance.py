@@ -319,7 +319,7 @@ class Maintenance:
 
     def _on_salvaged(self, merged: CompactionResult) -> None:
         [corrupt] = merged.run
-        corrupt.open()  # If a transient error prevented this, the salvage can read more than a get.
+        corrupt.open()  # Retry, in case a transient error prevented opening it at startup.
         corrupt.corrupt_partitions = merged.lost_partitions
         corrupt.unreadable_records = merged.lost_records
         if not corrupt.corrupt_partitions or self._is_abandoned(corrupt):
