@@ -22,7 +22,8 @@ from kvctl.engine.up_config import PORTS_PER_NODE, number_ports
 from kvctl.errors import PortTakenError
 from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory, cluster_directories
-from kvctl.processes.discovery import describe_process
+from kvctl.processes.discovery import describe_process, process_arguments
+from kvctl.processes.polling import poll
 from kvctl_node.config import NodeSpec
 from kvctl_node.config.loader import load_config
 from kvctl_node.errors import StoreError
@@ -30,6 +31,7 @@ from kvctl_node.errors import StoreError
 _FIRST_PORT = 16_384
 _LAST_PORT = 32_767
 _ATTEMPTS = 200
+_RELEASE_TIMEOUT_S = 2.0
 
 
 def is_free(host: str, port: int) -> bool:
@@ -152,12 +154,20 @@ def check_ports(nodes: Iterable[NodeSpec]) -> None:
 
 
 def check_port(host: str, port: int, purpose: str) -> None:
-    """Raise `PortTakenError`, naming the purpose and the holder, if the port is in use."""
-    if not is_free(host, port):
-        raise PortTakenError(
-            f"port {port} ({purpose}) is already in use{_describe_holder(port)}",
-            hint="stop the process that is using the port, then try again",
-        )
+    """Raise `PortTakenError`, naming the purpose and the holder, if the port is in use.
+
+    A killed process loses its command line, and so appears to be gone, before the kernel closes its
+    sockets. A holder that cannot be identified is therefore given time to release the port.
+    """
+    if is_free(host, port):
+        return
+    holder = _describe_holder(port)
+    if not holder and any(is_free(host, port) for _ in poll(_RELEASE_TIMEOUT_S, every_s=0.01)):
+        return
+    raise PortTakenError(
+        f"port {port} ({purpose}) is already in use{holder}",
+        hint="stop the process that is using the port, then try again",
+    )
 
 
 def assigned_ports(nodes: Iterable[NodeSpec]) -> set[int]:
@@ -221,9 +231,9 @@ def _connections() -> Iterator[tuple[int | None, Any]]:
 
 
 def _describe_holder(port: int) -> str:
-    """Return ` by NAME (process 7)` for the port's holder, or "" if it cannot be identified."""
+    """Return ` by NAME (process 7)` for the port's holder, or "" if it is unknown or exiting."""
     try:
         process = process_using_port(port)
-        return f" by {describe_process(process)}" if process else ""
+        return f" by {describe_process(process)}" if process and process_arguments(process) else ""
     except (psutil.Error, OSError):
         return ""  # the holder's name is optional

@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 import random
 import socket
+import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from unittest.mock import Mock
 
@@ -18,8 +20,10 @@ from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import cluster_directory
 from kvctl.processes import ports
+from kvctl.processes.polling import poll
 from kvctl.processes.ports import (
     assigned_ports,
+    check_port,
     check_ports,
     choose_ports,
     find_ports,
@@ -29,8 +33,16 @@ from kvctl.processes.ports import (
     reserve_port,
 )
 from kvctl_node.config import ClusterConfig, NodeSpec
+from tests.support.ports import free_ports
 
 THREE_NODES = tuple(NodeSpec(name=name) for name in ("n1", "n2", "n3"))
+EXITING_SERVER = """
+import ctypes, os, socket, sys, threading
+listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
+threading.Thread(target=lambda: (os.read(0, 1), os._exit(0))).start()
+ctypes.CDLL(None).pthread_exit(None)
+"""
+"""A server that stays as a killed one briefly is: a zombie whose last thread holds the port."""
 
 
 @pytest.fixture
@@ -99,6 +111,26 @@ def test_port_conflict_names_the_node_and_the_holding_process(listener: socket.s
         check_ports([spec])
     assert f"port {port} (peer port of n2) is already in use" in caught.value.message
     assert f"process {os.getpid()}" in caught.value.message
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs a zombie that still has a thread")
+def test_a_port_is_not_reported_as_taken_while_its_holder_exits(monkeypatch) -> None:
+    [port] = free_ports(1)
+    command = [sys.executable, "-c", EXITING_SERVER, str(port)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as server:
+        status = psutil.Process(server.pid).status
+        assert any(status() == psutil.STATUS_ZOMBIE for _ in poll(30, every_s=0.01))
+        assert not is_free("127.0.0.1", port)
+        monkeypatch.setattr(time, "sleep", lambda _: server.communicate())
+        check_port("127.0.0.1", port, "gateway")
+        assert is_free("127.0.0.1", port)
+
+
+def test_a_port_that_an_unidentified_process_keeps_is_reported(listener, monkeypatch) -> None:
+    monkeypatch.setattr(ports, "process_using_port", lambda port: None)  # another user's process
+    monkeypatch.setattr(ports, "_RELEASE_TIMEOUT_S", 0.02)
+    with pytest.raises(PortTakenError, match=r"already in use$"):
+        check_port(*listener.getsockname(), "gateway")
 
 
 def test_no_free_port_block_suggests_base_port(monkeypatch: pytest.MonkeyPatch) -> None:
