@@ -4,6 +4,9 @@ A port is free when a test chooses it, but its server binds it later, and may re
 must take the port in between, so the range is below both the ports that kvctl chooses (from 16384)
 and the ephemeral ports of outgoing connections. Concurrent test processes use separate blocks of
 that range: each holds its block's first port until it exits.
+
+Ports are recycled, and may have connections in TIME_WAIT. Bind them with SO_REUSEADDR, as
+`socket.create_server` does.
 """
 
 from __future__ import annotations

@@ -158,9 +158,7 @@ def test_port_in_use_exits_with_75_and_names_port_and_node(
     home: Home, capsys: pytest.CaptureFixture[str]
 ) -> None:
     port = home.config.node("n1").client_port
-    with socket.socket() as other:
-        other.bind(("127.0.0.1", port))
-        other.listen()
+    with socket.create_server(("127.0.0.1", port)):
         code, error = run_until_failure(home, capsys)
     assert code == 75
     assert f"port {port} of n1 is in use" in error
