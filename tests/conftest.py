@@ -22,6 +22,7 @@ import importlib
 import os
 import signal
 import sys
+import warnings
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -146,3 +147,15 @@ def three_nodes() -> Iterator[kvctl.Cluster]:
     """
     with kvctl.Cluster(nodes=3) as cluster:
         yield cluster
+
+
+@pytest.fixture(scope="module")
+def no_earlier_garbage() -> None:
+    """Finalize what earlier tests left behind, for tests that fail on a warning.
+
+    Otherwise, the garbage collector can warn about another test's socket or coroutine at any time.
+    """
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", ResourceWarning)
+        warnings.simplefilter("ignore", RuntimeWarning)
+        gc.collect()

@@ -122,6 +122,7 @@ def test_since_filters_by_age(nodes: Path, kvctl: Command, monkeypatch: pytest.M
         assert kvctl(command, "--since", "soon").code == 2
 
 
+@pytest.mark.usefixtures("no_earlier_garbage")
 @pytest.mark.parametrize("command", [("events",), ("logs", "--tail", "1"), ("why", "k")])
 def test_no_file_is_left_open(
     command: tuple[str, ...], nodes: Path, kvctl: Command, recwarn: pytest.WarningsRecorder

@@ -71,6 +71,7 @@ def test_diagram_shows_the_replicas_of_each_operation() -> None:
         assert re.findall(r">(n\d)<", svg) == expected
 
 
+@pytest.mark.usefixtures("no_earlier_garbage")
 @pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("value", ["$a_b_c$", "$5-$6", "日本"])
 def test_diagram_shows_values_literally(value: str) -> None:

@@ -14,7 +14,7 @@ import pytest
 import kvctl
 from tests.support.simulated import simulate, write
 
-pytestmark = pytest.mark.filterwarnings("error")
+pytestmark = [pytest.mark.filterwarnings("error"), pytest.mark.usefixtures("no_earlier_garbage")]
 
 POOL = ThreadPoolExecutor(1)
 EVENT = threading.Event()

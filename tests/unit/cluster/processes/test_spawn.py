@@ -22,6 +22,7 @@ from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE
 EXIT_REPORT = b'{"code":74,"message":"The disk is full."}'
 
 
+@pytest.mark.usefixtures("no_earlier_garbage")
 def test_detached_process_causes_no_resource_warning(tmp_path: Path) -> None:
     with warnings.catch_warnings(record=True) as warned:
         warnings.simplefilter("always")
