@@ -42,7 +42,7 @@ listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
 threading.Thread(target=lambda: (os.read(0, 1), os._exit(0))).start()
 ctypes.CDLL(None).pthread_exit(None)
 """
-"""A server that stays as a killed one briefly is: a zombie whose last thread holds the port."""
+"""A server that mimics a killed process: it is a zombie, but its last thread holds the port."""
 
 
 @pytest.fixture
@@ -124,6 +124,14 @@ def test_a_port_is_not_reported_as_taken_while_its_holder_exits(monkeypatch) -> 
         monkeypatch.setattr(time, "sleep", lambda _: server.communicate())
         check_port("127.0.0.1", port, "gateway")
         assert is_free("127.0.0.1", port)
+
+
+def test_a_holder_without_a_command_line_is_given_time_to_exit(listener, monkeypatch) -> None:
+    address = listener.getsockname()
+    monkeypatch.setattr(psutil.Process, "cmdline", lambda self: [])
+    monkeypatch.setattr(time, "sleep", lambda _: listener.close())
+    check_port(*address, "gateway")
+    assert listener.fileno() == -1
 
 
 def test_a_port_that_an_unidentified_process_keeps_is_reported(listener, monkeypatch) -> None:
