@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 import time
 from collections.abc import Callable
 from typing import Annotated
 
 from msgspec import Struct
 
+from kvctl.cli.confirm import can_confirm, confirm
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import NODE_COUNT, complete_dcs, known_nodes
 from kvctl.cli.parameters import Names
@@ -280,7 +280,6 @@ def _run_change(run: Invocation, build_change: ChangeBuilder, options: ApplyOpti
             )
         return ExitCode.DONE
     if cost is not None and cost.partitions and not _confirm_data_loss(run, change, cost, options):
-        run.out.note("canceled; no changes were made")
         return ExitCode.NO
     with interrupt_on_termination():
         _start_change(run, members, build_change, options, cost)
@@ -296,11 +295,8 @@ def _confirm_data_loss(
     `--force` was given, or if it adds a replacement node and no Cassandra keyspace is affected.
     Otherwise this raises `ContradictionError`.
     """
-    if options.commit is None and run.out.is_terminal and sys.stdin.isatty():
-        run.out.warn(
-            "the keys in these token ranges will be lost permanently; type yes to continue:"
-        )
-        return sys.stdin.readline().strip().lower() == "yes"
+    if options.commit is None and can_confirm(run):
+        return confirm(run, "the keys in these token ranges will be lost permanently")
     if not change.by_force and (cost.details or not change.joining):
         raise ContradictionError(
             "this change would discard the last replica of some keys",

@@ -1,0 +1,30 @@
+"""Confirmation prompts for commands that erase data."""
+
+from __future__ import annotations
+
+import os
+import sys
+from contextlib import suppress
+
+from kvctl.cli.context import Invocation
+
+
+def can_confirm(run: Invocation) -> bool:
+    """Return True if the user is at a terminal and can answer a prompt."""
+    if not (run.out.is_terminal and sys.stdin.isatty()):
+        return False
+    with suppress(OSError):  # This is not the controlling terminal, so any process may read it.
+        return os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp()  # A background job would stop.
+    return True
+
+
+def confirm(run: Invocation, consequence: str) -> bool:
+    """Warn of a consequence, and return True if the user types yes. Check `can_confirm` first.
+
+    If the user declines, this reports that the command is canceled. Exit with code 1 then.
+    """
+    run.out.warn(f"{consequence}; type yes to continue:")
+    if sys.stdin.readline().strip().lower() == "yes":
+        return True
+    run.out.note("canceled; no changes were made")
+    return False
