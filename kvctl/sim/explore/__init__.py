@@ -5,9 +5,13 @@ The search draws the faults while a run executes, and shrinks a failure by repla
 
 * `search`: the decorator, which repeats, checks and shrinks runs.
 * `simulation`: the `sim` object that a test receives.
-* `run`: one execution of a test, with its limits and the points at which faults strike.
+* `run`: the state of one execution of a test, and of its threads.
+* `execution`: the loop that runs it, within its limits.
+* `steps`: the requests and sleeps at which faults strike.
 * `process`: the threads of one function, which pause and crash together.
-* `schedule`: the choice of faults, and the text that replays them.
+* `faults`: the kinds of fault and of step.
+* `schedule`: the faults of one run, and the text that replays them.
+* `random_schedule`: the heuristics that choose them.
 * `expiries`: the expiry times at which pauses aim.
 * `late_start`: the delay that lets a short function run at any point of a long one.
 * `replay_check`: detection of state that leaks between runs.
@@ -22,7 +26,7 @@ The search draws the faults while a run executes, and shrinks a failure by repla
 * `event_loop`: asyncio on simulated time.
 * `threads`, `locks`, `signals`: their simulated versions.
 * `network_guard`: detection of real network I/O.
-* `timeline`: the report of a failed run.
+* `timeline`: the report of a failed run. `locations` and `summaries` fill its columns.
 * `clocks`: simulated time and entropy for application code.
 * `builtin_hooks`: redirection of built-in functions in place.
 * `patches`: the other replacements in the standard library.

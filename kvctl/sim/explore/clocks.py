@@ -26,9 +26,10 @@ import time_machine
 from kvctl.client.thread_slot import ThreadSlot
 from kvctl.errors import SimulationError
 from kvctl.sim.explore.builtin_hooks import BuiltinHook, find_builtin
+from kvctl.sim.explore.locations import is_application
 from kvctl.sim.explore.patches import Function, redirect
 from kvctl.sim.explore.run import Actor, Run, current_actor
-from kvctl.sim.explore.timeline import is_application
+from kvctl.sim.explore.steps import sleep
 
 __tracebackhide__ = True
 
@@ -56,7 +57,7 @@ def _by_clock_id(read: Function) -> Function:
 
 
 _HOOKED: dict[str, Function] = {
-    "sleep": lambda actor, real, seconds: actor.sleep(seconds),
+    "sleep": lambda actor, real, seconds: sleep(actor, seconds),
     "monotonic": _monotonic,
     "monotonic_ns": _monotonic_ns,
     "perf_counter": _monotonic,

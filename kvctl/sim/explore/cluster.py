@@ -15,7 +15,8 @@ from collections.abc import Callable
 from itertools import permutations
 
 from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.explore.schedule import Fault, Kind, Schedule
+from kvctl.sim.explore.faults import Fault, Kind
+from kvctl.sim.explore.schedule import Schedule
 from kvctl.sim.hosts import Host
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.node import Node

@@ -17,9 +17,10 @@ from contextlib import suppress
 from contextvars import Context
 from typing import Any
 
+from kvctl.sim.explore.faults import Action
+from kvctl.sim.explore.locations import find_caller, locate_error
 from kvctl.sim.explore.run import Actor, current_actor
-from kvctl.sim.explore.schedule import AT_SLEEP
-from kvctl.sim.explore.timeline import find_caller, locate_error
+from kvctl.sim.explore.steps import sleep, take_step
 from kvctl.sim.tasks import KILL_ATTEMPTS_MAX, Signal, TaskKilled
 
 __tracebackhide__ = True
@@ -92,7 +93,7 @@ class SimulatedEventLoop(asyncio.SelectorEventLoop):
     ) -> asyncio.TimerHandle:
         if callback is not _END_SLEEP:
             return super().call_later(delay, callback, *arguments, **options)
-        with self._actor.step(AT_SLEEP, wait_s=delay):
+        with take_step(self._actor, Action.SLEEP, wait_s=delay):
             return super().call_later(delay, callback, *arguments, **options)
 
     def add_signal_handler(self, sig: int, callback: Any, *args: Any) -> None:  # type: ignore[override]
@@ -132,7 +133,7 @@ class SimulatedEventLoop(asyncio.SelectorEventLoop):
             if timeout_s:
                 self._signal.wait(timeout_s)
             elif self._busy_iterations % BUSY_ITERATIONS_MAX == 0:
-                self._actor.sleep(0)
+                sleep(self._actor, 0)
         except TaskKilled:
             self._unwind_tasks()
             raise

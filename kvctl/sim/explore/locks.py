@@ -17,8 +17,8 @@ from types import FrameType
 from typing import Any
 from unittest import mock
 
+from kvctl.sim.explore.locations import is_application, is_user_code, locate_caller
 from kvctl.sim.explore.run import Actor, current_actor
-from kvctl.sim.explore.timeline import is_application, is_user_code, locate_caller
 from kvctl.sim.tasks import Signal, TaskThread
 
 __tracebackhide__ = True

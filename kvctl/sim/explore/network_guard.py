@@ -13,9 +13,9 @@ from ssl import SSLSocket
 from typing import Any, Literal
 
 from kvctl.errors import SimulationError
+from kvctl.sim.explore.locations import locate_caller
 from kvctl.sim.explore.patches import observe
 from kvctl.sim.explore.run import Actor, Run
-from kvctl.sim.explore.timeline import locate_caller
 
 __tracebackhide__ = True
 

@@ -17,10 +17,12 @@ from typing import NamedTuple
 from kvctl.errors import SimulationError
 from kvctl.gateway.redis.resp_parser import FrameError, RespParser
 from kvctl.sim.explore.expiries import KeyUse
+from kvctl.sim.explore.faults import Action, Kind
 from kvctl.sim.explore.redis_backend import Executed, LackingFeatureError, Server
 from kvctl.sim.explore.run import Actor, ClusterNeededError, actor_of, current_actor
-from kvctl.sim.explore.schedule import AT_READ, AT_WRITE, Kind
-from kvctl.sim.explore.timeline import Event, short_repr
+from kvctl.sim.explore.steps import sleep, take_step
+from kvctl.sim.explore.summaries import short_repr
+from kvctl.sim.explore.timeline import Event
 
 __tracebackhide__ = True
 
@@ -86,7 +88,8 @@ class RedisConnection:
                 actor.abort(_unsupported(error, self._server.hint))
             return
         writes = any(self._server.is_write(words[0]) for words in commands)
-        with actor.step(AT_WRITE if writes else AT_READ, repr(commands[0][:2])) as fault:
+        action = Action.WRITE if writes else Action.READ
+        with take_step(actor, action, repr(commands[0][:2])) as fault:
             self._loses_requests |= fault is Kind.LOST_REQUEST
             self._loses_replies |= fault in (Kind.LOST_REQUEST, Kind.LOST_REPLY)
             self._transmit(actor, commands)
@@ -100,7 +103,7 @@ class RedisConnection:
         """Let a lease expire before the function acts on the reply that it has just read."""
         has_new_reply, self._has_new_reply = self._has_new_reply, False
         if has_new_reply and (actor := actor_of(self._run)).holds_lease:
-            actor.sleep(0)
+            sleep(actor, 0)
 
     def on_push(self, data: bytes) -> None:
         if not self._loses_replies:

@@ -1,16 +1,13 @@
-"""One execution of a test: its tasks, its limits, and the steps at which faults strike.
+"""The state of one execution of a test, and of its threads.
 
-The test, each function of `sim.run` and each of their threads are tasks, so the calling thread only
-runs the clock, and can report a task that never gives control back. The first failure ends the run.
+The test, each function of `sim.run` and each of their threads are *actors*. The first failure ends
+the run.
 """
 
 from __future__ import annotations
 
-import linecache
-import math
 import random
-from collections.abc import Callable, Hashable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, NoReturn
@@ -19,32 +16,14 @@ from kvctl.client.thread_slot import ThreadSlot
 from kvctl.errors import SimulationError
 from kvctl.sim.clock import SimulatedClock
 from kvctl.sim.driver import Driver, Scheduler
-from kvctl.sim.explore.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S, FaultyCluster
+from kvctl.sim.explore.cluster import FaultyCluster
 from kvctl.sim.explore.expiries import Expiries
 from kvctl.sim.explore.late_start import StartGate
+from kvctl.sim.explore.locations import Line, find_caller, locate_caller, locate_error
 from kvctl.sim.explore.process import Process
-from kvctl.sim.explore.schedule import (
-    AT_SLEEP,
-    AT_START,
-    STARTUP_MS,
-    Fault,
-    Kind,
-    Schedule,
-    Step,
-    Weights,
-)
-from kvctl.sim.explore.timeline import (
-    FAULT,
-    TEST,
-    Event,
-    Line,
-    find_caller,
-    format_line,
-    locate,
-    locate_caller,
-    locate_error,
-)
-from kvctl.sim.tasks import Task, TaskKilled, TaskStalled
+from kvctl.sim.explore.schedule import STARTUP_MS, Schedule
+from kvctl.sim.explore.timeline import FAULT, Event
+from kvctl.sim.tasks import Task, TaskKilled
 from kvctl_node.config import ClusterConfig
 
 __tracebackhide__ = True
@@ -53,9 +32,6 @@ LATENCIES_S = ((0.0005, 0.002), (0.0005, 0.002), (0.0002, 0.01))
 THINK_TIMES_S = (0.001, 0.01, 0.04)
 """Mean delays before a request. Short ones overlap requests, and long ones reorder them."""
 DEFAULT_TIMEOUT_S = 600.0
-SKIP_S_MAX = 1e9
-SKIP_COST_S = 0.01
-"""What a skip counts toward the default timeout, so that an endless series of timers still ends."""
 
 current_actor: ThreadSlot[Actor] = ThreadSlot()
 
@@ -88,7 +64,7 @@ class ClusterNeededError(SimulationError):
 
 
 class Run:
-    """The state of one run. Call `execute` once."""
+    """The state of one run."""
 
     def __init__(self, config: ClusterConfig | None, limits: Limits, schedule: Schedule) -> None:
         """Without a `config`, the run has no cluster."""
@@ -123,8 +99,8 @@ class Run:
         self.clock = self.scheduler.clock
         self.expiries, self.start_gate = Expiries(self.clock), StartGate(self.clock)
         self._started_s = self.clock.time_s
-        self._timeout_s = limits.timeout_s or DEFAULT_TIMEOUT_S
-        self.deadline_s = self._started_s + self._timeout_s
+        self.timeout_s = limits.timeout_s or DEFAULT_TIMEOUT_S
+        self.deadline_s = self._started_s + self.timeout_s
         """Extended by the time that the simulator itself spends on faults and convergence."""
 
     @property
@@ -133,55 +109,6 @@ class Run:
         if not isinstance(self.scheduler, Driver):
             actor_of(self).abort(ClusterNeededError("the test uses kvctl's own client"))
         return self.scheduler
-
-    def execute(self, test: Callable[[], object]) -> None:
-        """Run `test` until it ends or the run fails. Raises `SimulationError` if a task stalls."""
-        random.seed(self.schedule.seed)
-        task = self.spawn(TEST, test).task
-
-        def has_ended() -> bool:
-            return task.done or self.failure is not None
-
-        try:
-            with self.scheduler:
-                while not has_ended():
-                    if self.clock.time_s >= self.deadline_s:
-                        self._fail_unfinished(f"{self._timeout_s:g} simulated seconds")
-                    else:
-                        self._advance(has_ended)
-        except TaskStalled as stall:
-            raise _stall_error(stall, self.limits.stall_s) from None
-
-    def _advance(self, has_ended: Callable[[], bool]) -> None:
-        """Run the clock for a while. Unless a cluster is busy, skip to the next action."""
-        cluster, clock = self.cluster, self.clock
-        if cluster and not cluster.is_idle:
-            clock.run_until(lambda: cluster.is_idle or has_ended(), 1.0)
-            return
-        skip_s = clock.next_s - clock.time_s
-        if skip_s == math.inf:
-            if not self.await_real_threads():
-                self._fail_unfinished(None)
-            return
-        if self.limits.timeout_s is None and skip_s < SKIP_S_MAX:
-            self.deadline_s += skip_s
-        clock.run_until(has_ended, min(skip_s, self.deadline_s - clock.time_s) + SKIP_COST_S)
-
-    def _fail_unfinished(self, limit: str | None) -> None:
-        """Report where each thread waits, at the time `limit`, or else in a deadlock."""
-        waiting = [actor for actor in self.actors if not actor.task.done]
-        waiting = [actor for actor in waiting if actor.process.number] or waiting
-        for actor in waiting:
-            actor.location = locate(actor.task.stack()) or actor.location
-            self.record(actor.task.name, "is waiting", actor.location)
-        actor = next(actor for actor in waiting[::-1] if actor.task is actor.process.tasks[0])
-        error = SimulationError(
-            f"deadlock: {actor.task.name} did not finish, because it waits forever"
-            + (f" at {actor.location}" if actor.location else ""),
-            hint="the timeline shows where each function and thread is waiting",
-        )
-        error = actor.unfinished_error(limit, "timeout_s") if limit else error
-        self.fail(actor, error, actor.location)
 
     def spawn(
         self,
@@ -228,29 +155,6 @@ class Run:
         if self.failure is None:
             self.events.append(event)
         return event
-
-    def inject_initial_fault(self) -> None:
-        """Inject any fault that precedes the next function, and let the nodes detect it."""
-        fault = self.schedule.fault_at(Step((len(self.actors), 0), AT_START, self.clock.time_s))
-        if fault and self.cluster:
-            self.deadline_s += fault.seconds
-            self.cluster.inject(fault)
-            while not self.cluster.has_detected_faults():
-                self.scheduler.sleep(POLL_INTERVAL_S)
-
-
-def _stall_error(stall: TaskStalled, stall_s: float) -> SimulationError:
-    """Quote the line at which a task is stuck, which names the lock that it waits for."""
-    frame, line = stall.stack[0] if stall.stack else (None, 0)
-    path = frame.f_code.co_filename if frame else ""
-    place = locate(stall.stack) or format_line(path, line)
-    return SimulationError(
-        f"{stall.name} blocked outside the simulator at {place}: it made no request "
-        f"and did not sleep for {stall_s:g} real seconds\n"
-        f"  {format_line(path, line)}: {linecache.getline(path, line).strip()}",
-        hint="if that line takes a lock, create the lock or its owner inside the test; do not wait "
-        "with a socket or a busy loop; if the code is only slow, increase `stall_s`",
-    )
 
 
 @dataclass
@@ -313,14 +217,6 @@ class Actor:
         is_hurried, self.is_hurried = self.is_hurried, False
         return 0 if is_hurried else self.rng.expovariate(1 / self.run.think_s)
 
-    def sleep(self, seconds: float) -> None:
-        """Implement `time.sleep`."""
-        if not seconds >= 0:
-            raise ValueError("sleep length must be non-negative")
-        with self.step(AT_SLEEP, wait_s=seconds):
-            # `sleep(0)` in a loop must let time pass.
-            self.run.scheduler.sleep(max(seconds, 0.001))
-
     def count_wait(self, seconds: float) -> None:
         """Count a request, a sleep or a timed wait toward `steps_max` and a late start."""
         self.waits += not self.run.pauses
@@ -329,77 +225,6 @@ class Actor:
             self.abort(self.unfinished_error(f"{steps_max} requests and sleeps", "steps_max"))
         if self.process.number:
             self.run.start_gate.on_step(seconds)
-
-    @contextmanager
-    def step(
-        self, weights: Weights, key: Hashable = None, *, wait_s: float = 0
-    ) -> Iterator[Kind | None]:
-        """Surround a request or a sleep with its fault. Yield the kind, for a request to apply."""
-        self.task.raise_if_crashed()
-        run, function = self.run, self.process.number
-        self.steps += 1
-        self.location = locate_caller() or self.location
-        run.has_requests |= key is not None
-        self.count_wait(wait_s)
-        fault = None
-        if function:
-            position, site = (self.number, self.steps), (self.location, key)
-            leases = run.expiries.waits_s(function), self.holds_lease
-            fault = run.schedule.fault_at(
-                Step(position, weights, run.clock.time_s, site, *leases, run.has_read_wall_clock)
-            )
-        if fault:
-            self._inject(fault)
-        try:
-            yield fault.kind if fault else None
-        finally:
-            if fault and fault.kind is Kind.APP_CRASH:
-                self.crash()
-
-    def _inject(self, fault: Fault) -> None:
-        run, name = self.run, self.task.name
-        run.deadline_s += fault.seconds
-        if fault.kind is Kind.APP_PAUSE:
-            self._pause(fault)
-        elif fault.kind is Kind.APP_CRASH:
-            if not fault.seconds:
-                self.crash()
-            run.clock.after(fault.seconds, self.crash)
-        elif fault.nodes and (cluster := run.cluster):
-            # Strike within the request's first round trips, without disturbing the actor's draws.
-            share = random.Random(f"{run.schedule.seed} {fault}").random() ** 2
-            delay_s = share * FAULT_DELAY_HOPS * cluster.latency_s[1]
-            run.clock.after(delay_s, lambda: cluster.inject(fault))
-        else:
-            is_request = fault.kind is Kind.LOST_REQUEST
-            lost = f"the next request of {name}" if is_request else f"the next reply to {name}"
-            self._record_fault(f"{lost} is lost")
-
-    def _record_fault(self, text: str) -> Event:
-        event = self.run.record(FAULT, text, self.location)
-        event.target = self.task.name
-        return event
-
-    def _pause(self, fault: Fault) -> None:
-        run, process, started_s = self.run, self.process, self.run.clock.time_s
-        event = self._record_fault(f"{process.name} pauses for {fault.seconds:g}s")
-        with self.task.deferring_signals(), process.others_paused():
-            run.pauses += 1
-            try:
-                if fault.until_takeover:
-                    run.expiries.await_takeover(process.number, fault.seconds)
-                    event.text = f"{process.name} pauses for {run.clock.time_s - started_s:.1f}s"
-                else:
-                    run.scheduler.sleep(fault.seconds)
-            finally:
-                run.pauses -= 1
-
-    def crash(self) -> None:
-        """Crash this thread's function, unless it has ended."""
-        main = self.process.tasks[0]
-        if not (main.crashed or main.done):
-            self._record_fault(f"{self.process.name} crashes")
-            self.process.kill()
 
 
 def actor_of(run: Run) -> Actor:

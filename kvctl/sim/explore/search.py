@@ -22,26 +22,22 @@ from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import SimulationError
 from kvctl.sim.explore.clocks import simulated_clocks
+from kvctl.sim.explore.execution import execute
+from kvctl.sim.explore.faults import Fault, Kind, parse_kinds
+from kvctl.sim.explore.locations import is_application
 from kvctl.sim.explore.locks import await_real_threads
 from kvctl.sim.explore.network_guard import NetworkPolicy, guard_network, reject_network_only
 from kvctl.sim.explore.patches import simulated_stdlib, without_garbage_collection
+from kvctl.sim.explore.random_schedule import RandomSchedule
 from kvctl.sim.explore.redis_choice import ServeRedis, fakeredis_problem, simulated_redis
 from kvctl.sim.explore.replay_check import WarmUps, difference, keyless_requests
 from kvctl.sim.explore.run import ClusterNeededError, Limits, Run, current_actor
 from kvctl.sim.explore.runners import failing_subtests, is_failure, output_marker, wrap_test
-from kvctl.sim.explore.schedule import (
-    Fault,
-    Kind,
-    RandomSchedule,
-    Schedule,
-    format_time,
-    parse_kinds,
-    parse_schedule,
-)
+from kvctl.sim.explore.schedule import Schedule, format_time, parse_schedule
 from kvctl.sim.explore.signals import simulated_signals
 from kvctl.sim.explore.simulation import Simulation, complete
 from kvctl.sim.explore.threads import simulated_threads
-from kvctl.sim.explore.timeline import is_application, render
+from kvctl.sim.explore.timeline import render
 from kvctl.sim.explore.traced_async_client import TracedAsyncClient
 from kvctl.sim.hosts import WALL_START_MS
 from kvctl.text.plural import pluralize
@@ -267,7 +263,7 @@ class Search:
             self.serve_redis(run) if self.serve_redis else nullcontext(),
             without_garbage_collection(),
         ):
-            run.execute(lambda: complete(run.actors[0], self.test(sim)))
+            execute(run, lambda: complete(run.actors[0], self.test(sim)))
         if run.failure and isinstance(run.failure.error, ClusterNeededError):
             raise run.failure.error
         if run.failure and not is_failure(run.failure.error):

@@ -14,10 +14,12 @@ from kvctl.client.client import DEFAULT_TIMEOUT_S, Client
 from kvctl.errors import ClusterUnreachableError, SimulationError
 from kvctl.sim.explore.cluster import CONVERGENCE_TIMEOUT_S
 from kvctl.sim.explore.event_loop import SimulatedEventLoop
+from kvctl.sim.explore.faults import Action
 from kvctl.sim.explore.process import Process
 from kvctl.sim.explore.run import Actor, Run, actor_of
 from kvctl.sim.explore.schedule import LateStart
-from kvctl.sim.explore.timeline import short_repr
+from kvctl.sim.explore.steps import inject_initial_fault, take_step
+from kvctl.sim.explore.summaries import short_repr
 from kvctl.sim.explore.traced_async_client import TracedAsyncClient
 from kvctl.sim.explore.traced_client import RunClient, TracedClient
 from kvctl_node.errors import IndeterminateError, UnavailableError
@@ -83,9 +85,9 @@ class Simulation:
         if not functions or not all(map(callable, functions)):
             hint = "pass each function without calling it, as in `sim.run(checkout, checkout)`"
             caller.abort(SimulationError("`sim.run` takes one or more functions", hint=hint))
-        with caller.step({}):
+        with take_step(caller, Action.START):
             self._converge()
-            run.inject_initial_fault()
+            inject_initial_fault(run)
             late_start = run.schedule.late_start_among(len(run.actors), len(functions))
             processes = []
             for name, function in zip(_names(functions), functions, strict=True):

@@ -2,35 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
-import re
-import reprlib
-import sys
-import traceback
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import cache
 from itertools import takewhile
-from types import FrameType
 
-from kvctl.client.request import Page
-from kvctl.client.results import GetResult, IncrementResult, PutResult
-from kvctl.text.plural import pluralize
-
-Line = tuple[str, int]
-"""A path and a line number."""
-NO_LINE: Line = ("", 0)
 ROWS_MAX = 16
 CHECKED_WRITES_MAX, CHECKED_READS_MAX, FAULTED_WRITES_MAX = 16, 6, 8
 """The requests that a shortened timeline keeps, even if it then exceeds `ROWS_MAX`."""
 FAULT, TEST = "FAULT", "test"
-_LIBRARIES = sys.stdlib_module_names - {"test"} | {"kvctl", "kvctl_node", "_pytest", "pluggy"}
-_REDIS_CLIENTS = ("redis", "valkey")
-_OMITTED_PATH = re.compile(
-    r"(?:.*/(?:site|dist)-packages/|.*/(?=[^/]+/__init__\.py$)|.*/(?!__init__))"
-)
-"""The part of a path that a timeline omits. A library's file keeps its package."""
-_RUN_CALLBACK = asyncio.Handle._run.__code__
 
 
 @dataclass
@@ -51,107 +30,6 @@ class Event:
     """The thread that a fault strikes."""
     is_noise: bool = False
     """Whether only a full timeline shows the event."""
-
-
-class _ShortRepr(reprlib.Repr):
-    def __init__(self) -> None:
-        super().__init__()
-        self.maxstring = 44
-
-    def repr_bytes(self, value: bytes, level: int) -> str:
-        try:
-            return self.repr_str(value.decode(), level)
-        except UnicodeDecodeError:
-            return repr(value) if len(value) <= 8 else f"<{len(value)} bytes>"
-
-    def repr_instance(self, value: object, level: int) -> str:
-        # Another object's repr could contain its address, which differs on replay.
-        is_plain = value is None or isinstance(value, bool | float)
-        return repr(value) if is_plain else f"<{type(value).__name__}>"
-
-
-short_repr = _ShortRepr().repr
-
-
-def is_application(module: str) -> bool:
-    """Return whether a module is outside kvctl, pytest and the standard library."""
-    return module.partition(".")[0] not in _LIBRARIES
-
-
-@cache
-def _is_shown(module: str) -> bool:
-    return is_application(module) and module.partition(".")[0] not in _REDIS_CLIENTS
-
-
-def is_user_code(frame: FrameType) -> bool:
-    """Return whether a frame is in the user's own code, and not in a dependency."""
-    path = frame.f_code.co_filename
-    is_installed = "site-packages" in path or "dist-packages" in path
-    return not is_installed and is_application(frame.f_globals.get("__name__", ""))
-
-
-def find_line(frames: Iterable[tuple[FrameType, int]], default: Line = NO_LINE) -> Line:
-    """Return the first line in the user's code, or else `default` or the first in a dependency."""
-    for frame, line in frames:
-        if _is_shown(frame.f_globals.get("__name__", "")):
-            if is_user_code(frame):
-                return frame.f_code.co_filename, line
-            if default == NO_LINE:
-                default = frame.f_code.co_filename, line
-    return default
-
-
-def find_caller() -> Line:
-    """Return the path and line that the application is executing."""
-    frames = traceback.walk_stack(sys._getframe())
-    if (loop := asyncio._get_running_loop()) is not None:
-        # A task such as `gather(client.get(key))` runs none of the user's code.
-        in_task = takewhile(lambda entry: entry[0].f_code is not _RUN_CALLBACK, frames)
-        return find_line(in_task, getattr(asyncio.current_task(loop), "created_at", NO_LINE))
-    return find_line(frames)
-
-
-@cache
-def format_line(path: str, line: int) -> str:
-    """Format a line as a timeline shows it."""
-    return f"{_OMITTED_PATH.sub('', path, count=1)}:{line}" if path else ""
-
-
-def locate(frames: Iterable[tuple[FrameType, int]]) -> str:
-    """Return the result of `find_line` as a timeline shows it."""
-    return format_line(*find_line(frames))
-
-
-def locate_caller() -> str:
-    """Return the result of `find_caller` as a timeline shows it."""
-    return format_line(*find_caller())
-
-
-def locate_error(error: BaseException) -> str:
-    """Return the application's line at which `error` was raised."""
-    return locate(reversed(list(traceback.walk_tb(error.__traceback__))))
-
-
-def describe_result(result: object) -> str:
-    """Summarize what a request returned or raised."""
-    if isinstance(result, Page):
-        return pluralize(len(result.entries), "key")
-    if isinstance(result, IncrementResult):
-        return str(result.total)
-    if isinstance(result, GetResult):
-        values = [
-            short_repr(version.value if version.elements is None else set(version.elements))
-            for version in result.siblings
-        ]
-        text = f"siblings {', '.join(values)}" if len(values) > 1 else "".join(values)
-        text, nodes = text or "not found", result.replied
-    elif isinstance(result, PutResult):
-        text, nodes = "ok", result.acked
-    else:
-        return type(result).__name__
-    if result.revision is None:
-        return f"{text} [{','.join(sorted(nodes))}]"
-    return f"{text}, revision {result.revision}"
 
 
 def render(events: Sequence[Event], *, in_full: bool) -> list[str]:

@@ -13,7 +13,8 @@ from kvctl.client.operations import GET, AnyOptions, Operation
 from kvctl.sim.client_links import SimulatedTransport
 from kvctl.sim.explore.event_loop import think
 from kvctl.sim.explore.run import Run, actor_of
-from kvctl.sim.explore.timeline import Event, describe_result
+from kvctl.sim.explore.summaries import describe_result
+from kvctl.sim.explore.timeline import Event
 from kvctl.sim.explore.traced_client import (
     RunClient,
     describe_call,

@@ -13,9 +13,11 @@ from kvctl.client.request import Pending
 from kvctl.client.request_loop import RequestLoop
 from kvctl.sim.client_links import StreamFault
 from kvctl.sim.explore.expiries import KeyUse
+from kvctl.sim.explore.faults import Action, Kind
 from kvctl.sim.explore.run import Actor, Run, actor_of
-from kvctl.sim.explore.schedule import AT_READ, AT_WRITE, Kind
-from kvctl.sim.explore.timeline import Event, describe_result, short_repr
+from kvctl.sim.explore.steps import sleep, take_step
+from kvctl.sim.explore.summaries import describe_result, short_repr
+from kvctl.sim.explore.timeline import Event
 from kvctl_node.errors import ConditionFailedError, StoreError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, ClientUpdate
 
@@ -30,7 +32,8 @@ def trace_request(
 ) -> Iterator[Event]:
     """Make the enclosed request a step of `actor` and a row of the timeline."""
     run, links = actor.run, actor.run.driver.links
-    with actor.step(AT_WRITE if writes else AT_READ, repr(key)) as fault, ExitStack() as at_end:
+    action = Action.WRITE if writes else Action.READ
+    with take_step(actor, action, repr(key)) as fault, ExitStack() as at_end:
         if fault in (Kind.LOST_REQUEST, Kind.LOST_REPLY):
             for node in links.hosts.hosts:
                 link = (client, node) if fault is Kind.LOST_REQUEST else (node, client)
@@ -61,7 +64,7 @@ def track_expiry(actor: Actor, event: Event, options: AnyOptions) -> None:
     use = KeyUse(event.keys or (), written, has_condition(options))
     actor.run.expiries.record(actor.process.number, use)
     if actor.holds_lease:
-        actor.sleep(0)
+        sleep(actor, 0)
 
 
 class TracedLoop(RequestLoop):

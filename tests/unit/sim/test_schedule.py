@@ -2,7 +2,9 @@
 
 from collections import Counter
 
-from kvctl.sim.explore.schedule import AT_WRITE, Kind, RandomSchedule, Step, parse_schedule
+from kvctl.sim.explore.faults import Action, Kind, Step
+from kvctl.sim.explore.random_schedule import RandomSchedule
+from kvctl.sim.explore.schedule import parse_schedule
 from kvctl.sim.hosts import WALL_START_MS
 
 NODES = ("n1", "n2", "n3")
@@ -11,7 +13,7 @@ NODES = ("n1", "n2", "n3")
 def test_late_iterations_of_a_loop_draw_first_faults() -> None:
     def loop(schedule):
         for number in range(1, 41):
-            schedule.fault_at(Step((1, number), AT_WRITE, number / 10))
+            schedule.fault_at(Step((1, number), Action.WRITE, number / 10))
         return schedule
 
     first = loop(RandomSchedule(0, (), NODES, 0, ()))
@@ -31,7 +33,7 @@ def test_replay_without_a_start_time_uses_the_usual_one() -> None:
 
 def test_a_write_under_a_lease_draws_more_faults() -> None:
     def count_faults(holds_lease):
-        step = Step((1, 1), AT_WRITE, 0, holds_lease=holds_lease)
+        step = Step((1, 1), Action.WRITE, 0, holds_lease=holds_lease)
         schedules = (RandomSchedule(seed, list(Kind), NODES, 20, ()) for seed in range(500))
         return sum(schedule.fault_at(step) is not None for schedule in schedules)
 
