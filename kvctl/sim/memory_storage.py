@@ -31,6 +31,14 @@ class QueuedHint(NamedTuple):
     since_ms: int
 
 
+class PreservedRecord(NamedTuple):
+    """A record in the simulated `lost+found`."""
+
+    entry: StoredEntry
+    reason: str
+    may_be_last_copy: bool
+
+
 @dataclass(frozen=True)
 class DiskImage:
     """A snapshot of a disk's committed state. The default is an empty disk."""
@@ -143,6 +151,9 @@ class MemoryStorageEngine:
         self.unsynced: list[DiskImage] | None = None
         """The state before each commit since the last sync, to which a power failure can revert."""
         self._must_sync = False
+        self.lost_found: list[PreservedRecord] = []
+        """The preserved records. They belong to the cluster, so they outlive the disk's content."""
+        self._preserved: list[PreservedRecord] = []
 
     def get(self, partition: int, key: bytes) -> Record | None:
         position = Position(partition, key)
@@ -175,6 +186,11 @@ class MemoryStorageEngine:
         position = Position(partition, key)
         self._notify_put(position, None)
         self._pending[position] = None
+
+    def preserve(
+        self, entries: Sequence[StoredEntry], reason: str, *, may_be_last_copy: bool
+    ) -> None:
+        self._preserved += [PreservedRecord(entry, reason, may_be_last_copy) for entry in entries]
 
     def scan(
         self,
@@ -247,6 +263,9 @@ class MemoryStorageEngine:
         Raise `StorageFullError` if `fail_next_commit` is set. Later commits then raise
         `StorageError` until `crash()` is called.
         """
+        if self._preserved:
+            self.lost_found += self._preserved
+            self._preserved.clear()
         if self._pending or self._pending_metadata or self.hints.pending:
             self._commit_pending()
         if self._must_sync:
@@ -300,6 +319,7 @@ class MemoryStorageEngine:
 
     def crash(self) -> None:
         """Discard all uncommitted changes."""
+        self._preserved.clear()
         self._pending.clear()
         self._pending_metadata.clear()
         self.hints.pending.clear()

@@ -82,6 +82,7 @@ from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.flush_compact_commands import StorageCommands
+from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.topology.initial import founding_uuid
 
 EXIT_RESERVE_BYTES = 4096
@@ -147,6 +148,7 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
             node_dir,
             config.storage,
             partitions=config.partitions,
+            lost_found=LostFound(options.directory),
             free_bytes=host_faults.free_bytes,
         )
         host_faults.storage = storage

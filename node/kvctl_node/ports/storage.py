@@ -169,6 +169,15 @@ class StorageEngine(Protocol):
     def drop(self, partition: int, key: bytes) -> None:
         """Remove a reaped or moved record. The caller must raise the actor epoch first."""
 
+    def preserve(
+        self, entries: Sequence[StoredEntry], reason: str, *, may_be_last_copy: bool
+    ) -> None:
+        """Save records to the cluster's `lost+found`, because recovery drops them in this turn.
+
+        They are synced before the turn is committed, and the commit fails if that is impossible.
+        `reason` is a clause that tells the user why they were dropped. Tombstones are not saved.
+        """
+
     def scan(
         self,
         start: Position,

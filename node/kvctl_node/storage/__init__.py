@@ -49,6 +49,9 @@ that hides older versions of its keys (`compaction`).
 **A stale disk**, such as a restored backup or a commit log that lost its tail, is detected at
 startup (`disk`). The node then rebuilds its data from other replicas.
 
+**Recovery destroys nothing.** What it discards goes to the cluster's `lost_found`: files as they
+are, and records as JSON Lines (`load_format`).
+
 **Other modules**: `migrations` upgrades data written by earlier releases, `offline_identity` reads
 a stopped node's identity, and `crash_points` names the steps at which tests kill the process.
 

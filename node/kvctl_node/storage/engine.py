@@ -19,7 +19,7 @@ from time import monotonic, sleep
 from kvctl_node.config import StorageConfig
 from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.errors import CorruptRecordError, DataDirectoryError, StorageError
-from kvctl_node.ports import Position, Record, ScanPage
+from kvctl_node.ports import Position, Record, ScanPage, StoredEntry
 from kvctl_node.protocol.status import StorageStats
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.storage.commit_log import CommitLog
@@ -29,6 +29,7 @@ from kvctl_node.storage.disk.directory_lock import lock_directory
 from kvctl_node.storage.disk.durable_file import make_directory, sync_directory, sync_file
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.hint_queues import SqliteHintQueues
+from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.storage.maintenance import Maintenance
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.metadata import ConflictedKeys, Metadata
@@ -60,6 +61,7 @@ class SqliteStorageEngine:
         marker: CommitMarker,
         database: Database,
         *,
+        lost_found: LostFound,
         free_bytes: Callable[[], int],
         on_step: OnStep | None,
     ) -> None:
@@ -68,6 +70,9 @@ class SqliteStorageEngine:
         self._resources = ExitStack()
         """Resources to release when the engine closes."""
         self._free_bytes = free_bytes
+        self._node, self._lost_found = directory.name, lost_found
+        self._preserved: list[tuple[Sequence[StoredEntry], str, bool]] = []
+        """The arguments of this turn's calls to `preserve`."""
         self.commit_marker = marker
         """The commit marker, which also detects that the data directory was moved or deleted."""
         self.database = database
@@ -130,13 +135,14 @@ class SqliteStorageEngine:
         config: StorageConfig,
         *,
         partitions: int,
+        lost_found: LostFound | None = None,
         on_step: OnStep | None = None,
         free_bytes: Callable[[], int] | None = None,
     ) -> SqliteStorageEngine:
         """Open or create the store in `directory`, and recover all committed writes.
 
         `partitions` cannot change once the directory exists. `on_step` and `free_bytes` (free disk
-        space) are hooks for tests and fault injection.
+        space) are hooks for tests and fault injection. `lost_found` defaults to a subdirectory.
 
         Raises `DataDirectoryError` if the directory is in use, inaccessible or in a newer format,
         `CorruptRecordError` if the database is corrupt and the node must be rebuilt, or another
@@ -161,6 +167,7 @@ class SqliteStorageEngine:
                     config,
                     marker,
                     database,
+                    lost_found=lost_found or LostFound(directory),
                     free_bytes=free_bytes or (lambda: free_disk_bytes(directory)),
                     on_step=on_step,
                 )
@@ -271,6 +278,24 @@ class SqliteStorageEngine:
         self._active.put(partition, key, None)
         self._pending.append((partition, key, None))
 
+    def preserve(
+        self, entries: Sequence[StoredEntry], reason: str, *, may_be_last_copy: bool
+    ) -> None:
+        self._preserved.append((tuple(entries), reason, may_be_last_copy))
+
+    def _save_preserved(self) -> None:
+        try:
+            for entries, reason, is_last in self._preserved:
+                self._lost_found.save_records(entries, self._node, reason, may_be_last_copy=is_last)
+        except OSError as error:
+            self._failed = True
+            raise StorageError(
+                f"cannot write to {self._lost_found.path}: {error.strerror}",
+                hint="check its permissions and free space, then restart the node; no records "
+                "were dropped",
+            ) from error
+        self._preserved.clear()
+
     def sync(self) -> None:
         self._needs_sync = True
 
@@ -280,6 +305,8 @@ class SqliteStorageEngine:
         Raises `StorageError` on failure. The engine then rejects further commits, because memory
         and disk have diverged and only a restart reconciles them.
         """
+        if self._preserved:
+            self._save_preserved()
         statements = self.database.pending_statements
         if not (self._pending or statements or self._needs_sync):
             return

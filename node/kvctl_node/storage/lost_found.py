@@ -1,0 +1,173 @@
+"""The cluster's `lost+found` directory, which receives everything that recovery discards.
+
+Only the normal storage cycle (flush, compaction, GC, expiry and handoff) and an explicit request to
+erase may destroy data. Recovery acts on a diagnosis, and a diagnosis can be wrong, so it sets data
+aside instead. Each incident is an *entry*:
+
+    CLUSTER_DIR/lost+found/20260131T120000Z-n1-XXXXXXXX/
+        note.json       the node, the reason, and whether this may be the last copy
+        records.jsonl   records in the format of `kvctl load`
+        ...             files and directories under their original names
+
+The note is durable before anything else enters. Entries expire by age and total size, except those
+that may be the last copy, which include any whose note cannot be read. The nodes and kvctl share
+the directory without a lock, because each process writes only to the entries of its own node.
+
+Functions that write raise `OSError`.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import shutil
+import tempfile
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from kvctl_node.config.parsing import DECODE_ERRORS
+from kvctl_node.ports import StoredEntry
+from kvctl_node.storage.disk import durable_file
+from kvctl_node.storage.load_format import encode_line
+
+LOST_FOUND_FOLDER = "lost+found"
+NOTE_FILE = "note.json"
+RECORDS_FILE = "records.jsonl"
+AGE_MAX_MS = 7 * 24 * 3600 * 1000
+BYTES_MAX = 1 << 30
+
+
+class Note(msgspec.Struct, frozen=True, kw_only=True):
+    """The content of `note.json`."""
+
+    node: str
+    reason: str
+    """What happened, as a clause such as "data.sqlite was missing"."""
+    may_be_last_copy: bool
+    at_ms: int
+
+
+class Entry(NamedTuple):
+    """A directory in `lost+found`."""
+
+    path: Path
+    note: Note
+
+    @property
+    def size_bytes(self) -> int:
+        """The total size of the files that can be listed."""
+        total = 0
+        for folder, _, names in os.walk(self.path):
+            for name in names:
+                with suppress(OSError):
+                    total += Path(folder, name).lstat().st_size
+        return total
+
+
+class LostFound:
+    """The `lost+found` directory of one cluster, which is created on first use."""
+
+    def __init__(self, cluster_directory: Path) -> None:
+        self.path = cluster_directory / LOST_FOUND_FOLDER
+        self._record_entries: dict[tuple[str, str, bool], Path] = {}
+
+    def add(self, node: str, reason: str, *, may_be_last_copy: bool) -> Path:
+        """Create an entry that holds only its note, and return its directory."""
+        self.expire()
+        durable_file.make_directory(self.path)
+        now = time.time()
+        prefix = f"{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(now))}-{node}-"
+        entry = Path(tempfile.mkdtemp(prefix=prefix, dir=self.path))
+        at_ms = int(now * 1000)
+        try:
+            note = Note(node=node, reason=reason, may_be_last_copy=may_be_last_copy, at_ms=at_ms)
+            write_note(entry, note)
+        except OSError:
+            shutil.rmtree(entry, ignore_errors=True)
+            raise
+        durable_file.sync_directory(self.path)
+        return entry
+
+    def move(
+        self, paths: Iterable[Path], node: str, reason: str, *, may_be_last_copy: bool
+    ) -> Path:
+        """Move files or directories into a new entry, and return its directory."""
+        entry = self.add(node, reason, may_be_last_copy=may_be_last_copy)
+        for path in paths:
+            move_into(entry, path)
+        return entry
+
+    def save_records(
+        self, records: Iterable[StoredEntry], node: str, reason: str, *, may_be_last_copy: bool
+    ) -> None:
+        """Write and sync the records that have a value. Calls with one reason share an entry."""
+        if not (lines := list(filter(None, map(encode_line, records)))):
+            return
+        incident = (node, reason, may_be_last_copy)
+        entry = self._record_entries.get(incident)
+        if entry is None or not entry.exists():
+            entry = self.add(node, reason, may_be_last_copy=may_be_last_copy)
+            self._record_entries[incident] = entry
+        with (entry / RECORDS_FILE).open("ab") as file:
+            file.writelines(lines)
+        durable_file.sync_file(entry / RECORDS_FILE)
+        durable_file.sync_directory(entry)
+
+    def entries(self) -> list[Entry]:
+        """Return the entries, oldest first. Raises `OSError` if they cannot be listed."""
+        try:
+            paths = sorted(self.path.iterdir())
+        except FileNotFoundError:
+            return []
+        entries = [Entry(path, note) for path in paths if (note := _read_note(path))]
+        return sorted(entries, key=lambda entry: entry.note.at_ms)
+
+    def expire(self) -> None:
+        """Delete the entries beyond the age and size limits, except possible last copies.
+
+        The newest entry is exempt from the size limit, so that it can be inspected.
+        """
+        spare = [entry for entry in self.entries() if not entry.note.may_be_last_copy]
+        cutoff_ms, total_bytes = time.time() * 1000 - AGE_MAX_MS, 0
+        for position, entry in enumerate(reversed(spare)):
+            total_bytes += entry.size_bytes
+            if entry.note.at_ms < cutoff_ms or (position and total_bytes > BYTES_MAX):
+                shutil.rmtree(entry.path, ignore_errors=True)  # Another node may be faster.
+
+
+def write_note(entry: Path, note: Note) -> None:
+    """Create or replace the note of an entry."""
+    durable_file.write_file(entry / NOTE_FILE, msgspec.json.encode(note) + b"\n")
+
+
+def move_into(entry: Path, path: Path) -> None:
+    """Rename a file or directory into an entry, or copy it first if it is on another disk."""
+    try:
+        durable_file.rename(path, entry / path.name)
+    except OSError as error:
+        if error.errno != errno.EXDEV:
+            raise
+        shutil.move(path, entry / path.name, copy_function=copy_durably)
+
+
+def copy_durably(source: Path | str, target: Path | str) -> None:
+    """Copy a file and sync the copy. SQLite must not have `source` locked in this process."""
+    shutil.copyfile(source, target)
+    durable_file.sync_file(Path(target))
+    durable_file.sync_directory(Path(target).parent)
+
+
+def _read_note(entry: Path) -> Note | None:
+    """Return an entry's note or a cautious substitute, or None if there is nothing in the entry."""
+    try:
+        return msgspec.json.decode((entry / NOTE_FILE).read_bytes(), type=Note)
+    except (OSError, *DECODE_ERRORS):
+        with suppress(OSError):  # It may be in the middle of being created or deleted.
+            if not entry.exists() or all(path.name.startswith(".") for path in entry.iterdir()):
+                return None
+        return Note(node="", reason=f"{NOTE_FILE} is unreadable", may_be_last_copy=True, at_ms=0)
