@@ -47,7 +47,7 @@ Anti-entropy or read repair then delivers the write instead.
        1 storage/disk/commit_marker                  checks that this is the disk it stopped with
        2 membership/identity                         renews a stale or empty disk's UUID and actor
        3 consensus/topology_agreement                waits for the topology if the members changed
-       4 replication/bootstrap/stale_disk_scrub      drops a stale disk's keys that peers reaped
+       4 replication/bootstrap/stale_disk_check      drops a stale disk's keys that peers reaped
        5 replication/bootstrap/streaming_tracker     excludes ranges from read quorums until step 9
        6 replication/anti_entropy/scheduler          runs an exchange with each replica in turn
        7 replication/anti_entropy/exchange           descends the Merkle tree to the differing keys

@@ -152,7 +152,7 @@ class CorruptRecordError(StorageError):
     the work that needed it is retried. Replacing it is a data loss, after which the key counts
     again only once it has been verified against the other replicas (`Replica.read_for_update`).
 
-    The stale-disk scrub is the one exception, because the node serves nothing while it waits. It
+    The stale-disk check is the one exception, because the node serves nothing while it waits. It
     skips data that a salvage could not read, and drops an obsolete record without rereading it.
     """
 

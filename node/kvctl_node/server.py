@@ -63,7 +63,7 @@ from kvctl_node.errors import (
     StoreError,
 )
 from kvctl_node.membership.identity import NodeIdentity, open_identity
-from kvctl_node.replication.replica.reap_watermark import check_inherited_watermarks
+from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from kvctl_node.runtime.boot_id import read_boot_id
 from kvctl_node.runtime.deleted_directory_check import DirectoryWatch
 from kvctl_node.runtime.event_loop import EventLoop
@@ -221,7 +221,8 @@ def _open_identity(
     options: argparse.Namespace, config: ClusterConfig, storage: SqliteStorageEngine
 ) -> NodeIdentity:
     """Load the node's identity from disk and check it against the values kvctl has recorded."""
-    check_inherited_watermarks(storage, storage.commit_marker.last_used_ms, config.timing)
+    last_used_ms = storage.commit_marker.last_used_ms
+    GcMarkStore(storage).check_inherited_watermarks(last_used_ms, config.timing)
     return open_identity(
         storage,
         cluster_id=config.cluster_id,

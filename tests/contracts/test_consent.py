@@ -45,7 +45,7 @@ PER_KEY_FIELDS = {
     repairs.ReapAnswer: "clear",
     repairs.ReapDone: "dropped",
     repairs.PruneReply: "needed",
-    repairs.ScrubReply: "obsolete",
+    repairs.WitnessReply: "obsolete",
     repairs.HomeHeld: "held",
 }
 make_cluster = partial(
@@ -149,7 +149,7 @@ def prune_query(pattern, is_replica):
     return Round(cluster, repairs.PruneReply, faulty, is_pruned, pattern)
 
 
-def scrub():
+def check_disk():
     cluster = make_cluster(2, repair=QUICK_GC)
     send_batch(cluster, *puts(cluster, "a", "b"))
     image = cluster.snapshot_disk("n2")
@@ -162,9 +162,9 @@ def scrub():
     authority, storage = cluster.node("n2").parts.authority, cluster.hosts["n2"].storage
     return Round(
         cluster,
-        repairs.ScrubReply,
+        repairs.WitnessReply,
         ["n1"],
-        lambda: not (authority.needs_scrub and storage.committed_positions()),
+        lambda: not (authority.needs_disk_check and storage.committed_positions()),
         applies_to=lambda reply: reply.obsolete,
     )
 
@@ -260,7 +260,7 @@ ROUNDS = {
         for role in ("replica", "non-replica")
     },
     "reap order": reap_order,
-    "scrub": scrub,
+    "disk check": check_disk,
     "hint": partial(hint, "n2", nodes=2),
     "hint for a data center": partial(hint, "@b", dc="abb", replicas={"a": 1, "b": 2}),
     "stray": partial(stray, is_leaving=False),

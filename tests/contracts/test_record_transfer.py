@@ -40,7 +40,7 @@ from tests.scenarios.repair.helpers import (
 from tests.simulation.options import SLOW_GOSSIP
 
 RECORD_FIELDS = {"content", "copies", "entries", "put", "puts"}
-SUMMARIES = {peer.GossipDigest, repairs.MerkleKeys, repairs.ScrubQuery}
+SUMMARIES = {peer.GossipDigest, repairs.MerkleKeys, repairs.WitnessQuery}
 CARRIERS = {
     kind for kind in get_args(peer.PeerMessage) if RECORD_FIELDS & set(kind.__struct_fields__)
 } - SUMMARIES

@@ -44,11 +44,11 @@ from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.ports import Record, StorageEngine
 from kvctl_node.protocol.client_messages import ClientPut, PutKind
 from kvctl_node.protocol.peer_messages import RelayedPut, ReplicaPut, ReplicaPutAck, ReplicaState
-from kvctl_node.protocol.repair_messages import ScrubQuery
+from kvctl_node.protocol.repair_messages import MerkleReply
 from kvctl_node.replication import tombstone_gc
-from kvctl_node.replication.anti_entropy import watermark_adoption
-from kvctl_node.replication.bootstrap.scrub_witness import ScrubWitness
-from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
+from kvctl_node.replication.anti_entropy import exchange, watermark_adoption
+from kvctl_node.replication.bootstrap.stale_disk_check import StaleDiskCheck
+from kvctl_node.replication.bootstrap.witness import Witness
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.handoff.stray_cleanup import StrayCleanup
 from kvctl_node.replication.replica import local_replica as replica
@@ -353,24 +353,22 @@ def restored_backup_treated_as_restart(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(hosts, "open_identity", open_regardless)
 
 
-def stale_disk_is_not_scrubbed(patch: pytest.MonkeyPatch) -> None:
+def stale_disk_is_not_checked(patch: pytest.MonkeyPatch) -> None:
     """Merge a backup's records even if the other replicas have since reaped their tombstones."""
-    patch.setattr(StaleDiskScrub, "begin", StaleDiskScrub._finish)
+    patch.setattr(StaleDiskCheck, "begin", StaleDiskCheck._finish)
 
 
 def shared_actor_proves_no_reap(patch: pytest.MonkeyPatch) -> None:
     """Keep a stale record if the witness's context for the key has one of its actors."""
-    is_obsolete = ScrubWitness._is_obsolete
+    is_obsolete = Witness._is_obsolete
 
-    def unless_shared(
-        self: ScrubWitness, key: bytes, stale: CausalContext, query: ScrubQuery
-    ) -> bool:
+    def unless_shared(self: Witness, key: bytes, stale: CausalContext, *rest: Any) -> bool:
         record = self.replica.read_or_none(self.ring.map.partition_of(key), key)
         local = decode_object(record.content).context if record else CausalContext()
         is_shared = any(local.highest_counter(actor) for actor, _, _ in stale.vector)
-        return not is_shared and is_obsolete(self, key, stale, query)
+        return not is_shared and is_obsolete(self, key, stale, *rest)
 
-    patch.setattr(ScrubWitness, "_is_obsolete", unless_shared)
+    patch.setattr(Witness, "_is_obsolete", unless_shared)
 
 
 def clock_follows_the_nodes_it_hears(patch: pytest.MonkeyPatch) -> None:
@@ -392,7 +390,12 @@ def restarted_node_trusts_its_clock(patch: pytest.MonkeyPatch) -> None:
 
 def new_replica_lacks_reap_watermark(patch: pytest.MonkeyPatch) -> None:
     """Let a replica that gained a range after tombstone GC accept stale records in that range."""
-    patch.setattr(watermark_adoption, "advance_reap_watermark", lambda storage, through_ms: None)
+    adopt = watermark_adoption.adopt_watermarks
+
+    def adopt_others(local: Replica, closing: MerkleReply) -> None:
+        adopt(local, msgspec.structs.replace(closing, reap_watermark_ms=0))
+
+    patch.setattr(exchange, "adopt_watermarks", adopt_others)
 
 
 def grace_period_runs_from_the_expiry(patch: pytest.MonkeyPatch) -> None:

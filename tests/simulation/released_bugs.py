@@ -22,17 +22,16 @@ from kvctl_node.core.admin.topology import TopologyHandlers
 from kvctl_node.core.node import Node
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.protocol.client_messages import ClientDescribe
-from kvctl_node.protocol.repair_messages import MerkleState, RepairKeysReply, ScrubReply
+from kvctl_node.protocol.repair_messages import MerkleState, RepairKeysReply, WitnessReply
 from kvctl_node.replication.anti_entropy.responder import AntiEntropyResponder
-from kvctl_node.replication.bootstrap import scrub_witness, stale_disk_scrub
-from kvctl_node.replication.bootstrap.scrub_witness import ScrubWitness
-from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
+from kvctl_node.replication.bootstrap import stale_disk_check
+from kvctl_node.replication.bootstrap.stale_disk_check import StaleDiskCheck
 from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
+from kvctl_node.replication.bootstrap.witness import Witness
 from kvctl_node.replication.bootstrap.witness_roster import WitnessRoster
-from kvctl_node.replication.replica import local_replica
 from kvctl_node.replication.replica.authority import ReplicaAuthority
+from kvctl_node.replication.replica.gc_marks import GcMarks
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.replication.replica.reap_watermark import prune_consent_ms
 
 
 def pruned_actor_mints_again(patch: pytest.MonkeyPatch) -> None:
@@ -135,20 +134,28 @@ def full_node_refuses_to_send_records(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(AntiEntropyResponder, "on_repair_keys", refuse_if_full)
 
 
-def scrub_trusts_a_future_watermark(patch: pytest.MonkeyPatch) -> None:
+def disk_check_trusts_a_future_watermark(patch: pytest.MonkeyPatch) -> None:
     """Compare timestamps with the GC watermarks even after the clock has been set back."""
-    patch.setattr(stale_disk_scrub, "consented_through_ms", lambda storage: 0)
-    patch.setattr(stale_disk_scrub, "untrusted_through_ms", lambda storage: 0)
+    read_age = StaleDiskCheck._read_disk_age
+    patch.setattr(
+        StaleDiskCheck, "_read_disk_age", lambda self: read_age(self)._replace(reap_consent_ms=0)
+    )
+    patch.setattr(stale_disk_check, "has_untrusted_version", lambda *_: False)
 
 
 def unfinished_clock_gc_raises_the_watermark(patch: pytest.MonkeyPatch) -> None:
     """Hold a round against a disk although only some members have recorded their consent."""
-    for module in (scrub_witness, local_replica):
-        patch.setattr(module, "obsolete_through_ms", prune_consent_ms)
+    judge = Witness._is_obsolete
+
+    def by_consent(self: Witness, key: bytes, stale: Any, query: Any, marks: GcMarks) -> bool:
+        marks = replace(marks, prune_watermark_ms=marks.prune_consent_ms)
+        return judge(self, key, stale, query, marks)
+
+    patch.setattr(Witness, "_is_obsolete", by_consent)
 
 
 def suspected_disk_is_no_witness(patch: pytest.MonkeyPatch) -> None:
-    """Ignore the complete partitions of a disk that is being scrubbed or rebuilt."""
+    """Ignore the complete partitions of a disk that is being checked or rebuilt."""
     update = WitnessRoster.update
 
     def ignore_suspects(self: WitnessRoster, name: str, reply: Any) -> None:
@@ -164,28 +171,28 @@ def old_copies_clear_each_other(patch: pytest.MonkeyPatch) -> None:
 
 def unverified_key_disqualifies_a_witness(patch: pytest.MonkeyPatch) -> None:
     """Be a witness for no partition while any one key is unverified."""
-    respond = ScrubWitness.on_query
+    respond = Witness.on_query
 
-    def decline_if_unverified(self: ScrubWitness, sender: str, query: Any, now: Any) -> None:
+    def decline_if_unverified(self: Witness, sender: str, query: Any, now: Any) -> None:
         authority = self.replica.authority
         complete = authority.complete
         authority.complete = frozenset() if authority.unverified_keys else complete
         respond(self, sender, query, now)
         authority.complete = complete
 
-    patch.setattr(ScrubWitness, "on_query", decline_if_unverified)
+    patch.setattr(Witness, "on_query", decline_if_unverified)
 
 
-def copy_of_a_single_node_is_not_scrubbed(patch: pytest.MonkeyPatch) -> None:
-    """Skip the scrub if the stale disk's own ring has no other member."""
-    begin = StaleDiskScrub.begin
+def copy_of_a_single_node_is_not_checked(patch: pytest.MonkeyPatch) -> None:
+    """Skip the check if the stale disk's own ring has no other member."""
+    begin = StaleDiskCheck.begin
 
-    def skip_if_alone(self: StaleDiskScrub, **options: bool) -> None:
+    def skip_if_alone(self: StaleDiskCheck, **options: bool) -> None:
         begin(self, **options)
         if not self._ring.peers():
             self._finish()
 
-    patch.setattr(StaleDiskScrub, "begin", skip_if_alone)
+    patch.setattr(StaleDiskCheck, "begin", skip_if_alone)
 
 
 def one_replica_means_no_witness(patch: pytest.MonkeyPatch) -> None:
@@ -200,15 +207,15 @@ def one_replica_means_no_witness(patch: pytest.MonkeyPatch) -> None:
 
 def former_replica_clears_records(patch: pytest.MonkeyPatch) -> None:
     """Stay with a witness after reads have switched, and let it clear the ranges that it lost."""
-    respond = ScrubWitness.on_query
+    respond = Witness.on_query
 
-    def repeat_standing(self: ScrubWitness, sender: str, query: Any, now: Any) -> None:
+    def repeat_standing(self: Witness, sender: str, query: Any, now: Any) -> None:
         respond(self, sender, query, now)
         *_, reply = sent = self.outbox.to_peers.get(sender, [None])
-        if type(reply) is ScrubReply and reply.is_all_current:
+        if type(reply) is WitnessReply and reply.is_all_current:
             had_before = vars(self.replica).setdefault("once_current", set())
             had_before.update(reply.current)
             obsolete = reply.obsolete or (False,) * len(query.records)
             sent[-1] = replace(reply, obsolete=obsolete, current=tuple(sorted(had_before)))
 
-    patch.setattr(ScrubWitness, "on_query", repeat_standing)
+    patch.setattr(Witness, "on_query", repeat_standing)

@@ -146,10 +146,10 @@ KINDS: Final[dict[type, MessageKind]] = {
     ),
     repairs.PruneQuery: MessageKind("prune?", MERKLE, "sent {to} a clock GC query{for_key}"),
     repairs.PruneReply: MessageKind("prunable", MERKLE, "sent {to} a clock GC response{for_key}"),
-    repairs.ScrubQuery: MessageKind(
+    repairs.WitnessQuery: MessageKind(
         "deleted?", MERKLE, "asked {to} which keys were deleted while its own disk was out of date"
     ),
-    repairs.ScrubReply: MessageKind(
+    repairs.WitnessReply: MessageKind(
         "deleted", MERKLE, "replied to {to} with the keys that were deleted"
     ),
     peers.Ping: MessageKind("ping", PINGS, "pinged {to}"),

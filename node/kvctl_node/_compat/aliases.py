@@ -56,7 +56,7 @@ MODULES: dict[str, str] = {
     "kvctl_node.replication.anti_entropy.schedule": "kvctl_node.replication.anti_entropy.scheduler",
     "kvctl_node.replication.conversation": "kvctl_node.replication.coroutine_task",
     "kvctl_node.replication.filling": "",
-    "kvctl_node.replication.filling.disk_screening": "kvctl_node.replication.bootstrap.stale_disk_scrub",
+    "kvctl_node.replication.filling.disk_screening": "kvctl_node.replication.bootstrap.stale_disk_check",
     "kvctl_node.replication.filling.filling": "kvctl_node.replication.bootstrap.streaming_tracker",
     "kvctl_node.replication.filling.quarantine": "kvctl_node.replication.bootstrap.sstable_quarantine",
     "kvctl_node.replication.handoff.stray_copies": "kvctl_node.replication.handoff.stray_cleanup",
@@ -64,7 +64,7 @@ MODULES: dict[str, str] = {
     "kvctl_node.replication.replica.copies": "kvctl_node.replication.replica.local_replica",
     "kvctl_node.replication.replica.corrections": "kvctl_node.replication.replica.overwrite_fixups",
     "kvctl_node.replication.replica.doubted_copies": "kvctl_node.replication.replica.unverified_keys",
-    "kvctl_node.replication.replica.forgotten": "kvctl_node.replication.replica.reap_watermark",
+    "kvctl_node.replication.replica.forgotten": "kvctl_node.replication.replica.gc_marks",
     "kvctl_node.replication.replica.key_range": "kvctl_node.replication.replica.range_scan",
     "kvctl_node.replication.replica.new_copies": "kvctl_node.replication.replica.bulk_insert",
     "kvctl_node.replication.replica.pages": "kvctl_node.replication.replica.record_iterator",
@@ -306,7 +306,7 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl_node.membership.identity": {
         "EPOCHS_UNSEEN": "ACTOR_EPOCH_GAP",
         "MAP_IN_DOUBT": "TOPOLOGY_MAY_BE_STALE",
-        "UNSCREENED": "NEEDS_SCRUB",
+        "UNSCREENED": "NEEDS_DISK_CHECK",
     },
     "kvctl_node.membership.member": {
         "decode_accused": "decode_suspicions",
@@ -340,8 +340,8 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl_node.protocol.otlp": {"Value": "AttributeValue", "trace_line": "encode_trace"},
     "kvctl_node.protocol.repair_messages": {
         "RepairQuestion": "ExpiringRepairMessage",
-        "ScreenAnswer": "ScrubReply",
-        "ScreenQuestion": "ScrubQuery",
+        "ScreenAnswer": "WitnessReply",
+        "ScreenQuestion": "WitnessQuery",
         "SentCopy": "RepairRecord",
     },
     "kvctl_node.protocol.status": {"Readable": "DictAccessMixin"},
@@ -373,7 +373,7 @@ NAMES: dict[str, dict[str, str]] = {
         "AntiEntropy": "AntiEntropyScheduler",
         "LOOK_AROUND_S": "POLL_INTERVAL_S",
     },
-    "kvctl_node.replication.bootstrap.stale_disk_scrub": {"DiskScreening": "StaleDiskScrub"},
+    "kvctl_node.replication.bootstrap.stale_disk_check": {"DiskScreening": "StaleDiskCheck"},
     "kvctl_node.replication.bootstrap.streaming_progress": {"OwnProgress": "StreamingProgress"},
     "kvctl_node.replication.bootstrap.streaming_tracker": {"Filling": "StreamingTracker"},
     "kvctl_node.replication.coroutine_task": {"Conversation": "TaskRunner", "Story": "Task"},
@@ -417,11 +417,11 @@ NAMES: dict[str, dict[str, str]] = {
         "testimony_of": "make_replica_report",
     },
     "kvctl_node.replication.replica.range_scan": {"THE_END": "END_OF_SCAN"},
-    "kvctl_node.replication.replica.reap_watermark": {
-        "note_full_clock": "advance_prune_watermark",
-        "note_reaped": "advance_reap_watermark",
+    "kvctl_node.replication.replica.gc_marks": {
+        "note_full_clock": "GcMarkStore.advance_prune_estimate",
+        "note_reaped": "GcMarkStore.advance_reap_watermark",
         "oldest_ms": "oldest_stamp_ms",
-        "shortened_through_ms": "pruned_through_ms",
+        "shortened_through_ms": "GcMarks.pruned_through_ms",
         "youngest_ms": "newest_stamp_ms",
     },
     "kvctl_node.replication.replica.record_iterator": {

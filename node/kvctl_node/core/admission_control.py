@@ -43,7 +43,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaScan,
 )
 from kvctl_node.protocol.register_messages import RegisterReply, RegisterRequest
-from kvctl_node.protocol.repair_messages import CoOwnerMessage, ScrubQuery, ScrubReply
+from kvctl_node.protocol.repair_messages import CoOwnerMessage, WitnessQuery, WitnessReply
 from kvctl_node.replication.replica.authority import Refusal
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -69,12 +69,12 @@ DATA_PATH_MESSAGES = frozenset(
 )
 """Put and get messages, which create no follow-up work for the timers."""
 WITHOUT_DATA = (
-    PingAck | GossipDigest | GossipReply | GossipDeltas | ScrubQuery | ScrubReply | MapMessage
+    PingAck | GossipDigest | GossipReply | GossipDeltas | WitnessQuery | WitnessReply | MapMessage
 )
 """Messages that a node handles before it trusts its disk.
 
-`Ping` is excluded so that the node appears to be down during the stale-disk scrub
-(`kvctl_node.replication.bootstrap.stale_disk_scrub`).
+`Ping` is excluded so that the node appears to be down during the stale-disk check
+(`kvctl_node.replication.bootstrap.stale_disk_check`).
 """
 DEFERRED_FRAMES_MAX = 1024
 """Maximum number of frames buffered until this node catches up with the sender's topology."""

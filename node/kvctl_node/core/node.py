@@ -87,7 +87,7 @@ class Node:
         """Number of peer messages dropped as malformed, stale or sent by an unknown member."""
         self._config = config
         self._ring, self._consensus = parts.ring, parts.consensus
-        self._handoff, self._scrub = parts.handoff, parts.stale_disk_scrub
+        self._handoff, self._disk_check = parts.handoff, parts.stale_disk_check
         self._membership, self._liveness = parts.membership, parts.membership.liveness
         self._clock = parts.membership.clock
         self._router, self._in_flight = parts.requests.router, parts.requests.in_flight
@@ -120,8 +120,8 @@ class Node:
             **parts.tombstone_gc.handlers(),
             **parts.clock_gc.handlers(),
             **parts.stray_cleanup.handlers(),
-            **parts.stale_disk_scrub.handlers(),
-            **parts.scrub_witness.handlers(),
+            **parts.stale_disk_check.handlers(),
+            **parts.witness.handlers(),
             **parts.consensus.handlers(),
         }
         return {
@@ -202,8 +202,8 @@ class Node:
             storage_uuid=identity.storage_uuid,
         )
         self._membership.start(now)
-        if self._authority.needs_scrub:
-            self._scrub.begin()
+        if self._authority.needs_disk_check:
+            self._disk_check.begin()
         self.parts.anti_entropy.start(now)
         self.timers.on_tick(now)
 
@@ -270,10 +270,10 @@ class Node:
         return name in self._ring.lost
 
     def _distrust_disk(self, reason: RebuildReason) -> None:
-        """Catch up with the topology, scrub the disk and rebuild, as after a restore."""
+        """Catch up with the topology, check the disk and rebuild, as after a restore."""
         self.parts.streaming_tracker.rebuild(reason)
         self._consensus.on_stale_disk()
-        self._scrub.begin(is_rolled_back=reason is RebuildReason.ROLLED_BACK)
+        self._disk_check.begin(is_rolled_back=reason is RebuildReason.ROLLED_BACK)
 
     def _update_own_membership(self) -> None:
         """Check whether the active topology lists this node as a member.
@@ -401,7 +401,7 @@ class Node:
             self.outbox.record("peer_reachable", peer=sender)
             self._router.on_peer_reachable(now)
             self._handoff.wake()
-            self._scrub.wake()
+            self._disk_check.wake()
             self.parts.anti_entropy.on_peer_reachable()
 
     def _on_peer_lost(self, peer: str, reason: str, now: Instant) -> None:
@@ -483,7 +483,7 @@ class Node:
         snapshot.management_requests = self.admin.requests_served
         snapshot.members = self.liveness_view(now)
         parts.anti_entropy.fill_in(snapshot)
-        self._scrub.fill_in(snapshot)
+        self._disk_check.fill_in(snapshot)
         if snapshot.state == "ok":
             snapshot.state = self._consensus.transition_state or snapshot.state
         self.add_runtime_stats(snapshot)
@@ -497,5 +497,5 @@ class Node:
         self._handoff.check_invariants()
         self.parts.anti_entropy.check_invariants()
         self.parts.tombstone_gc.check_invariants()
-        self._scrub.check_invariants()
+        self._disk_check.check_invariants()
         self._consensus.check_invariants()

@@ -51,7 +51,7 @@ class Timers:
         """Monotonic time of the next poll: when a timer is due, or after `INTERVAL_S`."""
         self._on_peer_lost = on_peer_lost
         self._consensus, self._membership = parts.consensus, parts.membership
-        self._requests, self._scrub = parts.requests.in_flight, parts.stale_disk_scrub
+        self._requests, self._disk_check = parts.requests.in_flight, parts.stale_disk_check
         self._replication_tasks: Sequence[Timed] = (
             parts.anti_entropy,
             parts.tombstone_gc,
@@ -80,9 +80,9 @@ class Timers:
             self._consensus.on_tick(now, self._membership.liveness.reachable)
         if self._authority.knows_ring:
             self._requests.on_tick(now)
-            if self._authority.needs_scrub:
-                self._scrub.on_tick(now)
-            if not self._authority.needs_scrub:  # The scrub may have just finished.
+            if self._authority.needs_disk_check:
+                self._disk_check.on_tick(now)
+            if not self._authority.needs_disk_check:  # The check may have just finished.
                 for part in self._replication_tasks:
                     part.on_tick(now)
         if now.monotonic_s >= self._membership.next_s():
@@ -95,7 +95,8 @@ class Timers:
         parts = list(self.runtime_timers)
         if self._authority.knows_ring:
             parts.append(self._requests)
-            parts += [self._scrub] if self._authority.needs_scrub else self._replication_tasks
+            is_stale = self._authority.needs_disk_check
+            parts += [self._disk_check] if is_stale else self._replication_tasks
         due_s = [part.next_s() for part in parts]
         next_s = min(self._membership.next_s(), self._consensus.next_s, *due_s)
         self.next_poll_s = min(self.next_poll_s, next_s)

@@ -32,11 +32,11 @@ from kvctl_node.protocol.event_clock import EventClock
 from kvctl_node.protocol.trace_messages import IDS_PER_GENERATION, TRACE
 from kvctl_node.replication.anti_entropy.admin import AntiEntropyCommands
 from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
-from kvctl_node.replication.bootstrap.scrub_witness import ScrubWitness
 from kvctl_node.replication.bootstrap.sstable_quarantine import Quarantine
-from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
+from kvctl_node.replication.bootstrap.stale_disk_check import StaleDiskCheck
 from kvctl_node.replication.bootstrap.streaming_progress import StreamingProgress
 from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
+from kvctl_node.replication.bootstrap.witness import Witness
 from kvctl_node.replication.clock_gc import ClockGC
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.handoff.stray_cleanup import StrayCleanup
@@ -123,11 +123,11 @@ class NodeParts:
         self.acceptor = KeyAcceptor(ring, replica, outbox, clock)
         self.tombstone_gc = TombstoneGC(config, ring, replica, liveness, outbox, rng, clock)
         self.clock_gc = ClockGC(config, ring, replica, self.membership, outbox)
-        self.stale_disk_scrub = StaleDiskScrub(
+        self.stale_disk_check = StaleDiskCheck(
             config, ring, replica, handoff, outbox, self.membership.clock_gc
         )
         self.quarantine = Quarantine(ring, replica, liveness, outbox, self.streaming_tracker)
-        self.scrub_witness = ScrubWitness(ring, replica, outbox)
+        self.witness = Witness(ring, replica, outbox)
         self.anti_entropy = AntiEntropyScheduler(
             config,
             ring,

@@ -65,7 +65,7 @@ COMPLETE_PARTITIONS = "complete_partitions"
 """Metadata key: the encoded list of partitions that this disk has held completely."""
 COMPLETE_PARTITIONS_GENERATION = "complete_partitions_generation"
 """Metadata key: the last generation that was run by a release that maintains that list."""
-NEEDS_SCRUB = "unscreened"
+NEEDS_DISK_CHECK = "unscreened"
 """Metadata key: b"1" while the disk may hold keys whose tombstones other nodes have reaped."""
 VOTES_SUSPENDED = "votes_suspended"
 """Metadata key: b"1" while the node may not vote on some linearizable keys."""
@@ -298,7 +298,7 @@ def _choose_uuid(
     # A host crash loses only unsynced commits, and votes are always synced.
     if reason not in (None, RebuildReason.LOST_COMMITS):
         identity.reset_storage_uuid(storage, fresh_uuid)
-        storage.set_metadata(NEEDS_SCRUB, b"1")
+        storage.set_metadata(NEEDS_DISK_CHECK, b"1")
         return
     knows_no_map = (
         storage.metadata(CLUSTER_MAP) is None and storage.metadata(TOPOLOGY_MAY_BE_STALE) != b"1"

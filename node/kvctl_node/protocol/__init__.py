@@ -23,7 +23,7 @@ need.
                               RepairKeys                    RepairKeysReply
       key's first primary     ReapQuestion, ReapOrder       ReapAnswer, ReapDone
       clock GC                PruneQuery                    PruneReply
-      node with stale disk    ScrubQuery                    ScrubReply
+      node with stale disk    WitnessQuery                  WitnessReply
     `consensus_messages`
       every member            MapStatus                     MapStatus, MapNews
       Paxos proposer          MapPrepare, MapAccept         MapPromise, MapAccepted, MapOutbid

@@ -258,9 +258,9 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     quarantine_kept: str = ""
     """Why quarantined SSTables cannot be discarded yet, or "" if nothing prevents it."""
     screening: str = ""
-    """Why a stale-disk scrub is blocking requests, or "" if none is running."""
+    """Why a stale-disk check is blocking requests, or "" if none is running."""
     forgotten_copies_dropped: int = 0
-    """Number of records that the stale-disk scrub dropped because peers had reaped their keys."""
+    """Number of records that the stale-disk check dropped because peers had reaped their keys."""
 
     uptime_s: float = 0.0
     cpu_s: float = 0.0

@@ -23,7 +23,7 @@ therefore dropped only after every member has confirmed that no older copy remai
   lost, the initiator keeps its tombstone, anti-entropy restores it on the others, and a later sweep
   retries.
 * Each primary records a watermark for the newest tombstone that it may have reaped. The stale-disk
-  scrub checks restored disks against it (`bootstrap.stale_disk_scrub`).
+  check compares restored disks with it (`bootstrap.stale_disk_check`).
 
 Expired versions count as tombstones. The grace period then runs from the later of the last write
 and the last expiry, so a value written with an expiry in the past still outlives what it replaced.
@@ -55,13 +55,8 @@ from kvctl_node.ports import Instant, Position, Record, StoredEntry
 from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.repair_messages import ReapAnswer, ReapDone, ReapOrder, ReapQuestion
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
+from kvctl_node.replication.replica.gc_marks import newest_stamp_ms
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.replication.replica.reap_watermark import (
-    advance_consent,
-    advance_reap_watermark,
-    newest_stamp_ms,
-    record_reap_consent,
-)
 from kvctl_node.replication.replica.record_iterator import read_page
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -125,7 +120,7 @@ class TombstoneGC:
         self._config, self._timing = config.repair, config.timing
         self._ring = ring
         self._replica = replica
-        self._storage = replica.storage
+        self._storage, self._marks = replica.storage, replica.marks
         self._liveness = liveness
         self._outbox = outbox
         self._rng = rng
@@ -257,7 +252,7 @@ class TombstoneGC:
         deadline_ms = self._runner.now.wall_ms + self._timing.replica_timeout_ms
         if kind is ReapQuestion:
             cutoff_ms = self._runner.now.wall_ms - self._config.reap_grace_ms
-            self._through_ms = record_reap_consent(self._storage, cutoff_ms)
+            self._through_ms = self._marks.consent_to_reap(cutoff_ms)
         request = kind(self._outbox.next_id(), tuple(tombstones), deadline_ms, self._through_ms)
         expected: type[ReapAnswer | ReapDone] = ReapAnswer if kind is ReapQuestion else ReapDone
         responses = yield from self._runner.request(
@@ -269,7 +264,7 @@ class TombstoneGC:
             response = responses.get(node)
             if isinstance(response, ReapAnswer):
                 results = response.clear
-                advance_consent(self._storage, response.consented_through_ms)
+                self._marks.advance_reap_consent(response.reap_consent_ms)
             elif response is not None:
                 results = response.dropped
             unconfirmed.update(
@@ -289,7 +284,7 @@ class TombstoneGC:
     def on_reap_question(self, sender: str, message: ReapQuestion, now: Instant) -> None:
         """Report which of the tombstones this node confirms as safe to reap."""
         clear = tuple(self._is_safe_to_reap(Tombstone(*entry)) for entry in message.keys)
-        consented_ms = record_reap_consent(self._storage, message.through_ms) if any(clear) else 0
+        consented_ms = self._marks.consent_to_reap(message.through_ms) if any(clear) else 0
         self._outbox.send(sender, ReapAnswer(message.id, clear, consented_ms))
 
     def on_reap_order(self, sender: str, message: ReapOrder, now: Instant) -> None:
@@ -354,7 +349,7 @@ class TombstoneGC:
                 if was_dropped
             ]
             self._outbox.record("tombstone_reaped", count=len(keys), keys=format_event_keys(keys))
-            advance_reap_watermark(self._storage, through_ms or now.wall_ms - grace_ms)
+            self._marks.advance_reap_watermark(through_ms or now.wall_ms - grace_ms)
         return dropped
 
     def _replicas_for(self, key: bytes) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from kvctl_node.protocol.admin_messages import CHANGES, LOST
 from kvctl_node.protocol.client_messages import GetDone, PutDone
 from kvctl_node.protocol.consensus_messages import MapMessage
 from kvctl_node.protocol.register_messages import KeyAccept, KeyAccepted, KeyPromise
-from kvctl_node.protocol.repair_messages import HomeCopies, MerkleQuery, ScrubReply
+from kvctl_node.protocol.repair_messages import HomeCopies, MerkleQuery, WitnessReply
 from kvctl_node.topology.cluster_map import Phase
 from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.repair.helpers import corrupt_keys, position_of, restart, store, watch, wipe
@@ -90,7 +90,7 @@ def test_restored_disk_drops_a_reaped_value_despite_a_higher_proposal():
     cluster.propose_locally(witness, "unchosen")
     cluster.hold(restored, witness, MerkleQuery)
     for name in others:
-        cluster.hold(name, restored, ScrubReply)
+        cluster.hold(name, restored, WitnessReply)
     cluster.kill(restored)
     cluster.restore(restored, image)
     cluster.start(restored)

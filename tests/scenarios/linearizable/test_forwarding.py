@@ -7,7 +7,7 @@ from kvctl_node.coordinator import forward_filter
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientUpdate, PutDone, PutKind
 from kvctl_node.protocol.peer_messages import Forward, ForwardReply
-from kvctl_node.protocol.repair_messages import ScrubReply
+from kvctl_node.protocol.repair_messages import WitnessReply
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import non_replica_for, restart
 from tests.scenarios.repair.test_old_backups import backup_disks, restore_disks
@@ -56,7 +56,7 @@ def test_duplicate_after_a_restart_has_an_unknown_outcome(key):
 @pytest.mark.parametrize("key", ["k", "counter"])
 def test_duplicate_during_a_stale_disk_check_has_an_unknown_outcome(key):
     lost = LostReply(key)
-    lost.cluster.hold(kind=ScrubReply)
+    lost.cluster.hold(kind=WitnessReply)
     restore_disks(lost.cluster, lost.disk_before)
     assert lost.cluster.node(lost.target).parts.authority.refusal is not None
     lost.assert_duplicate_is_harmless()

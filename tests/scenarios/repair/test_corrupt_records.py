@@ -1,11 +1,11 @@
-"""Records that turn out to be corrupt in the middle of a write, a repair or a scrub."""
+"""Records that turn out to be corrupt in the middle of a write, a repair or a check."""
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutReport
-from kvctl_node.protocol.repair_messages import MerkleQuery, ScrubQuery, ScrubReply
-from kvctl_node.replication.replica.reap_watermark import advance_reap_watermark
+from kvctl_node.protocol.repair_messages import MerkleQuery, WitnessQuery, WitnessReply
+from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import (
     corrupt_keys,
@@ -63,10 +63,10 @@ def test_only_a_replica_that_can_read_the_key_reports_it_as_reaped():
     cluster.put(corrupt, "plain", "v")
     corrupt_keys(cluster, corrupt, "plain")
     older_than_any_watermark = encode_context(EMPTY_CONTEXT.with_dot("n9#1", 1, 0))
-    answers = watch(cluster, ScrubReply)
+    answers = watch(cluster, WitnessReply)
     for name in (corrupt, empty, outsider):
-        advance_reap_watermark(cluster.hosts[name].storage, 1)
-        inject(cluster, stale, name, ScrubQuery(1, ((b"plain", older_than_any_watermark),)))
+        GcMarkStore(cluster.hosts[name].storage).advance_reap_watermark(1)
+        inject(cluster, stale, name, WitnessQuery(1, ((b"plain", older_than_any_watermark),)))
     assert {name: answer.obsolete for name, _, answer in answers} == {
         corrupt: (False,),
         empty: (True,),

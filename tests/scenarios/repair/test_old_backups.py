@@ -11,7 +11,7 @@ from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Position
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
-from kvctl_node.protocol.repair_messages import MerkleQuery, ScrubReply
+from kvctl_node.protocol.repair_messages import MerkleQuery, WitnessReply
 from tests.scenarios.membership.test_rebalance import is_stable
 from tests.scenarios.repair.helpers import (
     events,
@@ -123,7 +123,7 @@ def test_old_write_that_the_witness_missed_is_kept():
 
 
 @pytest.mark.slow
-def test_corrupt_record_hides_no_other_record_from_scrub():
+def test_corrupt_record_hides_no_other_record_from_disk_check():
     cluster = make_gc_cluster(3, partitions=4)
     keys = sorted(map("k{}".format, range(12)), key=lambda key: position_of(cluster, key))
     for key in keys:
@@ -167,12 +167,12 @@ def cluster_with_rolled_back_disk() -> SimulatedCluster:
     restore_earlier_generation(cluster, "n2")
     cluster.hosts["n2"].disk_was_restored = False
     cluster.start("n2")
-    assert cluster.run_until(lambda: cluster.node("n2").parts.authority.needs_scrub, 5)
+    assert cluster.run_until(lambda: cluster.node("n2").parts.authority.needs_disk_check, 5)
     return cluster
 
 
-def test_node_killed_during_stale_disk_scrub_still_rebuilds():
-    """A node that is killed during the stale-disk scrub must still rebuild.
+def test_node_killed_during_stale_disk_check_still_rebuilds():
+    """A node that is killed during the stale-disk check must still rebuild.
 
     Peers report the stale disk only once, because the node then has a new generation.
     """
@@ -269,7 +269,7 @@ def test_rebuilt_disk_can_report_keys_reaped_by_its_predecessor():
     assert cluster.run_until(lambda: records_on_all_nodes(cluster, "k") == [None] * 3, 60)
 
 
-def test_stale_disk_serves_nothing_until_scrubbed():
+def test_stale_disk_serves_nothing_until_checked():
     cluster = make_gc_cluster(3)
     cluster.put("n1", "k", "old", w=3)
     images = backup_disks(cluster, "n2")
@@ -286,7 +286,7 @@ def test_stale_disk_serves_nothing_until_scrubbed():
     assert [event["count"] for event in events(cluster, "forgotten_copies_dropped")] == [1]
 
 
-def test_lost_scrub_response_is_requested_again():
+def test_lost_disk_check_response_is_requested_again():
     cluster = make_gc_cluster(3)
     keys = [f"k{number}" for number in range(20)]
     for key in keys:
@@ -296,7 +296,7 @@ def test_lost_scrub_response_is_requested_again():
     lost = []
 
     def drop_first_of_each_kind(sender: str, receiver: str, message: object) -> bool:
-        if isinstance(message, ScrubReply):
+        if isinstance(message, WitnessReply):
             kind = bool(message.obsolete)
             lost.append(kind)
             return lost.count(kind) > 1
@@ -335,13 +335,13 @@ def test_stale_disks_of_all_founders_do_not_form_separate_cluster(founders: int)
     assert values(cluster.get("n1", "k")) == ["new"]
 
 
-def test_scrub_keeps_a_record_that_is_overwritten_while_its_witness_responds():
+def test_disk_check_keeps_a_record_that_is_overwritten_while_its_witness_responds():
     cluster = make_gc_cluster(2)
     cluster.put("n1", "k", "old")
     old = decode_object(cluster.primary_records("k")["n2"])
     images = backup_disks(cluster, "n2")
     delete_and_reap(cluster, "k")
-    answers = watch(cluster, ScrubReply)
+    answers = watch(cluster, WitnessReply)
     restore_disks(cluster, images)
     assert cluster.run_until(lambda: any(answer.obsolete == (True,) for *_, answer in answers))
     new, _ = put_version(old, b"new", actor="n9#1", seen=old.context, stamp_ms=cluster.wall_ms)

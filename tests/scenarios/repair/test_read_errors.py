@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object, encode_context
 from kvctl_node.protocol.peer_messages import ReplicaPut
-from kvctl_node.protocol.repair_messages import PruneQuery, PruneReply, RepairKeys, ScrubQuery
+from kvctl_node.protocol.repair_messages import PruneQuery, PruneReply, RepairKeys, WitnessQuery
 from kvctl_node.replication.anti_entropy.responder import INLINE_RECORD_BYTES_MAX
 from tests.scenarios.repair.helpers import (
     corrupt_keys,
@@ -111,7 +111,7 @@ def test_rebuild_waits_for_a_listed_record_that_its_source_cannot_read():
     [("n1", True), ("n2", True), ("n2", False)],
     ids=["witness", "drop", "scan"],
 )
-def test_read_error_during_a_scrub_resurrects_no_value(name, with_records):
+def test_read_error_during_a_disk_check_resurrects_no_value(name, with_records):
     cluster = make_gc_cluster(2, n=2, r=1, w=2, partitions=8)
     cluster.put("n2", "k", "old")
     images = backup_disks(cluster, "n2")
@@ -119,7 +119,7 @@ def test_read_error_during_a_scrub_resurrects_no_value(name, with_records):
     cluster.put("n2", "k", "new")
 
     def is_query(receiver, message):
-        return isinstance(message, ScrubQuery) and bool(message.records) == with_records
+        return isinstance(message, WitnessQuery) and bool(message.records) == with_records
 
     triggers = fail_reads_at(cluster, name, is_query, 0.003)
     restore_disks(cluster, images)
@@ -128,7 +128,7 @@ def test_read_error_during_a_scrub_resurrects_no_value(name, with_records):
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"], ids=["witness", "restored"])
-def test_scrub_does_not_wait_for_a_failing_salvage(name, monkeypatch):
+def test_disk_check_does_not_wait_for_a_failing_salvage(name, monkeypatch):
     cluster = make_gc_cluster(2, n=2, r=1, w=2, partitions=8)
     cluster.put("n2", "k", "v")
     images = backup_disks(cluster, "n2")
@@ -139,10 +139,10 @@ def test_scrub_does_not_wait_for_a_failing_salvage(name, monkeypatch):
     storage.fail_reads()
     cluster.start("n2")
     authority = cluster.node("n2").parts.authority
-    assert not cluster.run_until(lambda: not authority.needs_scrub, 5)
+    assert not cluster.run_until(lambda: not authority.needs_disk_check, 5)
     failing = replace(storage.stats(), background_error="salvage failed: not enough disk space")
     monkeypatch.setattr(storage, "stats", lambda: failing)
-    assert cluster.run_until(lambda: not authority.needs_scrub, 5)
+    assert cluster.run_until(lambda: not authority.needs_disk_check, 5)
 
 
 def test_unreadable_stray_confirms_no_clock_entry():

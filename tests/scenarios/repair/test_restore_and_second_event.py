@@ -6,8 +6,8 @@ from msgspec.structs import astuple, replace
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config import LimitsConfig
 from kvctl_node.protocol.client_messages import PutDone, PutKind
-from kvctl_node.protocol.repair_messages import MerkleQuery, PruneQuery, ScrubQuery, ScrubReply
-from kvctl_node.replication.replica import reap_watermark
+from kvctl_node.protocol.repair_messages import MerkleQuery, PruneQuery, WitnessQuery, WitnessReply
+from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from kvctl_node.topology.cluster_map import Phase
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.membership.test_rebalance import is_stable
@@ -26,7 +26,7 @@ from tests.scenarios.repair.test_old_backups import (
     delete_and_reap,
     restore_disks,
 )
-from tests.scenarios.repair.test_scrubbed_long_clocks import overwrite
+from tests.scenarios.repair.test_suspected_long_clocks import overwrite
 from tests.scenarios.repair.test_tombstone_gc import make_gc_cluster
 from tests.scenarios.responses import values
 
@@ -142,14 +142,14 @@ def test_new_disk_has_consented_to_the_reaps_that_its_source_only_confirmed():
     first, _ = cluster.primary_records("gone")
     source = non_replica_for(cluster, "gone")
     cluster.tap = lambda *sent: not isinstance(sent[2], MerkleQuery) or sent[:2] == (first, source)
-    reaped_ms = reap_watermark.reaped_through_ms(cluster.hosts[first].storage)
+    reaped_ms = GcMarkStore(cluster.hosts[first].storage).read().reap_watermark_ms
     wipe(cluster, first)
     cluster.run_for(30)
     storage = cluster.hosts[first].storage
     assert (
-        reap_watermark.consented_through_ms(storage)
+        GcMarkStore(storage).read().reap_consent_ms
         >= reaped_ms
-        > reap_watermark.reaped_through_ms(storage)
+        > GcMarkStore(storage).read().reap_watermark_ms
     )
 
 
@@ -186,20 +186,20 @@ def test_two_old_copies_do_not_clear_each_other(is_current_disk_suspected):
     images = backup_disks(cluster, "n1", "n2")
     delete_and_reap(cluster, *KEYS)
     images |= backup_disks(cluster, *["n3"] * is_current_disk_suspected)
-    cluster.tap = lambda sender, _, reply: not (sender == "n3" and isinstance(reply, ScrubReply))
+    cluster.tap = lambda sender, _, reply: not (sender == "n3" and isinstance(reply, WitnessReply))
     restore_disks(cluster, images)
     cluster.run_for(5)
     assert stored_keys(cluster) == []
 
 
-def test_old_copy_that_has_been_scrubbed_does_not_clear_another():
+def test_old_copy_that_has_been_checked_does_not_clear_another():
     cluster = make_cluster(3)
     images = backup_disks(cluster, "n1", "n2")
     delete_and_reap(cluster, *KEYS)
     cluster.tap = lambda *sent: sent[:2] != ("n3", "n2") and not isinstance(sent[2], MerkleQuery)
     restore_disks(cluster, images)
     cluster.run_for(5)
-    assert not cluster.node("n1").parts.authority.needs_scrub
+    assert not cluster.node("n1").parts.authority.needs_disk_check
     assert stored_keys(cluster) == []
 
 
@@ -269,18 +269,18 @@ def test_restore_during_an_upgrade_resurrects_no_pruned_value():
     assert values(cluster.get("n1", "k", r=3)) == []
 
 
-def test_witness_whose_range_moves_away_during_the_scrub_clears_nothing():
+def test_witness_whose_range_moves_away_during_the_disk_check_clears_nothing():
     cluster = make_cluster(3, partitions=16)
     images = backup_disks(cluster, "n2")
     delete_and_reap(cluster, *KEYS)
     block(cluster, MerkleQuery)
     begin_join(cluster, "n4")
     cluster.run_for(2)
-    cluster.tap = lambda _, __, query: not (isinstance(query, ScrubQuery) and astuple(query)[1])
+    cluster.tap = lambda _, __, query: not (isinstance(query, WitnessQuery) and astuple(query)[1])
     restore_disks(cluster, images)
     topology_log = cluster.node("n1").parts.consensus.topology_log
     assert cluster.run_until(lambda: topology_log.active.phase is not Phase.PENDING, 60)
-    assert cluster.node("n2").parts.authority.needs_scrub
+    assert cluster.node("n2").parts.authority.needs_disk_check
     assert stored_keys(cluster) == []
 
 
@@ -316,8 +316,8 @@ def test_backups_are_kept_if_the_only_other_replica_is_half_rebuilt():
     block(cluster, MerkleQuery)
     wipe(cluster, third)
     cluster.run_for(5)
-    reaped_ms = reap_watermark.reaped_through_ms(cluster.hosts[first].storage)
-    reap_watermark.advance_reap_watermark(cluster.hosts[third].storage, reaped_ms)  # as if adopted
+    reaped_ms = GcMarkStore(cluster.hosts[first].storage).read().reap_watermark_ms
+    GcMarkStore(cluster.hosts[third].storage).advance_reap_watermark(reaped_ms)  # as if adopted
     restore_disks(cluster, images)
     cluster.run_for(5)
     assert stored_keys(cluster) == KEYS
@@ -341,5 +341,5 @@ def test_old_copy_that_adopts_a_newer_watermark_stops_being_a_witness():
     restore_disks(cluster, images)
     storage, authority = cluster.hosts["n1"].storage, cluster.node("n1").parts.authority
     assert authority.complete
-    assert cluster.run_until(lambda: reap_watermark.reaped_through_ms(storage), 60)
+    assert cluster.run_until(lambda: GcMarkStore(storage).read().reap_watermark_ms, 60)
     assert authority.rebuilding and not authority.complete

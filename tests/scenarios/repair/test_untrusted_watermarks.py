@@ -1,4 +1,4 @@
-"""Tests that the stale-disk scrub keeps acknowledged writes after the clocks have jumped."""
+"""Tests that the stale-disk check keeps acknowledged writes after the clocks have jumped."""
 
 import pytest
 from msgspec.structs import replace
@@ -7,7 +7,7 @@ from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.protocol.admin_messages import LOST
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import PingAck
-from kvctl_node.replication.replica import reap_watermark
+from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from tests.scenarios.repair.helpers import cut_off, events, restart
 from tests.scenarios.repair.test_old_backups import (
     await_healthy,
@@ -48,7 +48,7 @@ def write_without_n3(cluster, skew_ms=0):
         put(cluster, key, "acknowledged")
 
 
-def assert_writes_survive_a_scrub(cluster, *, kept):
+def assert_writes_survive_a_disk_check(cluster, *, kept):
     """Make n1 and n2 look stale. With `kept`, they also seem to have missed every reap."""
     images = backup_disks(cluster, "n1", "n2")
     for image in images.values() if kept else ():
@@ -66,7 +66,7 @@ def test_early_reap_of_an_old_key_does_not_cover_later_writes(cluster):
     skew_all(cluster, WEEK_MS)
     assert cluster.run_until(lambda: is_reaped(cluster, "gone"))
     write_without_n3(cluster)
-    assert_writes_survive_a_scrub(cluster, kept=False)
+    assert_writes_survive_a_disk_check(cluster, kept=False)
 
 
 @pytest.mark.parametrize("later_ms", [0, 2 * WEEK_MS], ids=["at once", "after the watermark"])
@@ -77,7 +77,7 @@ def test_reap_in_the_future_does_not_cover_later_writes(cluster, later_ms):
     assert cluster.run_until(lambda: is_reaped(cluster, "gone"), 60)
     write_without_n3(cluster)
     skew_all(cluster, later_ms)
-    assert_writes_survive_a_scrub(cluster, kept=True)
+    assert_writes_survive_a_disk_check(cluster, kept=True)
 
 
 def test_backdated_writes_are_kept_although_the_witness_saw_no_clock_fault(cluster):
@@ -85,7 +85,7 @@ def test_backdated_writes_are_kept_although_the_witness_saw_no_clock_fault(clust
     delete_and_reap(cluster, "gone")
     write_without_n3(cluster, -WEEK_MS)
     skew_all(cluster, 0)
-    assert_writes_survive_a_scrub(cluster, kept=True)
+    assert_writes_survive_a_disk_check(cluster, kept=True)
 
 
 @pytest.mark.parametrize("names", [["n3"], ["n1", "n2", "n3"]])
@@ -93,10 +93,10 @@ def test_future_watermark_from_an_earlier_release_is_not_trusted(cluster, names)
     write_without_n3(cluster)
     for name in names:
         storage = cluster.hosts[name].storage
-        reap_watermark.advance_reap_watermark(storage, cluster.wall_ms + WEEK_MS)
-        reap_watermark.check_inherited_watermarks(storage, cluster.wall_ms, cluster.config.timing)
+        GcMarkStore(storage).advance_reap_watermark(cluster.wall_ms + WEEK_MS)
+        GcMarkStore(storage).check_inherited_watermarks(cluster.wall_ms, cluster.config.timing)
         storage.commit()
-    assert_writes_survive_a_scrub(cluster, kept=True)
+    assert_writes_survive_a_disk_check(cluster, kept=True)
 
 
 def test_intact_disks_keep_a_write_that_their_witness_missed_before_a_reap(cluster):
@@ -107,10 +107,10 @@ def test_intact_disks_keep_a_write_that_their_witness_missed_before_a_reap(clust
     assert cluster.run_until(lambda: is_reaped(cluster, "gone"), 60)
     cluster.kill("n3")
     cluster.hosts["n3"].storage.full = False
-    assert_writes_survive_a_scrub(cluster, kept=False)
+    assert_writes_survive_a_disk_check(cluster, kept=False)
 
 
-def assert_scrub_drops(cluster, images):
+def assert_disk_check_drops(cluster, images):
     restore_disks(cluster, images)
     await_healthy(cluster)
     assert is_reaped(cluster, "k")
@@ -119,11 +119,11 @@ def assert_scrub_drops(cluster, images):
 @pytest.mark.parametrize("name", ["n1", "n2", "n3"])
 def test_reap_outranks_a_consent_mark_that_only_one_member_has(cluster, name):
     cluster.put("n1", "k", "brief", expires_ms=cluster.wall_ms + 1000, w=3)
-    reap_watermark.advance_consent(cluster.hosts[name].storage, cluster.wall_ms + WEEK_MS)
+    GcMarkStore(cluster.hosts[name].storage).advance_reap_consent(cluster.wall_ms + WEEK_MS)
     cluster.run_for(1)
     images = backup_disks(cluster, name)
     assert cluster.run_until(lambda: is_reaped(cluster, "k"), 60)
-    assert_scrub_drops(cluster, images)
+    assert_disk_check_drops(cluster, images)
     assert events(cluster, "forgotten_copies_dropped")
 
 
@@ -134,7 +134,7 @@ def test_consent_that_a_rolled_back_disk_gives_later_does_not_hide_a_missed_reap
     delete_and_reap(cluster, "k")
     cluster.isolate({"n2"})
     restore_disks(cluster, images)
-    reap_watermark.advance_consent(cluster.hosts["n2"].storage, cluster.wall_ms)
+    GcMarkStore(cluster.hosts["n2"].storage).advance_reap_consent(cluster.wall_ms)
     cluster.run_for(1)
     if restarts:
         restart(cluster, "n2")
@@ -161,7 +161,7 @@ def test_node_that_is_declared_lost_has_not_missed_the_reaps_since_its_start(clu
     assert values(cluster.get("n1", "k", r=3)) == ["only on n3"]
 
 
-def test_one_node_that_starts_with_a_slow_clock_does_not_disable_the_scrub(cluster):
+def test_one_node_that_starts_with_a_slow_clock_does_not_disable_the_disk_check(cluster):
     cluster.put("n1", "k", "v", w=3)
     images = backup_disks(cluster, "n2")
     delete_and_reap(cluster, "k")
@@ -172,10 +172,10 @@ def test_one_node_that_starts_with_a_slow_clock_does_not_disable_the_scrub(clust
     assert isinstance(cluster.put("n2", "other", "v", w=3), PutDone)
     cluster.tap = None
     skew_all(cluster, 0)
-    assert_scrub_drops(cluster, images)
+    assert_disk_check_drops(cluster, images)
 
 
-def test_scrub_still_drops_keys_that_were_written_after_the_untrusted_period(cluster):
+def test_disk_check_still_drops_keys_that_were_written_after_the_untrusted_period(cluster):
     put(cluster, "gone", "v")
     delete_and_reap(cluster, "gone")
     skew_all(cluster, -WEEK_MS)
@@ -184,4 +184,4 @@ def test_scrub_still_drops_keys_that_were_written_after_the_untrusted_period(clu
     cluster.put("n1", "k", "v", w=3)
     images = backup_disks(cluster, "n2")
     delete_and_reap(cluster, "k")
-    assert_scrub_drops(cluster, images)
+    assert_disk_check_drops(cluster, images)

@@ -103,7 +103,7 @@ def test_exchange_in_flight_during_new_corruption_does_not_verify(cluster):
     again = []
 
     def corrupt_again(sender, receiver, message):
-        if receiver == "n2" and isinstance(message, MerkleReply) and message.reaped_through_ms == 0:
+        if receiver == "n2" and isinstance(message, MerkleReply) and message.reap_watermark_ms == 0:
             compared = cluster.node("n2").parts.streaming_tracker._sources
             if len(compared) == 1 and not again:
                 again.append(sender)

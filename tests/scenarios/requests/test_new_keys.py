@@ -36,7 +36,7 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.replication.replica import bulk_insert
 from kvctl_node.replication.replica import peer_request_handlers as replica_service
-from kvctl_node.replication.replica.reap_watermark import pruned_through_ms
+from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from kvctl_node.ring.partitioner import PlacedKeys
 from tests.scenarios.frames import KEYS, Tap, puts, send_batch, write_to_one_replica
 from tests.scenarios.repair.helpers import position_of, replicas_agree, restart, version
@@ -262,13 +262,13 @@ def test_message_with_invalid_idempotency_log_is_dropped(cluster: SimulatedClust
 
 
 def test_bulk_insert_records_possibly_pruned_clock() -> None:
-    """A bulk insert must record that a clock may be pruned, for use by the stale-disk scrub."""
+    """A bulk insert must record that a clock may be pruned, for use by the stale-disk check."""
     cluster = SimulatedCluster(3, limits=LimitsConfig(clock_entries=10))
     replica = cluster.node("n1").parts.replica
     context = CausalContext(tuple((f"n{number}#1", 1, 7 + number) for number in range(10)))
     content = encode_object(StoredObject(context, (Sibling("n9#1", 1, b"v"),)))
     bulk_insert.apply_new(replica, cluster.ring.placed([b"k"]), [content], [b""])
-    assert pruned_through_ms(replica.storage) == 7
+    assert GcMarkStore(replica.storage).read().pruned_through_ms == 7
 
 
 PUTS = st.lists(

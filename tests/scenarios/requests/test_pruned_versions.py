@@ -138,7 +138,7 @@ def test_entry_outlives_a_hint_that_came_and_went_between_the_queries():
     assert lengths(cluster) == {LIMIT}
 
 
-def test_entry_may_be_pruned_between_the_scrub_and_the_rebuild_of_a_restored_disk():
+def test_entry_may_be_pruned_between_the_disk_check_and_the_rebuild_of_a_restored_disk():
     cluster = make_cluster()
     put(cluster, "n1", "old")
     image = cluster.hosts["n3"].storage.image()

@@ -27,7 +27,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaRefused,
     ReplicaSame,
 )
-from kvctl_node.protocol.repair_messages import ReapAnswer, ReapQuestion, ScrubReply
+from kvctl_node.protocol.repair_messages import ReapAnswer, ReapQuestion, WitnessReply
 from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.repair.helpers import (
     corrupt_keys,
@@ -208,11 +208,11 @@ def test_forward_for_a_range_of_a_newer_topology_is_deferred(is_behind):
     assert len(replies) == (0 if is_behind else 1)
 
 
-def test_stale_disk_serves_no_replica_read_before_its_scrub():
+def test_stale_disk_serves_no_replica_read_before_its_disk_check():
     cluster = PaxosCluster()
     cluster.put("n1", "plain", "v", w=3)
     image = cluster.snapshot_disk("n3")
-    cluster.hold(kind=ScrubReply)
+    cluster.hold(kind=WitnessReply)
     cluster.kill("n3")
     cluster.restore("n3", image)
     cluster.start("n3")

@@ -20,7 +20,7 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.membership import identity
 from kvctl_node.protocol.register_messages import KeyAccept, KeyPrepare, RegisterRequest
 from kvctl_node.replication.anti_entropy import responder
-from kvctl_node.replication.bootstrap import scrub_witness
+from kvctl_node.replication.bootstrap import verdicts
 from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
 from kvctl_node.replication.replica import local_replica
 from kvctl_node.replication.replica.acceptor import KeyAcceptor
@@ -205,9 +205,9 @@ def skipped_partition_counts(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(StreamingTracker, "_complete_sources", lambda self, _: set(self._sources))
 
 
-def scrub_trusts_a_higher_ballot(patch: pytest.MonkeyPatch) -> None:
+def disk_check_trusts_a_higher_ballot(patch: pytest.MonkeyPatch) -> None:
     """Keep a stale record if the witness holds a proposal that would replace it."""
-    patch.setattr(scrub_witness, "is_proposal", lambda _: False)
+    patch.setattr(verdicts, "is_proposal", lambda _: False)
 
 
 def ceiling_is_not_streamed(patch: pytest.MonkeyPatch) -> None:

@@ -88,7 +88,7 @@ SCHEDULES = [
         catching_up.test_exchange_does_not_count_for_a_range_that_the_source_cannot_list,
     ),
     (
-        mutants.scrub_trusts_a_higher_ballot,
+        mutants.disk_check_trusts_a_higher_ballot,
         catching_up.test_restored_disk_drops_a_reaped_value_despite_a_higher_proposal,
     ),
     (mutants.ceiling_is_not_streamed, catching_up.test_promise_survives_a_lost_disk),

@@ -208,9 +208,9 @@ class DiskOracle:
             self._reaped.append((history, dots))
 
     def _is_redundant_stale_copy(self, history: KeyHistory, dots: set[Dot]) -> bool:
-        """Return True if the stale-disk scrub is running, and other members account for `dots`."""
+        """Return True if the stale-disk check is running, and other members account for `dots`."""
         world = self._world
-        if not world.node(self._name).parts.authority.needs_scrub:
+        if not world.node(self._name).parts.authority.needs_disk_check:
             return False
         others = [name for name in world.members() if name != self._name]
         held = [sibling_dots_of(world.content_at(name, history.key)) for name in others]

@@ -152,11 +152,11 @@ class Epilogue:
         world.kill(name)
         world.restore(name, image)
 
-        def is_scrubbed() -> bool:
+        def is_checked() -> bool:
             node = world.hosts[name].node
-            return node is not None and not node.parts.authority.needs_scrub
+            return node is not None and not node.parts.authority.needs_disk_check
 
-        world.time.run_until(is_scrubbed, 5)
+        world.time.run_until(is_checked, 5)
         world.network.quality.clear()
         world.converge()
 

@@ -24,8 +24,13 @@ MESSAGES = {
         *(repairs.PruneQuery, repairs.PruneReply),
     ),
     "handoff": (repairs.HandoffPut, repairs.HandoffAck, repairs.HomeCopies, repairs.HomeHeld),
-    "streaming": (repairs.MerkleQuery, repairs.MerkleKeys, repairs.RepairKeys, repairs.ScrubQuery),
-    "restore": (repairs.ScrubQuery, repairs.ScrubReply, repairs.PruneQuery),
+    "streaming": (
+        repairs.MerkleQuery,
+        repairs.MerkleKeys,
+        repairs.RepairKeys,
+        repairs.WitnessQuery,
+    ),
+    "restore": (repairs.WitnessQuery, repairs.WitnessReply, repairs.PruneQuery),
 }
 """The messages of each focus."""
 STARVATION = {

@@ -3,7 +3,7 @@
     write ─▶ back up ─▶ change members? ─▶ delete, overwrite ─▶ reap ─▶ second events ─▶ restore
 
 The second events are drawn independently: intact disks are suspected, a record is corrupt, a round
-of clock GC stops halfway, a node joins during the scrub, and a witness is slow. Afterward the
+of clock GC stops halfway, a node joins during the check, and a witness is slow. Afterward the
 cluster must hold what it held before the restore. Only a key whose replicas were all restored may
 differ.
 """
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 KEYS = 8
 CORRUPT_KEY, LONG_KEY = Kind.MIXED.key(200), Kind.MIXED.key(201)
 REAPED_S_MAX = 60.0
-SCRUB_DELAY_S = 4.0
+CHECK_DELAY_S = 4.0
 REPAIRS = (repairs.MerkleQuery, repairs.MerkleKeys, repairs.RepairKeys)
 WRITES = (ReplicaPut, ReplicaPuts, repairs.HandoffPut, repairs.HomeCopies)
 
@@ -182,13 +182,13 @@ class RestoreDrill:
     # ------------------------------------------------------------ The restore
 
     def _restore(self) -> None:
-        """Restore the backups and raise the false alarms, and delay some of the scrubs' queries."""
+        """Restore the backups and raise the false alarms, and delay some of the checks' queries."""
         world, rng = self._world, self._rng
         slow = rng.choice(world.members())
         delays_records = not self._operator.is_idle or rng.random() < 0.3
 
         def is_delayed(sender: str, receiver: str, message: PeerMessage) -> bool:
-            if type(message) is not repairs.ScrubQuery:
+            if type(message) is not repairs.WitnessQuery:
                 return False
             return bool(message.records) if delays_records else receiver == slow
 
@@ -202,7 +202,7 @@ class RestoreDrill:
         for name in rng.sample(stopped, len(stopped)):
             world.start(name)
             world.run_for(rng.choice([0.0, 0.0, 0.5]))
-        world.run_for(SCRUB_DELAY_S * (delays_records or rng.random() < 0.5))
+        world.run_for(CHECK_DELAY_S * (delays_records or rng.random() < 0.5))
         world.nemesis.heal()
 
     def _excuse_lost_keys(self) -> None:

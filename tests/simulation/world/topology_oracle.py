@@ -84,7 +84,7 @@ class TopologyOracle:
         by_ring: dict[int, list[str]] = {}
         for name, host in self._world.hosts.items():
             node = host.node
-            if node is None or not node.knows_ring or node.parts.authority.needs_scrub:
+            if node is None or not node.knows_ring or node.parts.authority.needs_disk_check:
                 continue
             ring = node.parts.ring
             partition = ring.map.partition_of(key)

@@ -30,13 +30,6 @@ from kvctl_node.replication.anti_entropy.repair_batch import RepairBatch
 from kvctl_node.replication.replica.bulk_insert import merge_records
 from kvctl_node.replication.replica.local_replica import NO_RECORD, Replica
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES
-from kvctl_node.replication.replica.reap_watermark import (
-    consented_through_ms,
-    obsolete_through_ms,
-    prune_consent_ms,
-    pruned_length,
-    reaped_through_ms,
-)
 from kvctl_node.topology.active_ring import ActiveRing
 
 INLINE_RECORD_BYTES_MAX = 2048
@@ -69,24 +62,8 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
             level = MerkleLevel(message.level)
         except ValueError as error:
             raise ProtocolError(f"invalid Merkle tree level {message.level}") from error
-        corrupt = tuple(sorted(pair.corrupt))
         if message.closing:
-            unverified = tuple(sorted(self._unverified_partitions(pair)))
-            reaped_ms = reaped_through_ms(self.replica.storage)
-            reply = MerkleReply(
-                message.id,
-                MerkleState.READY,
-                (),
-                unverified,
-                reaped_ms,
-                self.replica.promises.ceiling,
-                corrupt,
-                consented_through_ms=consented_through_ms(self.replica.storage),
-                prune_consent_ms=prune_consent_ms(self.replica.storage),
-                obsolete_through_ms=obsolete_through_ms(self.replica.storage),
-                pruned_length=pruned_length(self.replica.storage),
-            )
-            self.outbox.send(sender, reply)
+            self.outbox.send(sender, self._closing_reply(message.id, pair))
             return
         if len(message.hashes) != HASH_BYTES * len(pair.children(level, message.parents)):
             raise ProtocolError("the number of hashes does not match the shared Merkle tree")
@@ -94,11 +71,27 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
         if level is MerkleLevel.PARTITION:
             # This node repairs its corrupt partitions key by key, in exchanges that it initiates.
             differing = [partition for partition in differing if partition not in pair.corrupt]
-        lost = tuple(sorted(self.ring.lost))
+        corrupt, lost = tuple(sorted(pair.corrupt)), tuple(sorted(self.ring.lost))
         reply = MerkleReply(
             message.id, MerkleState.READY, tuple(differing), corrupt=corrupt, lost=lost
         )
         self.outbox.send(sender, reply)
+
+    def _closing_reply(self, query_id: int, pair: PairTree) -> MerkleReply:
+        """Return this node's standing as a source, and the marks that the peer adopts."""
+        marks = self.replica.marks.read()
+        return MerkleReply(
+            query_id,
+            MerkleState.READY,
+            unproven=tuple(sorted(self._unverified_partitions(pair))),
+            corrupt=tuple(sorted(pair.corrupt)),
+            ballot_ceiling=self.replica.promises.ceiling,
+            reap_watermark_ms=marks.reap_watermark_ms,
+            reap_consent_ms=marks.reap_consent_ms,
+            prune_watermark_ms=marks.prune_watermark_ms,
+            prune_consent_ms=marks.prune_consent_ms,
+            pruned_length=marks.pruned_length,
+        )
 
     def _unverified_partitions(self, pair: PairTree) -> set[int]:
         """Return the shared partitions in which this node may have missing or corrupt data."""

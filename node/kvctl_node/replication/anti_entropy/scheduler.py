@@ -379,7 +379,7 @@ class AntiEntropyScheduler:
             return "its disk is full or too slow"
         if not self._authority.knows_ring:
             return "it has not learned the ring from its peers yet"
-        if self._authority.needs_scrub:
+        if self._authority.needs_disk_check:
             return "its disk must pass the stale-disk check first"
         if self._authority.quarantined_tables:
             return "it has corrupt SSTables"

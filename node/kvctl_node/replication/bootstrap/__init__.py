@@ -8,8 +8,9 @@ toward R. Status output and peer messages call such a partition `unproven`.
 * `streaming_tracker`: tracks which partitions need streaming and when they have caught up.
 * `streaming_progress`: reports this node's progress on a membership change.
 * `sstable_quarantine`: holds a corrupt SSTable until its partitions can be rebuilt.
-* `stale_disk_scrub`: removes keys from a restored disk that have since been deleted and reaped.
-  `witness_roster` chooses the peers that it asks, and `scrub_witness` is their side of it.
+* `stale_disk_check`: removes keys from a restored disk that have since been deleted and reaped.
+  `witness_roster` chooses the peers that it asks, `witness` is their side of it, and `verdicts`
+  holds the rules that decide on each record.
 
 These components report to `replica.authority`, which lists every reason why a replica is not
 authoritative and holds the resulting state.

@@ -1,4 +1,4 @@
-"""The choice of witnesses for a stale-disk scrub.
+"""The choice of witnesses for a stale-disk check.
 
 Any member on whose disk a partition is *complete* is a witness for it (`replica.authority`). Its
 verdict "obsolete" is valid even if that disk is an old copy too, because the record was already
@@ -12,7 +12,7 @@ may be kept only in two cases:
 
 The second case needs replies under this node's ring epoch. While reads switch to new replicas, the
 old ones may otherwise have given up a partition that this node still expects them to have. If a
-replica does not respond, the scrub waits until it does or is declared lost, since the partition has
+replica does not respond, the check waits until it does or is declared lost, since the partition has
 no quorum without it anyway.
 """
 
@@ -20,26 +20,26 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl_node.protocol.repair_messages import ScrubReply
+from kvctl_node.protocol.repair_messages import WitnessReply
 from kvctl_node.topology.active_ring import ActiveRing
 
 
 class _Standing(NamedTuple):
     """A member's latest reply, with its partitions as sets."""
 
-    reply: ScrubReply
+    reply: WitnessReply
     complete: frozenset[int]
     current: frozenset[int]
 
 
 class WitnessRoster:
-    """What the other members have reported about themselves during one scrub."""
+    """What the other members have reported about themselves during one check."""
 
     def __init__(self, ring: ActiveRing) -> None:
         self._ring = ring
         self._members: dict[str, _Standing] = {}
 
-    def update(self, name: str, reply: ScrubReply) -> None:
+    def update(self, name: str, reply: WitnessReply) -> None:
         """Record a member's latest reply."""
         self._members[name] = _Standing(reply, frozenset(reply.complete), frozenset(reply.current))
 
@@ -47,7 +47,7 @@ class WitnessRoster:
         """Stop relying on a member until it replies again."""
         self._members.pop(name, None)
 
-    def reply_of(self, name: str) -> ScrubReply:
+    def reply_of(self, name: str) -> WitnessReply:
         """Return the latest reply of a witness."""
         return self._members[name].reply
 

@@ -15,5 +15,6 @@
 * `long_clocks`: tracks the vector clocks that exceed their limit, and what they may drop.
 * `merkle_tree`: the incrementally updated hashes of all local records.
 * `unverified_keys`: the keys whose record replaced a corrupt one and is not authoritative yet.
-* `reap_watermark`: the durable watermarks of tombstone GC and vector clock pruning.
+* `gc_marks`: the durable watermarks and consent marks of tombstone GC and clock GC.
+* `backdating`: detects writes that are dated before a watermark.
 """

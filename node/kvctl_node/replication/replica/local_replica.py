@@ -49,22 +49,13 @@ from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate, UpdateOperation
 from kvctl_node.protocol.peer_messages import ObjectPut
 from kvctl_node.replication.replica.authority import ReplicaAuthority
+from kvctl_node.replication.replica.backdating import BackdatingCheck
 from kvctl_node.replication.replica.conflicts import ConflictTracker
 from kvctl_node.replication.replica.fully_replicated_records import StabilityTracker
+from kvctl_node.replication.replica.gc_marks import GcMarkStore, newest_stamp_ms
 from kvctl_node.replication.replica.long_clocks import LongClocks
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.promises import Promises
-from kvctl_node.replication.replica.reap_watermark import (
-    BackdatingCheck,
-    advance_obsolete_watermark,
-    advance_prune_consent,
-    advance_prune_watermark,
-    newest_stamp_ms,
-    obsolete_through_ms,
-    oldest_stamp_ms,
-    prune_consent_ms,
-    pruned_length,
-)
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -121,7 +112,8 @@ class Replica:
         self.conflicted = self.conflicts.keys
         self._first_stamp_ms = 0
         """When this process first minted a version. Older ones may predate the restart."""
-        self.backdating = BackdatingCheck(storage, timing)
+        self.marks = GcMarkStore(storage)
+        self.backdating = BackdatingCheck(self.marks, timing)
 
     def read_for_quorum(self, partition: int, key: bytes) -> tuple[Record | None, bool]:
         """Return the record or None, and whether that result counts toward R. HOT PATH.
@@ -523,7 +515,7 @@ class Replica:
     # ------------------------------------------------------------ long clocks
 
     def _on_full_clock(self, key: bytes, stored: StoredObject) -> None:
-        advance_prune_watermark(self.storage, stored.context)
+        self.marks.advance_prune_estimate(stored.context)
         if len(stored.context.vector) == self.limits.clock_entries:
             return
         if self._ring.peers():
@@ -531,33 +523,18 @@ class Replica:
         else:  # No other copy of the key exists.
             unused = unused_entries(stored)
             through_ms = newest_stamp_ms(unused)
-            advance_prune_consent(self.storage, through_ms, self.limits.clock_entries)
-            advance_obsolete_watermark(self.storage, through_ms)
+            self.marks.advance_prune_consent(through_ms, self.limits.clock_entries)
+            self.marks.advance_prune_watermark(through_ms)
             self.long_clocks.mark_obsolete(key, encode_context(unused))
-
-    def _is_too_short_to_be_pruned(self, clock: CausalContext) -> bool:
-        return len(clock.vector) < (pruned_length(self.storage) or self.limits.clock_entries)
-
-    def may_have_pruned(self, stored: StoredObject, other: CausalContext) -> bool:
-        """Return whether the record with clock `other` may hold versions with obsolete entries.
-
-        `stored` is the local object. Even if it still has those entries, any write can prune them.
-        A record that knows all of its versions also knows what they superseded.
-        """
-        clock = stored.context
-        is_successor = all(other.covers(*sibling.dot) for sibling in stored.siblings)
-        if is_successor or self._is_too_short_to_be_pruned(clock):
-            return False
-        stamps_ms = [stamp_ms for _, _, stamp_ms in clock.missing(other)]
-        return max(stamps_ms, default=oldest_stamp_ms(other)) <= obsolete_through_ms(self.storage)
 
     def may_have_pruned_restore(self, partition: int, restore: ClientPut, dots: set[Dot]) -> bool:
         """Return whether another attempt of a restore may have been superseded and pruned."""
-        if restore.started_ms > prune_consent_ms(self.storage):
+        marks = self.marks.read()
+        if restore.started_ms > marks.prune_consent_ms:
             return False
         local, is_authoritative = self.read_for_quorum(partition, restore.key)
         clock = (EMPTY_OBJECT if local is None else decode_object(local.content)).context
-        is_short = self._is_too_short_to_be_pruned(clock)
+        is_short = not marks.may_be_pruned(clock, self.limits.clock_entries)
         if is_short and is_authoritative and self._ring.owns(partition):
             return False
         return not all(clock.covers(*dot) for dot in dots)

@@ -59,6 +59,7 @@ class LoneNode:
         self.place(owners, moving_to)
         self.now = Instant(0.0, NOW_MS)
         self.storage.unsynced = []
+        self.marks = self.parts.replica.marks
 
     def restart(self):
         """Start the node again on its disk, with the placement from its configuration."""

@@ -37,7 +37,7 @@ def test_a_healthy_replica_answers_for_everything() -> None:
 
 def test_node_wide_reasons_apply_in_order_of_precedence() -> None:
     authority = start(knows_ring=False)
-    authority.begin_scrub()
+    authority.begin_disk_check()
     refusals = [authority.refusal]
     for membership in (MemberStatus.NOT_JOINED, MemberStatus.REMOVED, MemberStatus.MEMBER):
         authority.on_topology(membership)
@@ -48,7 +48,7 @@ def test_node_wide_reasons_apply_in_order_of_precedence() -> None:
         Refusal.REMOVED,
         Refusal.STALE_DISK,
     ]
-    authority.finish_scrub()
+    authority.finish_disk_check()
     assert authority.refusal is None
 
 
@@ -153,7 +153,7 @@ def test_too_many_unverified_keys_suspend_all_owned_partitions() -> None:
 def test_durable_reasons_survive_a_restart_until_they_end() -> None:
     storage = MemoryStorageEngine()
     first = start(storage)
-    first.begin_scrub()
+    first.begin_disk_check()
     first.begin_rebuild(RebuildReason.TABLE_DISCARDED, [1])
     first.mark_unverified(b"k")
 
@@ -161,7 +161,7 @@ def test_durable_reasons_survive_a_restart_until_they_end() -> None:
     assert second.refusal is Refusal.STALE_DISK
     assert second.data_loss == DataLoss(RebuildReason.TABLE_DISCARDED, frozenset({1}))
     assert second.unverified_keys == {b"k"} and second.has_new_corruption
-    second.finish_scrub()
+    second.finish_disk_check()
     second.finish_rebuild()
     second.clear_unverified([b"k"])
 

@@ -9,12 +9,6 @@ from kvctl_node.causality.dvvset import decode_object, encode_context
 from kvctl_node.config import LimitsConfig
 from kvctl_node.protocol.repair_messages import PruneQuery, PruneReply
 from kvctl_node.replication import clock_gc
-from kvctl_node.replication.replica.reap_watermark import (
-    advance_prune_consent,
-    obsolete_through_ms,
-    prune_consent_ms,
-    pruned_length,
-)
 from tests.unit.node.replication.lone_node import KEY_IN_RANGE, NOW_MS, LoneNode, clock, content
 
 PAUSE_S = 5
@@ -65,7 +59,7 @@ def test_entry_is_confirmed_only_if_none_of_its_versions_can_return(owners, held
     if held:
         node.store(content(context=held))
     assert ask(node, is_final=False) == (() if confirms else ("p#1",),)
-    assert prune_consent_ms(node.storage) == 0
+    assert node.marks.read().prune_consent_ms == 0
 
 
 def test_clock_below_its_limit_confirms_nothing():
@@ -78,9 +72,9 @@ def test_clock_below_its_limit_confirms_nothing():
 def test_final_reply_syncs_a_consent_mark_that_covers_the_first_query(stamp_ms, through_ms):
     node = make_node()
     ask(node, is_final=True, stamp_ms=stamp_ms)
-    assert (prune_consent_ms(node.storage), pruned_length(node.storage)) == (through_ms, 2)
+    assert (node.marks.read().prune_consent_ms, node.marks.read().pruned_length) == (through_ms, 2)
     assert not node.storage.unsynced
-    assert obsolete_through_ms(node.storage) == 0
+    assert node.marks.read().prune_watermark_ms == 0
 
 
 def test_node_confirms_nothing_just_after_a_handoff_or_on_a_full_disk():
@@ -177,14 +171,16 @@ def test_check_finishes_while_more_keys_are_queued():
 
 def test_all_members_store_one_watermark_above_all_earlier_ones():
     node, member = make_node(), make_node("bcd")
-    advance_prune_consent(member.storage, 2 * NOW_MS, 2)
+    member.marks.advance_prune_consent(2 * NOW_MS, 2)
     node.store(content(context=LONG))
 
     def answer(peer, query):
         return member.ask(member.parts.clock_gc, query) if peer == "d" else consent(peer, query)
 
     node.run(node.parts.clock_gc, PAUSE_S + 1, answer)
-    assert obsolete_through_ms(node.storage) == obsolete_through_ms(member.storage) > 2 * NOW_MS
+    assert (
+        node.marks.read().prune_watermark_ms == member.marks.read().prune_watermark_ms > 2 * NOW_MS
+    )
 
 
 @pytest.mark.parametrize("is_rejected", [False, True])
@@ -200,12 +196,12 @@ def test_round_that_one_member_does_not_finish_makes_nothing_obsolete(has_clocks
 
     node.run(node.parts.clock_gc, 4 * PAUSE_S, answer)
     assert obsolete(node) == clock()
-    assert prune_consent_ms(node.storage)
-    assert bool(obsolete_through_ms(node.storage)) is not has_clocks
+    assert node.marks.read().prune_consent_ms
+    assert bool(node.marks.read().prune_watermark_ms) is not has_clocks
 
 
 def test_round_of_an_earlier_release_is_recorded_but_cannot_finish():
     node = make_node("bcd")
     query = PruneQuery(7, ((b"k", encode_context(LONG)),), True, 2, 500)
     assert node.ask(node.parts.clock_gc, query).needed == ()
-    assert (prune_consent_ms(node.storage), obsolete_through_ms(node.storage)) == (500, 0)
+    assert (node.marks.read().prune_consent_ms, node.marks.read().prune_watermark_ms) == (500, 0)

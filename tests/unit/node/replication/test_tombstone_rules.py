@@ -5,7 +5,6 @@ import pytest
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.repair_messages import ReapAnswer, ReapDone, ReapOrder, ReapQuestion
 from kvctl_node.replication import tombstone_gc
-from kvctl_node.replication.replica.reap_watermark import future_watermark_ms, reaped_through_ms
 from tests.unit.node.replication.lone_node import KEY_IN_RANGE, NOW_MS, LoneNode, clock, content
 
 GRACE_MS, SKEW_MS = 100_000, 500
@@ -39,7 +38,9 @@ def test_reap_takes_two_queries_a_message_lifetime_apart_and_one_order():
     assert [type(sent) for _, sent in log] == [ReapQuestion, ReapQuestion, ReapOrder]
     assert log[1][0].wall_ms - log[0][0].wall_ms >= 5000
     assert {sent.deadline_ms - at.wall_ms for at, sent in log} == {2000}
-    assert log[2][1].through_ms == reaped_through_ms(node.storage) == log[1][0].wall_ms - GRACE_MS
+    assert (
+        log[2][1].through_ms == node.marks.read().reap_watermark_ms == log[1][0].wall_ms - GRACE_MS
+    )
     assert node.record() is None
 
 
@@ -100,7 +101,7 @@ def test_consent_and_its_watermark_survive_a_power_failure(is_initiator):
         reply = node.ask(node.parts.tombstone_gc, ReapQuestion(1, keys, NOW_MS, through_ms))
         assert reply == ReapAnswer(1, (True, False), through_ms)
     assert not node.storage.unsynced
-    assert future_watermark_ms(node.storage, 0, node.config.timing) == through_ms
+    assert node.marks.read().future_watermark_ms(0, node.config.timing) == through_ms
 
 
 @pytest.mark.parametrize("owners", ["abc", "bcd"])
@@ -116,7 +117,7 @@ def test_order_allows_for_clock_skew_and_no_more(extra_ms):
     node = make_node()
     record = node.store(content(None, clock(x=NOW_MS - GRACE_MS + 2 * SKEW_MS - extra_ms)))
     assert order(node, record) == (bool(extra_ms),)
-    assert bool(reaped_through_ms(node.storage)) == bool(extra_ms) == (node.record() is None)
+    assert bool(node.marks.read().reap_watermark_ms) == bool(extra_ms) == (node.record() is None)
 
 
 @pytest.mark.parametrize("extra_ms", [0, 1])
@@ -140,7 +141,7 @@ def test_watermark_exceeds_the_consent_mark_that_any_member_had_before_the_reap(
         return ReapAnswer(message.id, (True,), 2 * NOW_MS) if is_ahead else consent(peer, message)
 
     node.run(node.parts.tombstone_gc, 20, answer)
-    assert reaped_through_ms(node.storage) > 2 * NOW_MS
+    assert node.marks.read().reap_watermark_ms > 2 * NOW_MS
 
 
 @pytest.mark.parametrize(("sent_ms", "stored_ms"), [(OLD_MS, OLD_MS), (0, NOW_MS - 99_000)])
@@ -148,7 +149,7 @@ def test_replica_adopts_the_watermark_of_an_order_that_has_one(sent_ms, stored_m
     node = make_node()
     keys = ((b"k", node.store(TOMBSTONE).digest),)
     node.ask(node.parts.tombstone_gc, ReapOrder(1, keys, NOW_MS, sent_ms))
-    assert reaped_through_ms(node.storage) == stored_ms
+    assert node.marks.read().reap_watermark_ms == stored_ms
 
 
 def test_order_spares_an_old_tombstone_that_has_gained_a_hint():

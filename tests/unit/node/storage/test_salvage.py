@@ -13,7 +13,7 @@ from kvctl.processes.polling import poll
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
-from kvctl_node.replication.bootstrap.scrub_witness import is_salvaging
+from kvctl_node.replication.bootstrap.witness import is_salvaging
 from kvctl_node.storage.sstable.block import encode_sort_key
 from tests.unit.node.storage.stores import (
     PARTITIONS,
@@ -118,7 +118,7 @@ def read_block_index(path: Path) -> tuple[bytes, list[bytes]]:
 
 @pytest.mark.parametrize("free_bytes", [1 << 40, 0], ids=["salvaged", "no-space-to-salvage"])
 def test_a_partial_scan_needs_no_block_index(tmp_path: Path, free_bytes) -> None:
-    """Otherwise, a salvage would bring back records that the stale-disk scrub has not seen."""
+    """Otherwise, a salvage would bring back records that the stale-disk check has not seen."""
 
     def corrupt(content):
         page, _ = read_block_index(max((tmp_path / "sstables").iterdir()))

@@ -1,13 +1,14 @@
-"""The stale-disk scrub, which keeps a restored disk from resurrecting deleted keys.
+"""The stale-disk check, which keeps a restored disk from resurrecting deleted keys.
 
 A restored disk may hold records of deleted keys whose tombstones the other nodes have since reaped.
 Nothing supersedes those records anymore, so a merge would bring the deleted values back. The node
-therefore scrubs the disk before it uses it:
+therefore checks the disk before it uses it:
 
     read a page ──▶ find witnesses for ──▶ ask them about each record ──▶ drop or keep
                     its partitions         that predates their watermarks
 
-`witness_roster` chooses the witnesses, and `scrub_witness` defines when a record is *obsolete*.
+`witness_roster` chooses the witnesses, `witness` is their side of the protocol, and `verdicts`
+defines when a record is *obsolete*.
 
 Every reap involves all primaries, so any of them can be a witness. A node that became a primary
 later, with a new disk or as a replacement, adopted the watermark of the replicas that it streamed
@@ -15,19 +16,19 @@ from. The watermark records what was actually reaped, regardless of the current 
 configuration.
 
 Nothing is reaped while a member is down. A write that only this node acknowledged before it stopped
-is therefore newer than the watermark, however old it is. The scrub keeps that write, and the
+is therefore newer than the watermark, however old it is. The check keeps that write, and the
 subsequent rebuild merges it.
 
-That argument fails if the cluster clock was set back behind a watermark. The scrub therefore keeps
-every record that has a version with an untrusted timestamp (see `replica.reap_watermark`), at the
+That argument fails if the cluster clock was set back behind a watermark. The check therefore keeps
+every record that has a version with an untrusted timestamp (see `replica.backdating`), at the
 risk of bringing back a deleted key.
 
-During the scrub, the node serves no data and ignores probes, so its peers treat it as unreachable
+During the check, the node serves no data and ignores probes, so its peers treat it as unreachable
 and store hints for it. Otherwise a read could return a deleted value, or a put could be merged with
 one.
 
-A read error may be transient, so the scrub and its witness both wait until the salvage finishes or
-fails. If the record is still unreadable, the scrub skips it, and a witness reports it as not
+A read error may be transient, so the check and its witness both wait until the salvage finishes or
+fails. If the record is still unreadable, the check skips it, and a witness reports it as not
 obsolete.
 """
 
@@ -35,32 +36,28 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from itertools import compress
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 
-from kvctl_node.causality.causal_context import CausalContext
-from kvctl_node.causality.dvvset import decode_object, encode_context
+from kvctl_node.causality.dvvset import StoredObject, decode_object, encode_context
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.feature_gate import FeatureGate
-from kvctl_node.ports import Instant, Position, StorageEngine, StoredEntry
+from kvctl_node.ports import Instant, Position, StoredEntry
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.protocol.repair_messages import ScrubQuery, ScrubReply
+from kvctl_node.protocol.repair_messages import WitnessQuery, WitnessReply
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.replication.bootstrap.scrub_witness import is_salvaging
+from kvctl_node.replication.bootstrap.verdicts import (
+    DiskAge,
+    has_untrusted_version,
+    predates_watermarks,
+)
+from kvctl_node.replication.bootstrap.witness import is_salvaging
 from kvctl_node.replication.bootstrap.witness_roster import WitnessRoster
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.replication.replica.reap_watermark import (
-    consented_through_ms,
-    distrust_timestamps,
-    newest_stamp_ms,
-    oldest_stamp_ms,
-    prune_consent_ms,
-    untrusted_through_ms,
-)
 from kvctl_node.topology.active_ring import ActiveRing
 
 PAGE_KEYS = 256
@@ -68,24 +65,7 @@ PAGE_BYTES_MAX = 4 * 1024 * 1024
 SALVAGE_POLL_S = 0.2
 WITNESS_POLL_S = 0.5
 _DISK_AGE = "scrub_disk_age"
-"""Metadata key: the encoded `_DiskAge` of an unfinished scrub, or empty."""
-
-
-class _DiskAge(NamedTuple):
-    """The GC rounds that the disk had seen at startup, as `ScrubQuery` reports them.
-
-    The live values would hide missed rounds, because peers can advance them before the scrub ends.
-    """
-
-    consented_through_ms: int
-    prune_consent_ms: int
-    predates_clock_gc: bool
-
-    @classmethod
-    def load(cls, storage: StorageEngine, clock_gc: FeatureGate) -> _DiskAge:
-        if stored := storage.metadata(_DISK_AGE):
-            return cls(*msgspec.msgpack.decode(stored))
-        return cls(consented_through_ms(storage), prune_consent_ms(storage), not clock_gc.is_open)
+"""Metadata key: the encoded `DiskAge` of an unfinished check, or empty."""
 
 
 class _Candidate(msgspec.Struct, frozen=True):
@@ -94,28 +74,16 @@ class _Candidate(msgspec.Struct, frozen=True):
     partition: int
     key: bytes
     digest: bytes
-    context: CausalContext
-    written_ms: int
-    """The oldest timestamp among the actors of the record's versions."""
+    stored: StoredObject
 
     @classmethod
     def from_entry(cls, entry: StoredEntry) -> _Candidate:
-        stored = decode_object(entry.record.content)
-        context, actors = stored.context, {sibling.actor for sibling in stored.siblings}
-        entries = (*context.vector, *context.detached)
-        written_ms = min((stamp for actor, _, stamp in entries if actor in actors), default=0)
-        return cls(entry.partition, entry.key, entry.record.digest, context, written_ms)
-
-    def predates(self, witness: ScrubReply) -> bool:
-        """Return whether the record is old enough for the witness to have reaped or pruned it."""
-        return (
-            newest_stamp_ms(self.context) <= witness.reaped_through_ms
-            or oldest_stamp_ms(self.context) <= witness.pruned_through_ms
-        )
+        partition, key, record = entry
+        return cls(partition, key, record.digest, decode_object(record.content))
 
 
-class StaleDiskScrub:
-    """The scrub of this node's disk."""
+class StaleDiskCheck:
+    """The search for obsolete records on this node's disk."""
 
     def __init__(
         self,
@@ -130,30 +98,37 @@ class StaleDiskScrub:
         self._replica = replica
         self._handoff = handoff
         self._outbox = outbox
-        self._storage = replica.storage
+        self._storage, self._marks = replica.storage, replica.marks
         self._authority = replica.authority
         self._clock_gc = clock_gc
-        self._disk_age = _DiskAge.load(self._storage, clock_gc)
+        self._disk_age = self._read_disk_age()
+        """The age at startup. Peers can advance the live marks, which would hide missed rounds."""
         self.dropped = 0
         """The number of obsolete records dropped since startup."""
         self._roster = WitnessRoster(ring)
         self._awaited: set[int] = set()
-        """The partitions for which the scrub is looking for witnesses."""
+        """The partitions for which the check is looking for witnesses."""
         self._runner = TaskRunner(outbox, config.timing.replica_timeout_ms)
 
+    def _read_disk_age(self) -> DiskAge:
+        if stored := self._storage.metadata(_DISK_AGE):
+            return DiskAge(*msgspec.msgpack.decode(stored))
+        marks = self._marks.read()
+        return DiskAge(marks.reap_consent_ms, marks.prune_consent_ms, not self._clock_gc.is_open)
+
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
-        return {ScrubReply: self.on_response}
+        return {WitnessReply: self.on_response}
 
     # ------------------------------------------------------------ scheduling
 
     def begin(self, *, is_rolled_back: bool = True) -> None:
-        """Start the scrub, after the disk has been found to be stale.
+        """Start the check, after the disk has been found to be stale.
 
         A disk that was not rolled back also reflects the GC rounds that it has seen since startup.
         """
         if not is_rolled_back:
-            self._disk_age = _DiskAge.load(self._storage, self._clock_gc)
-        self._authority.begin_scrub()
+            self._disk_age = self._read_disk_age()
+        self._authority.begin_disk_check()
         self._storage.set_metadata(_DISK_AGE, msgspec.msgpack.encode(self._disk_age))
         candidates, next_position = self._read_candidates(Position(0, b""))
         if not (candidates or next_position):
@@ -161,7 +136,7 @@ class StaleDiskScrub:
         else:
             self._outbox.record("screening_started")
             self._roster, self._awaited = WitnessRoster(self._ring), set()
-            self._runner.start(self._scrub())
+            self._runner.start(self._run())
 
     def next_s(self) -> float:
         """Return the monotonic time at which `on_tick` is next due."""
@@ -173,21 +148,21 @@ class StaleDiskScrub:
             self._runner.wake()
 
     def on_tick(self, now: Instant) -> None:
-        """Resume the scrub if it is due."""
+        """Resume the check if it is due."""
         self._runner.on_tick(now)
 
     def fill_in(self, snapshot: NodeSnapshot) -> None:
-        """Add the scrub's state and its count of dropped records to a node snapshot."""
+        """Add the check's state and its count of dropped records to a node snapshot."""
         message = (
             "stale-disk check in progress: the node serves no data until other replicas confirm "
             "which of its keys were deleted"
         )
-        snapshot.screening = message if self._authority.needs_scrub else ""
+        snapshot.screening = message if self._authority.needs_disk_check else ""
         snapshot.forgotten_copies_dropped = self.dropped
 
-    # ------------------------------------------------------------ scrubbing
+    # ------------------------------------------------------------ checking
 
-    def _scrub(self) -> Task[None]:
+    def _run(self) -> Task[None]:
         """Check the records page by page."""
         cursor: Position | None = Position(0, b"")
         while cursor is not None and (start := self._skip_unaffected(cursor)) is not None:
@@ -204,7 +179,7 @@ class StaleDiskScrub:
         for partition in range(cursor.partition, self._ring.map.partitions):
             witnesses = self._roster.witnesses_for(partition)
             if witnesses is None or any(
-                reply.reaped_through_ms or reply.pruned_through_ms
+                reply.reap_watermark_ms or reply.pruned_through_ms
                 for reply in map(self._roster.reply_of, witnesses)
             ):
                 return max(cursor, Position(partition, b""))
@@ -214,21 +189,21 @@ class StaleDiskScrub:
         """Query the members until the witnesses for these partitions are known."""
         self._awaited = partitions
         while not self._knows_witnesses():
-            self._outbox.send_to_all(self._ring.peers(), ScrubQuery(self._outbox.next_id(), ()))
+            self._outbox.send_to_all(self._ring.peers(), WitnessQuery(self._outbox.next_id(), ()))
             yield self._runner.now.monotonic_s + WITNESS_POLL_S
         self._awaited = set()
 
     def _knows_witnesses(self) -> bool:
         return None not in map(self._roster.witnesses_for, self._awaited)
 
-    def on_response(self, sender: str, message: ScrubReply, now: Instant) -> None:
+    def on_response(self, sender: str, message: WitnessReply, now: Instant) -> None:
         """Handle a member's standing as a witness, and any verdicts that come with it."""
         self._roster.update(sender, message)
-        through_ms = max(message.reaped_through_ms, message.pruned_through_ms)
+        through_ms = max(message.reap_watermark_ms, message.pruned_through_ms)
         if message.untrusted_through_ms is not None:
-            distrust_timestamps(self._storage, message.untrusted_through_ms)
+            self._marks.distrust_timestamps(message.untrusted_through_ms)
         elif through_ms > now.wall_ms:
-            distrust_timestamps(self._storage, through_ms)
+            self._marks.distrust_timestamps(through_ms)
         if self._awaited and self._knows_witnesses():
             self._runner.wake()
         self._runner.on_response(sender, message, now)
@@ -257,11 +232,14 @@ class StaleDiskScrub:
         batches: dict[str, list[_Candidate]] = {}
         for candidate in candidates:
             for witness in self._roster.witnesses_for(candidate.partition) or ():
-                if candidate.predates(self._roster.reply_of(witness)):
+                standing, stale = self._roster.reply_of(witness), candidate.stored.context
+                if predates_watermarks(
+                    stale, standing.reap_watermark_ms, standing.pruned_through_ms
+                ):
                     batches.setdefault(witness, []).append(candidate)
         current = {witness: self._roster.reply_of(witness).current for witness in batches}
         queries = {witness: self._query(batch) for witness, batch in batches.items()}
-        responses = yield from self._runner.request(queries, ScrubReply)
+        responses = yield from self._runner.request(queries, WitnessReply)
         obsolete: set[bytes] = set()
         unchecked: set[bytes] = set()
         for witness, batch in batches.items():
@@ -275,16 +253,18 @@ class StaleDiskScrub:
         unchecked -= obsolete
         return [candidate for candidate in candidates if candidate.key in unchecked]
 
-    def _query(self, batch: Sequence[_Candidate]) -> ScrubQuery:
-        records = tuple((candidate.key, encode_context(candidate.context)) for candidate in batch)
-        return ScrubQuery(self._outbox.next_id(), records, *self._disk_age)
+    def _query(self, batch: Sequence[_Candidate]) -> WitnessQuery:
+        records = tuple(
+            (candidate.key, encode_context(candidate.stored.context)) for candidate in batch
+        )
+        return WitnessQuery(self._outbox.next_id(), records, *self._disk_age)
 
     def _drop(self, candidates: Sequence[_Candidate]) -> None:
         """Drop these records, except those that have an untrusted timestamp or have changed."""
         dropped = kept = 0
-        untrusted_ms = untrusted_through_ms(self._storage)
+        untrusted_ms = self._marks.read().untrusted_through_ms
         for candidate in candidates:
-            if untrusted_ms and candidate.written_ms <= untrusted_ms:
+            if has_untrusted_version(candidate.stored, untrusted_ms):
                 kept += 1
                 continue
             try:
@@ -308,8 +288,8 @@ class StaleDiskScrub:
             )
 
     def _finish(self) -> None:
-        """End the scrub. The node then responds to probes, so its peers see that it is back."""
-        self._authority.finish_scrub()
+        """End the check. The node then responds to probes, so its peers see that it is back."""
+        self._authority.finish_disk_check()
         self._storage.set_metadata(_DISK_AGE, b"")
 
     def check_invariants(self) -> None:

@@ -1,11 +1,11 @@
-"""Tests that intact disks keep their writes to keys with long clocks through a needless scrub."""
+"""Tests that intact disks keep their writes to keys with long clocks through a needless check."""
 
 import pytest
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, decode_object, encode_object, put_version
 from kvctl_node.config import LimitsConfig
-from kvctl_node.replication.replica import reap_watermark
+from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from tests.scenarios.repair.helpers import MANUAL_REPAIR_ONLY, store
 from tests.scenarios.repair.test_old_backups import await_healthy, backup_disks, restore_disks
 from tests.scenarios.responses import values
@@ -31,14 +31,14 @@ def overwrite(cluster, names, key, value, times=1):
     cluster.run_for(2)
 
 
-def read_after_scrub(cluster):
+def read_after_disk_check(cluster):
     restore_disks(cluster, backup_disks(cluster, "n1", "n2"))
     await_healthy(cluster)
     return values(cluster.get("n3", "k", r=3))
 
 
 def watermarks(cluster):
-    return {reap_watermark.obsolete_through_ms(host.storage) for host in cluster.hosts.values()}
+    return {GcMarkStore(host.storage).read().prune_watermark_ms for host in cluster.hosts.values()}
 
 
 def test_write_that_the_witness_missed_before_a_clock_gc_is_kept(cluster):
@@ -46,18 +46,18 @@ def test_write_that_the_witness_missed_before_a_clock_gc_is_kept(cluster):
     overwrite(cluster, ["n1", "n2"], "k", "new")
     cluster.run_for(15)
     assert all(watermarks(cluster))
-    assert read_after_scrub(cluster) == ["new"]
+    assert read_after_disk_check(cluster) == ["new"]
 
 
 def test_write_that_is_older_than_the_witness_s_entire_clock_is_kept(cluster):
     overwrite(cluster, ["n1", "n2"], "k", "first")
     overwrite(cluster, ["n3"], "k", "second", ENTRIES)
-    assert sorted(read_after_scrub(cluster)) == ["first", "second"]
+    assert sorted(read_after_disk_check(cluster)) == ["first", "second"]
 
 
 def test_clock_gc_gives_all_members_a_watermark_above_every_earlier_one(cluster):
     future_ms = cluster.wall_ms + 3_600_000
-    reap_watermark.advance_prune_consent(cluster.hosts["n2"].storage, future_ms, ENTRIES)
+    GcMarkStore(cluster.hosts["n2"].storage).advance_prune_consent(future_ms, ENTRIES)
     overwrite(cluster, ["n1", "n2", "n3"], "k", "v", ENTRIES + 1)
     cluster.run_for(10)
     (watermark_ms,) = watermarks(cluster)

@@ -1,4 +1,4 @@
-"""The conditions under which the scrub drops a record, and the watermarks that it relies on."""
+"""The conditions under which the check drops a record, and the watermarks that it relies on."""
 
 from types import SimpleNamespace
 
@@ -10,10 +10,11 @@ from kvctl_node.causality.dvvset import decode_object, encode_context, encode_ob
 from kvctl_node.causality.register import Proposal
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.membership.rebuild_reason import RebuildReason
-from kvctl_node.protocol.repair_messages import MerkleReply, ScrubQuery, ScrubReply
+from kvctl_node.protocol.repair_messages import MerkleReply, WitnessQuery, WitnessReply
 from kvctl_node.replication.anti_entropy.watermark_adoption import adopt_watermarks
-from kvctl_node.replication.bootstrap import stale_disk_scrub
-from kvctl_node.replication.replica import reap_watermark as watermarks
+from kvctl_node.replication.bootstrap import stale_disk_check
+from kvctl_node.replication.replica.backdating import BackdatingCheck
+from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from tests.unit.node.replication.lone_node import KEY_IN_RANGE, NOW_MS, LoneNode, clock, content
 
 
@@ -33,7 +34,7 @@ def witnesses(
     def answer(peer, query):
         obsolete = (peer not in keep,) * len(query.records)
         is_current = peer in names and peer not in stale
-        reply = ScrubReply(query.id, is_current, reaped_ms, obsolete, pruned_ms, untrusted_ms)
+        reply = WitnessReply(query.id, is_current, reaped_ms, obsolete, pruned_ms, untrusted_ms)
         if epoch:
             ranges = tuple(range(8))
             reply = replace(
@@ -48,12 +49,12 @@ def witnesses(
 
 
 def verdicts(node, query):
-    return node.ask(node.parts.scrub_witness, query).obsolete
+    return node.ask(node.parts.witness, query).obsolete
 
 
-def scrub(node, answer):
-    node.parts.stale_disk_scrub.begin()
-    node.run(node.parts.stale_disk_scrub, 10, answer)
+def check_disk(node, answer):
+    node.parts.stale_disk_check.begin()
+    node.run(node.parts.stale_disk_check, 10, answer)
 
 
 @pytest.mark.parametrize(
@@ -74,26 +75,26 @@ def scrub(node, answer):
 )
 def test_witness_reports_only_what_it_may_have_reaped_or_pruned(held, stale, is_obsolete):
     node = LoneNode(limits=LimitsConfig(clock_entries=3))
-    watermarks.advance_reap_watermark(node.storage, 100)
+    node.marks.advance_reap_watermark(100)
     if held:
         node.store(encode_object(held) if hasattr(held, "siblings") else content(context=held))
-    query = ScrubQuery(1, ((b"k", encode_context(stale)),))
+    query = WitnessQuery(1, ((b"k", encode_context(stale)),))
     assert verdicts(node, query) == (is_obsolete,)
 
 
 def test_suspected_disk_is_a_witness_but_is_not_current():
     node, ranges = LoneNode(), tuple(range(8))
-    watermarks.advance_reap_watermark(node.storage, 100)
-    watermarks.advance_prune_consent(node.storage, 200, 3)
-    watermarks.distrust_timestamps(node.storage, 300)
-    query = ScrubQuery(1, ((b"k", encode_context(clock(x=1))),))
-    reply = ScrubReply(1, True, 100, (True,), 200, 300, ranges, ranges, 1)
-    assert node.ask(node.parts.scrub_witness, query) == reply
-    node.parts.authority.begin_scrub()
+    node.marks.advance_reap_watermark(100)
+    node.marks.advance_prune_consent(200, 3)
+    node.marks.distrust_timestamps(300)
+    query = WitnessQuery(1, ((b"k", encode_context(clock(x=1))),))
+    reply = WitnessReply(1, True, 100, (True,), 200, 300, ranges, ranges, 1)
+    assert node.ask(node.parts.witness, query) == reply
+    node.parts.authority.begin_disk_check()
     reply = replace(reply, is_all_current=False, current=())
-    assert node.ask(node.parts.scrub_witness, query) == reply
+    assert node.ask(node.parts.witness, query) == reply
     node.storage.set_metadata("reap_consented_through", b"")  # as release 0.6.0 left it
-    assert node.ask(node.parts.scrub_witness, query) == replace(reply, obsolete=(), complete=())
+    assert node.ask(node.parts.witness, query) == replace(reply, obsolete=(), complete=())
 
 
 @pytest.mark.parametrize(
@@ -127,23 +128,23 @@ def test_record_is_dropped_only_on_the_word_of_a_replica_with_a_trusted_watermar
     node = LoneNode()
     node.store(content(context=clock(p=50, x=100)))
     node.hint("b")
-    scrub(node, peers)
+    check_disk(node, peers)
     assert bool(node.record()) == bool(node.parts.handoff.count) == (outcome != "dropped")
-    assert node.parts.authority.needs_scrub == (outcome == "waiting")
+    assert node.parts.authority.needs_disk_check == (outcome == "waiting")
 
 
 @pytest.mark.parametrize(("owners", "lost"), [("a", ""), ("abc", "c")])
-def test_scrub_waits_for_no_replica_that_cannot_respond(owners, lost):
+def test_disk_check_waits_for_no_replica_that_cannot_respond(owners, lost):
     node = LoneNode(owners)
     node.ring.lost = frozenset(lost)
     node.store()
-    scrub(node, witnesses("", silent="cdef"))
-    assert node.record() and not node.parts.authority.needs_scrub
+    check_disk(node, witnesses("", silent="cdef"))
+    assert node.record() and not node.parts.authority.needs_disk_check
 
 
 @pytest.mark.parametrize("page_keys", [2, 256])
-def test_scrub_continues_past_kept_records_and_a_failed_witness(page_keys, monkeypatch):
-    monkeypatch.setattr(stale_disk_scrub, "PAGE_KEYS", page_keys)
+def test_disk_check_continues_past_kept_records_and_a_failed_witness(page_keys, monkeypatch):
+    monkeypatch.setattr(stale_disk_check, "PAGE_KEYS", page_keys)
     node, failed = LoneNode(), set()
     keys = sorted((b"k%d" % number for number in range(6)), key=node.position)
     for stamp_ms, key in enumerate(keys, 1):
@@ -155,9 +156,9 @@ def test_scrub_continues_past_kept_records_and_a_failed_witness(page_keys, monke
             node.store(content(b"new", clock(y=NOW_MS)), keys[1])
         return witnesses(untrusted_ms=1, silent=failed)(peer, query)
 
-    scrub(node, answer)
+    check_disk(node, answer)
     assert list(filter(node.record, keys)) == keys[:2]
-    assert node.parts.stale_disk_scrub.dropped == 4
+    assert node.parts.stale_disk_check.dropped == 4
 
 
 @pytest.mark.parametrize(("is_suspected", "consent_ms"), [(False, 100), (True, 0)])
@@ -165,8 +166,8 @@ def test_consent_mark_is_adopted_unless_it_could_hide_a_missed_reap(is_suspected
     node = LoneNode()
     if is_suspected:
         node.parts.streaming_tracker.rebuild(RebuildReason.OLD_COPY)
-    adopt_watermarks(node.parts.replica, MerkleReply(1, 0, consented_through_ms=100))
-    assert watermarks.consented_through_ms(node.storage) == consent_ms
+    adopt_watermarks(node.parts.replica, MerkleReply(1, 0, reap_consent_ms=100))
+    assert node.marks.read().reap_consent_ms == consent_ms
     assert node.parts.authority.complete
 
 
@@ -174,43 +175,50 @@ def test_older_release_supplies_the_clock_gc_watermark_only_to_a_disk_without_on
     node = LoneNode()
     for consent_ms in (100, 200):
         adopt_watermarks(node.parts.replica, MerkleReply(1, 0, prune_consent_ms=consent_ms))
-        assert watermarks.obsolete_through_ms(node.storage) == 100
+        assert node.marks.read().prune_watermark_ms == 100
 
 
 def test_watermarks_only_rise_and_the_pruned_length_only_falls():
     storage, seen = MemoryStorageEngine(), []
     for through_ms, length in [(5, 0), (7, 3), (6, 4), (8, 0), (2, 1), (2, 2)]:
-        watermarks.advance_prune_consent(storage, through_ms, length)
-        seen.append((watermarks.pruned_through_ms(storage), watermarks.pruned_length(storage)))
+        GcMarkStore(storage).advance_prune_consent(through_ms, length)
+        seen.append(
+            (
+                GcMarkStore(storage).read().pruned_through_ms,
+                GcMarkStore(storage).read().pruned_length,
+            )
+        )
     assert seen == [(5, 0), (7, 3), (7, 3), (8, 3), (8, 1), (8, 1)]
 
 
 @pytest.mark.parametrize(
     ("advance", "tolerance_ms"),
     [
-        (watermarks.advance_reap_watermark, 0),
-        (watermarks.record_reap_consent, 0),
-        (lambda storage, at_ms: watermarks.advance_prune_consent(storage, at_ms, 1), 0),
-        (lambda storage, at_ms: watermarks.advance_prune_watermark(storage, clock(x=at_ms)), 1000),
+        (GcMarkStore.advance_reap_watermark, 0),
+        (GcMarkStore.consent_to_reap, 0),
+        (lambda marks, at_ms: marks.advance_prune_consent(at_ms, 1), 0),
+        (lambda marks, at_ms: marks.advance_prune_estimate(clock(x=at_ms)), 1000),
     ],
 )
 def test_any_watermark_can_be_in_the_future(advance, tolerance_ms):
     storage, timing = MemoryStorageEngine(), TimingConfig()
-    advance(storage, NOW_MS)
-    assert watermarks.future_watermark_ms(storage, NOW_MS - tolerance_ms, timing) == 0
-    assert watermarks.future_watermark_ms(storage, NOW_MS - tolerance_ms - 1, timing) == NOW_MS
+    advance(GcMarkStore(storage), NOW_MS)
+    assert GcMarkStore(storage).read().future_watermark_ms(NOW_MS - tolerance_ms, timing) == 0
+    assert (
+        GcMarkStore(storage).read().future_watermark_ms(NOW_MS - tolerance_ms - 1, timing) == NOW_MS
+    )
 
 
 @pytest.mark.parametrize("key", [KEY_IN_RANGE[0], KEY_IN_RANGE[-1]])
 @pytest.mark.parametrize("is_readable", [False, True])
-def test_scrub_checks_a_lone_record_in_any_range(key, is_readable):
+def test_disk_check_checks_a_lone_record_in_any_range(key, is_readable):
     node = LoneNode()
     node.store(content(context=clock(x=1)), key)
     if not is_readable:
         node.storage.fail_reads()
-    node.parts.stale_disk_scrub.begin()
+    node.parts.stale_disk_check.begin()
     node.storage.recover_reads()
-    node.run(node.parts.stale_disk_scrub, 1, witnesses())
+    node.run(node.parts.stale_disk_check, 1, witnesses())
     assert not node.record(key)
 
 
@@ -226,36 +234,36 @@ def test_records_of_every_silent_witness_are_checked_again():
             return asked.add(peer)
         return witnesses()(peer, query)
 
-    scrub(node, ignore_first_page)
+    check_disk(node, ignore_first_page)
     assert not any(map(node.record, KEY_IN_RANGE))
 
 
-def test_disk_that_is_current_or_empty_is_not_scrubbed():
+def test_disk_that_is_current_or_empty_is_not_checked():
     node = LoneNode()
-    node.parts.stale_disk_scrub.begin()
-    assert not node.parts.authority.needs_scrub
+    node.parts.stale_disk_check.begin()
+    assert not node.parts.authority.needs_disk_check
     node.store(content(context=clock(x=1)))
-    node.parts.stale_disk_scrub.wake()
-    assert not node.run(node.parts.stale_disk_scrub, 1, witnesses())
+    node.parts.stale_disk_check.wake()
+    assert not node.run(node.parts.stale_disk_check, 1, witnesses())
 
 
 def test_witness_answers_for_neither_an_unverified_key_nor_an_incomplete_range():
     node = LoneNode()
-    watermarks.advance_reap_watermark(node.storage, 100)
+    node.marks.advance_reap_watermark(100)
     node.parts.authority.mark_unverified(b"k")
-    query = ScrubQuery(1, tuple((key, encode_context(clock(x=1))) for key in (b"j", b"k")))
+    query = WitnessQuery(1, tuple((key, encode_context(clock(x=1))) for key in (b"j", b"k")))
     assert verdicts(node, query) == (True, False)
     node.parts.authority.mark_incomplete([node.position(b"j")[0]])
     assert verdicts(node, query) == ()
 
 
-def test_scrub_waits_only_for_ranges_in_which_it_has_records():
+def test_disk_check_waits_only_for_ranges_in_which_it_has_records():
     node = LoneNode()
     node.ring.map = replace(node.ring.map, owners=(("a", "b"), ("a", "c")) * 4)
     node.ring.final_replicas = node.ring.map.owners
     node.store(content(context=clock(x=1)), KEY_IN_RANGE[0])
-    scrub(node, witnesses("b", stale="b", silent="cdef"))
-    assert not (node.parts.authority.needs_scrub or node.record(KEY_IN_RANGE[0]))
+    check_disk(node, witnesses("b", stale="b", silent="cdef"))
+    assert not (node.parts.authority.needs_disk_check or node.record(KEY_IN_RANGE[0]))
 
 
 def test_verdict_of_a_witness_that_has_become_stale_does_not_clear_a_record():
@@ -268,7 +276,7 @@ def test_verdict_of_a_witness_that_has_become_stale_does_not_clear_a_record():
             phases.append(witnesses(stale="b", keep="b"))
         return phases[-1](peer, query)
 
-    scrub(node, answer)
+    check_disk(node, answer)
     assert not node.record()
 
 
@@ -281,20 +289,20 @@ def test_clock_gc_condemns_only_an_older_record_after_a_finished_round(
     is_finished, stale, is_obsolete
 ):
     node = LoneNode(limits=LimitsConfig(clock_entries=3))
-    watermarks.advance_prune_consent(node.storage, 200, 3)
-    watermarks.advance_obsolete_watermark(node.storage, 200 * is_finished)
+    node.marks.advance_prune_consent(200, 3)
+    node.marks.advance_prune_watermark(200 * is_finished)
     node.store(content(context=clock(p=1, q=1, y=1)))
-    query = ScrubQuery(1, ((b"k", encode_context(stale)),), 0, 0, False)
+    query = WitnessQuery(1, ((b"k", encode_context(stale)),), 0, 0, False)
     assert verdicts(node, query) == (is_obsolete,)
 
 
 def test_watermark_of_an_earlier_release_is_kept_but_does_not_follow_later_consent():
     storage = MemoryStorageEngine()
     storage.set_metadata("obsolete_through", b"100")
-    watermarks.advance_obsolete_watermark(storage, 50)
-    assert watermarks.obsolete_through_ms(storage) == 100
-    watermarks.advance_prune_consent(storage, 200, 3)
-    assert watermarks.obsolete_through_ms(storage) == 100
+    GcMarkStore(storage).advance_prune_watermark(50)
+    assert GcMarkStore(storage).read().prune_watermark_ms == 100
+    GcMarkStore(storage).advance_prune_consent(200, 3)
+    assert GcMarkStore(storage).read().prune_watermark_ms == 100
 
 
 @pytest.mark.parametrize(
@@ -308,71 +316,71 @@ def test_watermark_of_an_earlier_release_is_kept_but_does_not_follow_later_conse
 )
 def test_record_is_obsolete_only_on_a_disk_that_missed_a_round(held, missed, took_part):
     node = LoneNode(limits=LimitsConfig(clock_entries=3))
-    watermarks.advance_reap_watermark(node.storage, 100)
-    watermarks.advance_prune_consent(node.storage, 200, 3)
-    watermarks.advance_obsolete_watermark(node.storage, 200)
+    node.marks.advance_reap_watermark(100)
+    node.marks.advance_prune_consent(200, 3)
+    node.marks.advance_prune_watermark(200)
     node.store(content(context=held))
     records = ((b"k", encode_context(clock(x=50))),)
-    assert verdicts(node, ScrubQuery(1, records, *missed)) == (True,)
-    assert verdicts(node, ScrubQuery(1, records, *took_part)) == (False,)
+    assert verdicts(node, WitnessQuery(1, records, *missed)) == (True,)
+    assert verdicts(node, WitnessQuery(1, records, *took_part)) == (False,)
     node.restart()
     node.place("abc")
-    component = node.parts.stale_disk_scrub
+    component = node.parts.stale_disk_check
     component.begin()
     *_, (_, _, query) = node.run(component, 1, witnesses())
-    assert query == ScrubQuery(query.id, query.records, 100, 200, False)
+    assert query == WitnessQuery(query.id, query.records, 100, 200, False)
 
 
 @pytest.mark.parametrize(("last_used_ms", "untrusted_ms"), [(99, 100), (100, 0)])
 def test_inherited_watermark_is_judged_once(last_used_ms, untrusted_ms):
     storage = MemoryStorageEngine()
-    watermarks.advance_reap_watermark(storage, 100)
+    GcMarkStore(storage).advance_reap_watermark(100)
     for at_ms in (last_used_ms, 0):
-        watermarks.check_inherited_watermarks(storage, at_ms, TimingConfig())
-        assert watermarks.untrusted_through_ms(storage) == untrusted_ms
+        GcMarkStore(storage).check_inherited_watermarks(at_ms, TimingConfig())
+        assert GcMarkStore(storage).read().untrusted_through_ms == untrusted_ms
 
 
 def test_slow_member_does_not_interrupt_a_query_to_a_witness():
     node = LoneNode()
-    component = node.parts.stale_disk_scrub
+    component = node.parts.stale_disk_check
     node.store(content(context=clock(x=1)))
     component.begin()
     answer = witnesses(silent="cdef")
     *_, (_, _, query) = node.run(component, 0.1, lambda p, q: not q.records and answer(p, q))
-    node.ask(component, ScrubReply(0, True, 100), "f")
+    node.ask(component, WitnessReply(0, True, 100), "f")
     node.run(component, 0.1)
     node.ask(component, answer("b", query))
     assert not node.record()
 
 
-def test_second_scrub_asks_for_the_current_watermarks():
+def test_second_disk_check_asks_for_the_current_watermarks():
     node = LoneNode()
     node.store(content(context=clock(x=1)))
     for reaped_ms in (0, 100):
         assert node.record()
-        scrub(node, witnesses(reaped_ms=reaped_ms))
+        check_disk(node, witnesses(reaped_ms=reaped_ms))
     assert not node.record()
 
 
 def test_missed_clock_gc_does_not_condemn_a_record_with_a_short_clock():
     node = LoneNode(limits=LimitsConfig(clock_entries=3))
-    watermarks.advance_prune_consent(node.storage, 200, 3)
-    watermarks.advance_obsolete_watermark(node.storage, 200)
+    node.marks.advance_prune_consent(200, 3)
+    node.marks.advance_prune_watermark(200)
     node.store(content(context=clock(y=1)))
-    query = ScrubQuery(1, ((b"k", encode_context(clock(x=50))),), 100, 199, False)
+    query = WitnessQuery(1, ((b"k", encode_context(clock(x=50))),), 100, 199, False)
     assert verdicts(node, query) == (False,)
 
 
-def test_finished_scrub_does_not_make_the_disk_look_old_after_a_restart():
+def test_finished_disk_check_does_not_make_the_disk_look_old_after_a_restart():
     node = LoneNode()
     node.store(content(context=clock(x=1)))
-    scrub(node, witnesses(reaped_ms=0))
-    watermarks.advance_reap_watermark(node.storage, 100)
+    check_disk(node, witnesses(reaped_ms=0))
+    node.marks.advance_reap_watermark(100)
     node.restart()
     node.place("abc")
-    node.parts.stale_disk_scrub.begin()
-    *_, (_, _, query) = node.run(node.parts.stale_disk_scrub, 1, witnesses())
-    assert query.records and query.consented_through_ms == 100
+    node.parts.stale_disk_check.begin()
+    *_, (_, _, query) = node.run(node.parts.stale_disk_check, 1, witnesses())
+    assert query.records and query.reap_consent_ms == 100
 
 
 def test_corrupt_record_shields_no_other_record():
@@ -381,16 +389,16 @@ def test_corrupt_record_shields_no_other_record():
     for key in keys:
         node.store(content(context=clock(x=1)), key)
     node.corrupt(keys[4])
-    scrub(node, witnesses())
+    check_disk(node, witnesses())
     assert [key for _, key in sorted(node.storage.committed_positions())] == [keys[4]]
 
 
-def test_status_shows_the_scrub_only_while_it_runs():
+def test_status_shows_the_disk_check_only_while_it_runs():
     node, snapshot = LoneNode(), SimpleNamespace()
     node.store()
     for answer, is_running in [(witnesses(silent="bc"), True), (witnesses(), False)]:
-        scrub(node, answer)
-        node.parts.stale_disk_scrub.fill_in(snapshot)
+        check_disk(node, answer)
+        node.parts.stale_disk_check.fill_in(snapshot)
         assert bool(snapshot.screening) == is_running
 
 
@@ -399,8 +407,8 @@ def test_write_behind_a_watermark_is_noticed_for_as_long_as_it_can_be_in_flight(
     age_ms, is_backdated
 ):
     storage = MemoryStorageEngine()
-    watermarks.advance_reap_watermark(storage, NOW_MS + 1)
-    check = watermarks.BackdatingCheck(storage, TimingConfig())
+    GcMarkStore(storage).advance_reap_watermark(NOW_MS + 1)
+    check = BackdatingCheck(GcMarkStore(storage), TimingConfig())
     check.on_tick(NOW_MS)
     check.on_store([decode_object(content(context=clock(x=NOW_MS - age_ms)))])
-    assert bool(watermarks.untrusted_through_ms(storage)) == is_backdated
+    assert bool(GcMarkStore(storage).read().untrusted_through_ms) == is_backdated

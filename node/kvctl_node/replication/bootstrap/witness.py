@@ -1,0 +1,96 @@
+"""The witness's side of the stale-disk check: reporting which of another disk's records to drop.
+
+`verdicts` defines when a record is *obsolete*.
+
+A node is a witness for the partitions that are complete on its disk (`replica.authority`), even
+during its own check. It never reports a key as obsolete whose own record is unverified or corrupt,
+so it does not call that key's partition current, and the check asks the other replicas too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import msgspec
+
+from kvctl_node.causality.causal_context import CausalContext
+from kvctl_node.causality.dvvset import decode_context, decode_object
+from kvctl_node.errors import CorruptRecordError
+from kvctl_node.ports import Instant, StorageEngine
+from kvctl_node.ports.outbox import Outbox
+from kvctl_node.protocol.repair_messages import WitnessQuery, WitnessReply
+from kvctl_node.replication.bootstrap.verdicts import DiskAge, Evidence, is_obsolete
+from kvctl_node.replication.replica.gc_marks import GcMarks
+from kvctl_node.replication.replica.local_replica import Replica
+from kvctl_node.topology.active_ring import ActiveRing
+
+
+def is_salvaging(storage: StorageEngine) -> bool:
+    """Return whether the storage engine is about to determine which unreadable data is lost.
+
+    A salvage that fails, for example for lack of space, may never finish.
+    """
+    return storage.corrupt_partitions() is None and not storage.stats().background_error
+
+
+class Witness(msgspec.Struct, frozen=True):
+    """The responder for the stale-disk checks of other nodes."""
+
+    ring: ActiveRing
+    replica: Replica
+    outbox: Outbox
+
+    def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
+        return {WitnessQuery: self.on_query}
+
+    def on_query(self, sender: str, message: WitnessQuery, now: Instant) -> None:
+        """Report which records on the sender's stale disk have been reaped or pruned here."""
+        ring, storage, authority = self.ring, self.replica.storage, self.replica.authority
+        marks, current = self.replica.marks.read(), authority.current_partitions()
+        # Before release 0.7.0 there were no consent marks, so intact disks would seem out of date.
+        has_consent_mark = marks.reap_consent_ms >= marks.reap_watermark_ms
+        complete = authority.complete if has_consent_mark else current
+        is_witness = all(ring.map.partition_of(key) in complete for key, _ in message.records)
+        try:
+            obsolete = [
+                self._is_obsolete(key, decode_context(context), message, marks)
+                for key, context in (message.records if is_witness else ())
+            ]
+        except CorruptRecordError:
+            return  # The sender repeats its query.
+        holes = storage.corrupt_partitions()  # The verdicts may have revealed new ones.
+        response = WitnessReply(
+            message.id,
+            authority.refusal is None and current.issuperset(ring.map.partitions_of(ring.name)),
+            marks.reap_watermark_ms,
+            tuple(obsolete),
+            marks.pruned_through_ms,
+            marks.untrusted_through_ms,
+            tuple(sorted(complete)),
+            () if holes is None else tuple(sorted(current - holes)),
+            ring.map.epoch,
+        )
+        self.outbox.send(sender, response)
+
+    def _is_obsolete(
+        self, key: bytes, stale: CausalContext, query: WitnessQuery, marks: GcMarks
+    ) -> bool:
+        """Return whether the record is obsolete. Raise `CorruptRecordError` during a salvage."""
+        replica, partition = self.replica, self.ring.map.partition_of(key)
+        if key in replica.authority.unverified_keys:
+            return False
+        try:
+            record = replica.storage.get(partition, key)
+        except CorruptRecordError:
+            if is_salvaging(replica.storage):
+                raise
+            return False
+        evidence = Evidence(
+            stale=stale,
+            disk=DiskAge(query.reap_consent_ms, query.prune_consent_ms, query.predates_clock_gc),
+            held=None if record is None else decode_object(record.content),
+            marks=marks,
+            clock_entries=replica.limits.clock_entries,
+        )
+        return is_obsolete(evidence)
