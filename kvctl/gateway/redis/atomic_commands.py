@@ -166,18 +166,22 @@ def _setrange(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> 
 
 
 def _incrbyfloat(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    """Handle INCRBYFLOAT. As in Redis, the result has at most 17 decimals and no exponent."""
-    amount = _parse_float(arguments[2])
+    _parse_float(arguments[2])  # Reject an invalid amount without a request.
 
     def modify(old: Entry) -> tuple[Entry | None, Value]:
-        total = _FLOAT_CONTEXT.add(_parse_float(b"0" if old.value is None else old.value), amount)
-        if not total.is_finite() or total.copy_abs() > _FLOAT_MAX:
-            raise InvalidRequestError("increment would produce NaN or Infinity")
-        text = f"{_FLOAT_CONTEXT.quantize(total, _FLOAT_STEP):zf}"
-        value = text.rstrip("0").removesuffix(".").encode()
+        value = add_floats(b"0" if old.value is None else old.value, arguments[2])
         return Entry(value, old.expires_ms), value
 
     update_atomically(gateway, reply, arguments, modify)
+
+
+def add_floats(first: bytes, second: bytes) -> bytes:
+    """Return a sum as Redis formats it, with at most 17 decimals. Raises `InvalidRequestError`."""
+    total = _FLOAT_CONTEXT.add(_parse_float(first), _parse_float(second))
+    if not total.is_finite() or total.copy_abs() > _FLOAT_MAX:
+        raise InvalidRequestError("increment would produce NaN or Infinity")
+    text = f"{_FLOAT_CONTEXT.quantize(total, _FLOAT_STEP):zf}"
+    return text.rstrip("0").removesuffix(".").encode()
 
 
 def _parse_float(text: bytes) -> Decimal:

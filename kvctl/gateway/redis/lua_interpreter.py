@@ -13,17 +13,25 @@ from collections.abc import Callable
 from decimal import Context, Decimal
 from hashlib import sha1
 from importlib import import_module, resources
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from kvctl.gateway.redis.block import BlockAbortedError
-from kvctl.gateway.redis.resp_encoder import NULL
 
-MEMORY_BYTES_MAX: Final = 64 * 1024 * 1024
-INSTRUCTIONS_MAX: Final = 10_000_000
-CALLS_MAX: Final = 5000
-_OUT_OF_MEMORY: Final = f"it exceeded the memory limit of {MEMORY_BYTES_MAX >> 20} MiB"
 _DOUBLE_DIGITS: Final = Context(prec=17)
 _RANDOM_STATE_BITS: Final = 48
+
+
+class ScriptLimits(NamedTuple):
+    """What one script may use."""
+
+    instructions: int = 10_000_000
+    calls: int = 5000
+    memory_bytes: int = 64 << 20
+    is_local: bool = False
+    """Whether only a test runs scripts. They may then use globals that evade the other limits."""
+
+
+GATEWAY_LIMITS: Final = ScriptLimits()
 
 
 def digest_of(source: bytes) -> bytes:
@@ -44,10 +52,11 @@ def _format_number(number: float) -> bytes:
 class LuaInterpreter:
     """A Lua state that runs one script at a time. It requires the lupa package."""
 
-    def __init__(self, seed: int | None = None) -> None:
+    def __init__(self, seed: int | None = None, limits: ScriptLimits = GATEWAY_LIMITS) -> None:
         """`seed` determines the results of `math.random`."""
         self._lupa = import_module("lupa.lua51")
-        self._rng = random.Random(seed)
+        self._rng, self._limits = random.Random(seed), limits
+        self._out_of_memory = f"it exceeded the memory limit of {limits.memory_bytes >> 20} MiB"
         self._reset()
 
     def compile(self, source: bytes) -> bytes:
@@ -60,29 +69,29 @@ class LuaInterpreter:
         keys: list[bytes],
         argv: list[bytes],
         protocol: int,
-        call: Callable[[list[bytes]], bytes],
+        call: Callable[[list[bytes], int], bytes],
     ) -> bytes:
         """Run a script and return its encoded reply. Raises `BlockAbortedError`.
 
-        `call` executes a command and returns its reply in RESP2. If it raises an exception, the
-        script ends even inside `pcall`, and the exception propagates.
+        `call` executes a command and returns its reply in the given protocol. If it raises an
+        exception, the script ends even inside `pcall`, and the exception propagates.
         """
         raised: list[BaseException] = []
 
-        def execute(*words: bytes) -> bytes | None:
+        def execute(version: int, *words: bytes) -> bytes | None:
             try:
-                return call(list(words))
+                return call(list(words), version)
             except BaseException as error:  # noqa: BLE001 - raised again below
                 raised.append(error)
                 return None
 
         # lupa builds tables outside a protected call, where running out of memory is fatal.
-        if sum(len(word) + 128 for word in (*keys, *argv)) > MEMORY_BYTES_MAX // 2:
-            raise BlockAbortedError(_OUT_OF_MEMORY)
+        if sum(len(word) + 128 for word in (*keys, *argv)) > self._limits.memory_bytes // 2:
+            raise BlockAbortedError(self._out_of_memory)
         tables = self._state.table_from(keys), self._state.table_from(argv)
         seed = self._rng.getrandbits(_RANDOM_STATE_BITS)
         try:
-            return self._invoke(self._run, source, *tables, execute, NULL[protocol], seed)
+            return self._invoke(self._run, source, *tables, execute, protocol, seed)
         except BlockAbortedError:
             if raised:
                 raise raised[0] from raised[0].__cause__
@@ -93,19 +102,23 @@ class LuaInterpreter:
             return function(*arguments)
         except self._lupa.LuaError as error:
             self._reset()
-            reason = _OUT_OF_MEMORY if isinstance(error, MemoryError) else str(error)
+            reason = self._out_of_memory if isinstance(error, MemoryError) else str(error)
             raise BlockAbortedError(reason.partition("\n")[0]) from None
 
     def _reset(self) -> None:
         self._state = self._lupa.LuaRuntime(
-            encoding=None, register_eval=False, register_builtins=False, max_memory=MEMORY_BYTES_MAX
+            encoding=None,
+            register_eval=False,
+            register_builtins=False,
+            max_memory=self._limits.memory_bytes,
         )
         api = resources.files(__package__).joinpath("script_api.lua").read_bytes()
         self._compile, self._run = self._state.execute(
             api,
-            INSTRUCTIONS_MAX,
-            CALLS_MAX,
-            _OUT_OF_MEMORY.encode(),
+            self._limits.instructions,
+            self._limits.calls,
+            self._limits.is_local,
+            self._out_of_memory.encode(),
             digest_of,
             _format_number,
             self._decode_json,

@@ -3,11 +3,12 @@
 --
 -- Source: redis.io, Redis Lua API reference.
 
-local instructions_max, calls_max, out_of_memory, digest_of, format_number, decode_json = ...
+local instructions_max, calls_max, is_local, out_of_memory, digest_of, format_number, decode_json =
+  ...
 local DEPTH_MAX, GARBAGE_KIB_MAX = 1000, 4096
 
 -- The state of the running script.
-local execute, null_reply, calls, random_state, abort_reason
+local execute, client_protocol, script_protocol, calls, random_state, abort_reason
 
 -- Aborts: unlike an ordinary error, an abort cannot be caught by the script.
 
@@ -37,13 +38,19 @@ local function decode(data, offset)
   local kind, text, rest = data:match("^(.)(.-)\r\n()", offset)
   if kind == "+" then return {ok = text}, rest end
   if kind == "-" then return {err = text}, rest end
+  if kind == "_" then return nil, rest end
   local number = tonumber(text)
   if kind == ":" then return number, rest end
+  if kind == "," then return {double = number}, rest end
   if number < 0 then return false, rest end
   if kind == "$" then return data:sub(rest, rest + number - 1), rest + number + 2 end
   local items = {}
-  for index = 1, number do items[index], rest = decode(data, rest) end
-  return items, rest
+  for index = 1, number do
+    local key = index
+    if kind ~= "*" then key, rest = decode(data, rest) end
+    if kind == "~" then items[key] = true else items[key], rest = decode(data, rest) end
+  end
+  return kind == "%" and {map = items} or kind == "~" and {set = items} or items, rest
 end
 
 local function line(kind, text)
@@ -55,18 +62,36 @@ local function string_field(value, name)
 end
 
 local function encode(value, depth)
+  local is_resp3 = client_protocol == 3
   if type(value) == "string" then return "$" .. #value .. "\r\n" .. value .. "\r\n" end
   if type(value) == "number" then return (":%d\r\n"):format(value) end
-  if type(value) ~= "table" then return value == true and ":1\r\n" or null_reply end
+  if type(value) == "boolean" and script_protocol == 3 then
+    return is_resp3 and line("#", value and "t" or "f") or line(":", value and "1" or "0")
+  end
+  if value == true then return ":1\r\n" end
+  if type(value) ~= "table" then return is_resp3 and "_\r\n" or "$-1\r\n" end
   if string_field(value, "err") then return line("-", value.err) end
   if string_field(value, "ok") then return line("+", value.ok) end
   if depth > DEPTH_MAX then abort("its reply is nested too deeply") end
-  for _, kind in ipairs({"double", "map", "set", "big_number", "verbatim_string"}) do
+  if type(rawget(value, "double")) == "number" then
+    local text = call_python(format_number, value.double)
+    return is_resp3 and line(",", text) or encode(text)
+  end
+  for _, kind in ipairs({"big_number", "verbatim_string"}) do
     if rawget(value, kind) then unsupported("the reply type '" .. kind .. "'") end
   end
-  local parts = {}
-  for index, item in ipairs(value) do parts[index] = encode(item, depth + 1) end
-  return "*" .. #parts .. "\r\n" .. table.concat(parts)
+  local kind, parts = "*", {}
+  local function add(item) parts[#parts + 1] = encode(item, depth + 1) end
+  if type(rawget(value, "map")) == "table" then
+    for key, item in pairs(value.map) do add(key) add(item) end
+    if is_resp3 then return "%" .. #parts / 2 .. "\r\n" .. table.concat(parts) end
+  elseif type(rawget(value, "set")) == "table" then
+    for key in pairs(value.set) do add(key) end
+    if is_resp3 then kind = "~" end
+  else
+    for _, item in ipairs(value) do add(item) end
+  end
+  return kind .. #parts .. "\r\n" .. table.concat(parts)
 end
 
 -- The `redis` library.
@@ -106,7 +131,8 @@ function redis.pcall(...)
   end
   calls = calls + 1
   if calls > calls_max then abort("it exceeded the limit of " .. calls_max .. " commands") end
-  return (decode(call_python(execute, unpack(words)) or abort("a command failed"), 1))
+  local reply = call_python(execute, script_protocol, unpack(words))
+  return (decode(reply or abort("a command failed"), 1))
 end
 
 function redis.call(...)
@@ -156,8 +182,8 @@ end
 function redis.setresp(...)
   expect(select("#", ...) == 1, "redis.setresp() requires one argument.")
   local version = to_int(tonumber(...) or 0)
-  if version == 3 then unsupported("RESP3 inside a script") end
-  expect(version == 2, "RESP version must be 2 or 3.")
+  expect(version == 2 or version == 3, "RESP version must be 2 or 3.")
+  script_protocol = version
 end
 
 -- The `cjson` library.
@@ -265,6 +291,18 @@ local UNSUPPORTED_GLOBALS = {
 getmetatable("").__metatable = READ_ONLY
 globals._G = read_only(globals)
 
+if is_local then
+  local function in_sandbox(loader)
+    return function(...)
+      local chunk, problem = loader(...)
+      return chunk and setfenv(chunk, globals._G), problem
+    end
+  end
+  globals.load, globals.loadstring = in_sandbox(load), in_sandbox(loadstring)
+  globals.collectgarbage, globals.gcinfo = collectgarbage, gcinfo
+  globals.coroutine, globals.os = read_only(coroutine), partial_library("os", {clock = os.clock})
+end
+
 function globals.rawset(target, key, value)
   if getmetatable(target) == READ_ONLY then error(READ_ONLY, 2) end
   return rawset(target, key, value)
@@ -325,7 +363,8 @@ end
 local function run(source, keys, argv, ...)
   local script, problem = load_script(source)
   if not script then return problem end
-  globals.KEYS, globals.ARGV, calls, execute, null_reply, random_state = keys, argv, 0, ...
+  globals.KEYS, globals.ARGV, calls, script_protocol = keys, argv, 0, 2
+  execute, client_protocol, random_state = ...
 
   local function describe(cause)
     local text = string_field(cause, "err") or "ERR " .. tostring(cause)

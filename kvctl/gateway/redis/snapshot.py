@@ -90,7 +90,7 @@ class Snapshot(KeyContext):
                 raise BlockAbortedError(f"its reply exceeds {REPLY_BYTES_MAX >> 20} MiB")
         return bytes(reply)
 
-    def _call(self, arguments: list[bytes], protocol: int = 2) -> bytes:
+    def _call(self, arguments: list[bytes], protocol: int) -> bytes:
         """Run one command and return its encoded reply."""
         name = arguments[0].upper()
         if not isinstance(command := BASIC_COMMANDS.get(name), BlockCommand):

@@ -1,69 +1,38 @@
-"""The complete Redis server: fakeredis on simulated time. Only this module imports fakeredis.
+"""The complete Redis server: fakeredis on simulated time, with `fakeredis_commands`.
 
 Commands run in the clock's thread, and take no time. A blocking command is parked, and repeated
-whenever a key changes. This module also corrects fakeredis where a difference from Redis would
-change the result of a search, and reports what it lacks instead of replying with an error.
+whenever a key changes. The server reports what it lacks instead of replying with an error.
 """
 
 from __future__ import annotations
 
-import fnmatch
-import hashlib
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import AbstractContextManager
-from functools import partial
-from typing import Any, NoReturn
+from functools import cached_property, partial
+from typing import Any
 from unittest import mock
 
 from fakeredis import FakeRedis, FakeServer
-from fakeredis._command_args_parsing import Timeout
-from fakeredis._commands import Signature
 from fakeredis._core import Database
-from fakeredis._helpers import NoResponse, SimpleError, SimpleString
-from fakeredis._socket import FakeSocket
+from fakeredis._helpers import NoResponse
 from fakeredis.model import ExpiringMembersSet, is_write_command
 
-from kvctl.gateway.gateway_types import LUPA_HINT
-from kvctl.gateway.redis.resp_encoder import OK, bulk, encode
+from kvctl.gateway.redis.lua_interpreter import LuaInterpreter, ScriptLimits
+from kvctl.gateway.redis.resp_encoder import OK
 from kvctl.gateway.settings import HOST, REDIS_PORT
 from kvctl.sim.explore.clocks import serving_run
 from kvctl.sim.explore.expiries import KeyUse
+from kvctl.sim.explore.fakeredis_commands import CorrectedSocket, encode_reply
 from kvctl.sim.explore.redis_backend import Executed, LackingFeatureError, Listener
 from kvctl.sim.explore.run import Run
 
-LUA_INSTRUCTIONS_MAX = 100_000_000
+SCRIPT_LIMITS = ScriptLimits(instructions=10**8, calls=10**8, memory_bytes=1 << 30, is_local=True)
 _OTHER_WRITES = (b"EVAL", b"EVALSHA", b"FCALL", b"EXEC", b"PUBLISH", b"SPUBLISH")
 _UNCONDITIONAL_WRITES = (b"SET", b"SETEX", b"PSETEX")
 _IGNORED_SETUP = ([b"CLIENT", b"SETINFO"], [b"CLIENT", b"MAINT_NOTIFICATIONS"])
 """redis-py sends these on every connection, and a short test has little else to execute."""
-_INEFFECTIVE = ("client pause", "client kill", "client unblock", "client reply", "config set")
-"""fakeredis accepts these commands, but they would have no effect on a simulated connection."""
-_BLMOVE = Signature("blmove", "blmove", (bytes, bytes, bytes, bytes, Timeout))  # type: ignore[arg-type]
-_CONFIG_GET = Signature("config get", "config_get", (bytes,), (bytes,))
-_SETTINGS = {
-    b"appendonly": b"no", b"bind": HOST.encode(), b"databases": b"16", b"maxclients": b"10000",
-    b"maxmemory": b"0", b"maxmemory-policy": b"noeviction", b"notify-keyspace-events": b"",
-    b"port": b"%d" % REDIS_PORT, b"proto-max-bulk-len": b"536870912", b"save": b"",
-}  # fmt: skip
 _CLIENT_FIELDS = {"laddr": f"{HOST}:{REDIS_PORT}", "name": "", "flags": "N", "ssub": 0, "multi": -1}
-_LUA_SETUP = b"""
-local lacks, sha1hex, seed, instructions = ...
-math.randomseed(seed)
-redis.sha1hex = sha1hex
-redis.replicate_commands = function() return true end
-redis.set_repl = function() end
-for name, flags in pairs({NONE = 0, AOF = 1, REPLICA = 2, SLAVE = 2, ALL = 3}) do
-    redis["REPL_" .. name] = flags
-end
-local libraries = {bit = true, cmsgpack = true, struct = true}
-setmetatable(_G, {__index = function(_, name) return libraries[name] and lacks(name) end})
-setmetatable(redis, {__index = function(_, name) lacks("redis." .. name) end})
-setmetatable(cjson, {__index = function(_, name) lacks("cjson." .. name) end})
-return function()
-    debug.sethook(function() lacks("a script this long") end, "", instructions)
-end
-"""
 
 
 def ordered_sets() -> AbstractContextManager[object]:
@@ -122,7 +91,11 @@ class FakeredisServer:
         self.changed: dict[bytes, _Database] = {}
         self.blocked: list[_Session] = []
         self.may_unblock = False
-        self.reset_lua_limit: Callable[[], None] | None = None
+        self.commands_processed = 0
+
+    @cached_property
+    def lua(self) -> LuaInterpreter:
+        return LuaInterpreter(self.run.schedule.seed, SCRIPT_LIMITS)
 
     def connect(self, listener: Listener) -> _Session:
         with serving_run.holding(self.run):
@@ -145,7 +118,7 @@ class FakeredisServer:
         self.run.scheduler.sleep(self.run.latency_s[1])
 
 
-class _Session(FakeSocket):
+class _Session(CorrectedSocket):
     """A connection's state in fakeredis, without its waits and its decoding of replies."""
 
     def __init__(self, server: FakeredisServer, listener: Listener) -> None:
@@ -155,7 +128,7 @@ class _Session(FakeSocket):
         self._owner, self._listener = server, listener
         self._output: list[bytes] | None = None
         """The replies to the command that is being executed."""
-        self._lacking = ""
+        self.get_lua = lambda: server.lua
         self._words: list[bytes] = []
         self._attempt: Callable[[bool], Any] | None = None
         """The next attempt of the blocked command."""
@@ -170,6 +143,7 @@ class _Session(FakeSocket):
             return Executed(OK)
         server, output = self._owner, list[bytes]()
         server.used, server.changed, self._words, self._output = {}, {}, words, output
+        server.commands_processed += self._attempt is None
         if words[0].endswith(b"SUBSCRIBE") and any(w.startswith(b"__key") for w in words):
             raise LackingFeatureError("the simulated server lacks keyspace notifications")
         for database in server.databases.values():
@@ -180,11 +154,11 @@ class _Session(FakeSocket):
         except _Blocked:
             return Executed(None, KeyUse(tuple(server.used)))
         except Exception as error:
-            raise LackingFeatureError(self._lacking or f"fakeredis raised {error!r}") from error
+            raise LackingFeatureError(self.lacking or f"fakeredis raised {error!r}") from error
         finally:
             self._output = None
-        if self._lacking:  # A script or a transaction can hide the error.
-            raise LackingFeatureError(self._lacking)
+        if self.lacking:
+            raise LackingFeatureError(self.lacking)
         written = {key: database.ttl_s(key) for key, database in server.changed.items()}
         server.may_unblock |= bool(written)
         is_conditional = words[0] not in _UNCONDITIONAL_WRITES or b"NX" in map(bytes.upper, words)
@@ -196,58 +170,39 @@ class _Session(FakeSocket):
         if self in self._server.sockets:
             self._server.sockets.remove(self)
 
-    def _lack(self, feature: str) -> NoReturn:
-        self._lacking = self._lacking or f"the simulated server lacks {feature}"
-        raise SimpleError(f"ERR {self._lacking}")
-
-    def _name_to_func(self, cmd_name: str) -> tuple[Any, Signature]:
-        if cmd_name == "blmove":
-            return self._blmove, _BLMOVE
-        if cmd_name == "config get":
-            return self._config_get, _CONFIG_GET
-        try:
-            function, signature = super()._name_to_func({"touch": "exists"}.get(cmd_name, cmd_name))
-        except SimpleError:
-            function = None
-        if function is None and cmd_name.startswith(("eval", "script")) and not _HAS_LUA:
-            self._lack(f"Lua scripts without the lupa package; {LUPA_HINT}")
-        if function is None or cmd_name in _INEFFECTIVE:
-            self._lack(f"the command {cmd_name.upper()}")
-        return function, signature
-
-    def _run_command(self, func: Any, sig: Signature, args: list[Any], from_script: bool) -> Any:
-        result = super()._run_command(func, sig, args, from_script)
-        # Clients build valid commands, so this is an option that fakeredis does not know.
-        if getattr(result, "value", "") == "ERR syntax error" and sig.name != "set":
-            self._lack(f"an option of this {sig.name.upper()} command")
-        return result
-
-    def _config_get(self, *patterns: bytes) -> dict[bytes, bytes]:
-        names = [name for glob in patterns for name in fnmatch.filter(_SETTINGS, glob.lower())]
-        return {name: _SETTINGS[name] for name in names} or self._lack("this setting")
-
     def info(self, *sections: bytes) -> bytes:
-        """Add the memory section, which health checks read. Simulated data has no size."""
-        has_memory = not sections or {b"memory", b"all"} & set(map(bytes.lower, sections))
-        text: bytes = super().info(*sections)
-        return text + (b"# Memory\r\nused_memory:0\r\n" if has_memory else b"")
+        """Add the sections that health checks read. Simulated data has no size."""
+        names = {section.lower() for section in sections} or {b"all"}
+        has_all = not names.isdisjoint((b"all", b"default", b"everything"))
+        added = [name for name in (b"memory", b"stats") if has_all or name in names]
+        return b"".join([super().info(*sections), *map(self._info_section, added)])
 
     def _info_fields(self, name: bytes) -> dict[str, Any]:
+        server = self._owner
+        if name == b"memory":
+            return {"used_memory": 0}
+        if name == b"stats":
+            return {
+                "total_connections_received": server.fake._next_client_id - 1,
+                "total_commands_processed": server.commands_processed,
+            }
         fields = super()._info_fields(name)
-        self._owner.used.clear()
-        return fields | {"os": "simulated", "process_id": 1} if name == b"server" else fields
+        server.used.clear()
+        if name == b"server":
+            return fields | {"os": "simulated", "process_id": 1, "tcp_port": REDIS_PORT}
+        return fields | {"blocked_clients": len(server.blocked)} if name == b"clients" else fields
 
     # ------------------------------------------------------------ replies
 
     def _decode_result(self, result: Any) -> Any:
         if isinstance(result, NoResponse):
             return result
-        return b"".join(_encode(result, self._client_info.protocol_version))
+        return encode_reply(result, self._client_info.protocol_version)
 
     def put_response(self, msg: Any) -> None:
         if isinstance(msg, list):
             protocol = self._client_info.protocol_version
-            msg = (b">" if protocol == 3 else b"*") + b"".join(_encode(msg, protocol))[1:]
+            msg = (b">" if protocol == 3 else b"*") + encode_reply(msg, protocol)[1:]
         if self._output is None:
             self._listener.on_push(msg)
         else:
@@ -271,18 +226,6 @@ class _Session(FakeSocket):
                 self._owner.submit(self._owner.run.clock.time_s + timeout, partial(self._end, func))
         raise _Blocked
 
-    def _blmove(self, *arguments: Any) -> Any:
-        """Replace fakeredis's BLMOVE, which does not wait for a missing list."""
-        move, signature = self._name_to_func("lmove")
-        *operands, timeout = arguments
-
-        def attempt(is_first: bool) -> Any:
-            if isinstance(moved := self._run_command(move, signature, operands, False), Exception):
-                raise moved
-            return moved
-
-        return self._blocking(timeout, attempt)
-
     def _end(self, attempt: object) -> None:
         if attempt is self._attempt:
             self._has_timed_out = True
@@ -299,42 +242,3 @@ class _Session(FakeSocket):
         if self._attempt:
             self._owner.blocked.remove(self)
         self._attempt, self._has_timed_out = None, False
-
-    # ------------------------------------------------------------ scripts
-
-    def _get_server_runtime(self, server: Any) -> Any:
-        lua, owner = super()._get_server_runtime(server), self._owner
-        if owner.reset_lua_limit is None:
-            owner.reset_lua_limit = lua.execute(
-                _LUA_SETUP,
-                lambda name: server._lua_current_socket[0]._lack(f"{name.decode()} in Lua"),
-                lambda text: hashlib.sha1(text).hexdigest().encode(),
-                owner.run.schedule.seed % 2**31,
-                LUA_INSTRUCTIONS_MAX,
-            )
-        owner.reset_lua_limit()
-        return lua
-
-
-_HAS_LUA = hasattr(FakeSocket, "evalsha")
-
-
-def _encode(value: Any, protocol: int) -> Iterator[bytes]:
-    if isinstance(value, SimpleString):
-        yield b"+%b\r\n" % value.value
-    elif isinstance(value, SimpleError):
-        yield f"-{' '.join(value.value.splitlines())}\r\n".encode()
-    elif isinstance(value, float):
-        text = repr(value).removesuffix(".0").encode()
-        yield b",%b\r\n" % text if protocol == 3 else bulk(text)
-    elif isinstance(value, dict):
-        yield b"%%%d\r\n" % len(value) if protocol == 3 else b"*%d\r\n" % (2 * len(value))
-        for pair in value.items():
-            for item in pair:
-                yield from _encode(item, protocol)
-    elif isinstance(value, list | tuple):
-        yield b"*%d\r\n" % len(value)
-        for item in value:
-            yield from _encode(item, protocol)
-    else:
-        yield encode(value, protocol)

@@ -14,6 +14,7 @@ import pytest
 import redis
 
 import kvctl
+from kvctl.gateway.redis.lua_interpreter import ScriptLimits
 from tests.support.redis_programs import PORT, async_store, store
 from tests.support.simulated import simulate
 
@@ -96,6 +97,16 @@ def test_commands_of_the_gateway_that_fakeredis_lacks_work():
     assert values(use) == [outcome.value for outcome in simulate(use, redis="gateway")]
 
 
+def test_a_script_can_use_more_than_on_the_gateway():
+    scripts = {
+        "for _ = 1, 6000 do redis.call('incr', 'n') end return redis.call('get', 'n')": b"6000",
+        """return loadstring("return redis.call('hset', 'h', 'a', 1)")()""": 1,
+        "redis.setresp(3) return redis.call('hgetall', 'h').map.a": b"1",
+        "return coroutine.wrap(function() coroutine.yield(7) end)()": 7,
+    }
+    assert values(lambda: {source: store.eval(source, 0) for source in scripts})[0] == scripts
+
+
 def test_watch_notices_an_expiry():
     def watch():
         store.set("lease", 1, ex=1)
@@ -139,7 +150,7 @@ def test_replies_are_the_same_on_replay_and_in_another_process(request):
         (lambda: store.pipeline().execute_command("DEBUG", "x").execute(), "DEBUG"),
         (lambda: store.eval("redis.pcall('debug')", 0), "DEBUG"),
         (lambda: store.eval("pcall(function() return cmsgpack.pack(1) end)", 0), "cmsgpack"),
-        (lambda: store.eval("while true do end", 0), "a script this long"),
+        (lambda: store.eval("while true do end", 0), "1000 Lua instructions"),
         (lambda: store.pubsub().psubscribe("__keyevent@0__:*"), "keyspace notifications"),
     ],
 )
@@ -148,7 +159,8 @@ def test_what_the_server_lacks_fails_the_test_even_if_swallowed(use, reason, mon
         with suppress(Exception):
             use()
 
-    monkeypatch.setattr("kvctl.sim.explore.fakeredis_server.LUA_INSTRUCTIONS_MAX", 1000)
+    limits = ScriptLimits(instructions=1000)
+    monkeypatch.setattr("kvctl.sim.explore.fakeredis_server.SCRIPT_LIMITS", limits)
     with pytest.raises(kvctl.SimulationError, match=f"unsupported use of Redis: .*{reason}"):
         values(swallow)
 

@@ -1,0 +1,239 @@
+"""The commands of the complete Redis server, where fakeredis's own differ from those of Redis.
+
+fakeredis rounds some TTLs down to whole seconds, adds floats in double precision, and has only an
+approximation of the Lua API. Commands on strings therefore run in the gateway's handlers, and
+scripts in its interpreter, so the two simulated servers give the same replies.
+"""
+
+from __future__ import annotations
+
+import fnmatch
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import Any, NoReturn
+
+from fakeredis._command_args_parsing import Timeout
+from fakeredis._commands import Signature
+from fakeredis._core import CommandItem
+from fakeredis._helpers import SimpleError, SimpleString
+from fakeredis._socket import FakeSocket
+from fakeredis._socket._resp import extract_command
+
+from kvctl.gateway.gateway_types import LUPA_HINT
+from kvctl.gateway.redis.atomic_commands import ATOMIC_COMMANDS, add_floats
+from kvctl.gateway.redis.bit_commands import BIT_COMMANDS
+from kvctl.gateway.redis.block import Block, BlockAbortedError
+from kvctl.gateway.redis.expiry_commands import EXPIRY_COMMANDS
+from kvctl.gateway.redis.lua_interpreter import LuaInterpreter, digest_of
+from kvctl.gateway.redis.read_modify_write import ABSENT, Entry
+from kvctl.gateway.redis.resp_encoder import OK, bulk, encode, error
+from kvctl.gateway.redis.snapshot import Snapshot
+from kvctl.gateway.settings import HOST, REDIS_PORT
+from kvctl_node.errors import InvalidRequestError
+
+_VALUE_BYTES_MAX = 512 << 20
+_STRING_COMMANDS = {
+    name.decode().lower()
+    for table in (ATOMIC_COMMANDS, BIT_COMMANDS, EXPIRY_COMMANDS)
+    for name in table
+} | {"set", "getrange", "substr", "incr", "incrby", "decr", "decrby"}
+_INEFFECTIVE = ("client pause", "client kill", "client unblock", "client reply", "config set")
+"""fakeredis accepts these commands, but they would have no effect on a simulated connection."""
+_HAS_LUA = hasattr(FakeSocket, "evalsha")
+_BLMOVE = Signature("blmove", "blmove", (bytes, bytes, bytes, bytes, Timeout))  # type: ignore[arg-type]
+_CONFIG_GET = Signature("config get", "config_get", (bytes,), (bytes,))
+_COMMAND_LIST = Signature("command list", "command_list", ())  # type: ignore[arg-type]
+_SETTINGS = {
+    b"appendonly": b"no", b"bind": HOST.encode(), b"databases": b"16", b"maxclients": b"10000",
+    b"maxmemory": b"0", b"maxmemory-policy": b"noeviction", b"notify-keyspace-events": b"",
+    b"port": b"%d" % REDIS_PORT, b"proto-max-bulk-len": b"%d" % _VALUE_BYTES_MAX, b"save": b"",
+}  # fmt: skip
+
+
+class _Encoded(SimpleString):
+    """A reply that is already encoded, in a type that fakeredis passes through."""
+
+
+class CorrectedSocket(FakeSocket):
+    """A connection that replies as Redis does, or notes what it lacks to do so."""
+
+    lacking = ""
+    """Why a command could not be executed. A script or a transaction can hide its error."""
+    get_lua: Callable[[], LuaInterpreter]
+
+    def _lack(self, feature: str) -> NoReturn:
+        self._give_up(f"the simulated server lacks {feature}")
+
+    def _give_up(self, reason: str) -> NoReturn:
+        self.lacking = self.lacking or reason
+        raise SimpleError(f"ERR {self.lacking}")
+
+    def _name_to_func(self, cmd_name: str) -> tuple[Any, Signature]:
+        if cmd_name == "blmove":
+            return self._blmove, _BLMOVE
+        if cmd_name == "config get":
+            return self._config_get, _CONFIG_GET
+        if cmd_name == "command list":
+            return self._command_list, _COMMAND_LIST
+        try:
+            function, signature = super()._name_to_func({"touch": "exists"}.get(cmd_name, cmd_name))
+        except SimpleError:
+            function = None
+        if cmd_name.startswith(("eval", "script")) and not _HAS_LUA:
+            self._lack(f"Lua scripts without the lupa package; {LUPA_HINT}")
+        if function is None or cmd_name in _INEFFECTIVE:
+            self._lack(f"the command {cmd_name.upper()}")
+        return function, signature
+
+    def _run_command(self, func: Any, sig: Signature, args: list[Any], from_script: bool) -> Any:
+        if sig.name in _STRING_COMMANDS and not self._pubsub:
+            with suppress(BlockAbortedError):
+                return self._run_on_strings([sig.name.encode(), *args])
+        result = super()._run_command(func, sig, args, from_script)
+        # Clients build valid commands, so this is an option that fakeredis does not know.
+        if getattr(result, "value", "") == "ERR syntax error" and sig.name not in ("set", "scan"):
+            self._lack(f"an option of this {sig.name.upper()} command")
+        return result
+
+    def _run_on_strings(self, words: list[bytes]) -> _Encoded:
+        """Run the gateway's handler. Raise `BlockAbortedError`, with no effect, if it cannot."""
+
+        def load(key: bytes) -> Entry:
+            if (item := self._db.get(key)) is None:
+                return ABSENT
+            if not isinstance(item.value, bytes):
+                raise BlockAbortedError
+            return Entry(item.value, item.expireat and round(item.expireat * 1000))
+
+        snapshot = Snapshot(load, int(self._db.time * 1e6), _VALUE_BYTES_MAX)
+        reply = snapshot.run(Block([words], self._resp_version), None)
+        for key, (value, expires_ms) in snapshot.written.items():
+            item = CommandItem(key, self._db, self._db.get(key))
+            item.value, item.expireat = value, expires_ms and expires_ms / 1000
+            item.writeback()
+        return _Encoded(reply)
+
+    # ------------------------------------------------------------ other data types
+
+    def sadd(self, key: CommandItem, *members: bytes) -> int:
+        """Leave a set unmodified, and so unnoticed by WATCH, if it has all the members."""
+        return 0 if all(m in key.value for m in members) else super().sadd(key, *members)
+
+    def sintercard(self, count: int, *words: bytes) -> int:
+        """Treat a missing key as an empty set, and not as one of the wrong type."""
+        is_empty = 0 < count <= len(words) and any(key not in self._db for key in words[:count])
+        return 0 if is_empty else super().sintercard(count, *words)
+
+    def hincrbyfloat(self, key: CommandItem, field: bytes, amount: bytes) -> bytes:
+        try:
+            total = add_floats(key.value.get(field, b"0"), amount)
+        except InvalidRequestError as cause:
+            raise SimpleError(f"ERR {cause.message}") from None
+        key.value.update({field: total}, clear_expiration=False)
+        key.updated()
+        return total
+
+    def xdel(self, key: CommandItem, *ids: bytes) -> int:
+        """Let WATCH notice the deletion."""
+        count: int = super().xdel(key, *ids)
+        if count:
+            self._db.notify_watch(key.key)
+        return count
+
+    def xreadgroup(self, keyword: bytes, group: bytes, consumer: bytes, *options: bytes) -> Any:
+        """Reply with NOGROUP for a missing stream, on which consumers create their group."""
+        names = [word.upper() for word in options]
+        operands = options[names.index(b"STREAMS") + 1 :] if b"STREAMS" in names else ()
+        for key in operands[: len(operands) // 2]:
+            if key not in self._db:
+                text = b"NOGROUP No such key '%b' or consumer group '%b'" % (key, group)
+                raise SimpleError(
+                    f"{text.decode(errors='replace')} in XREADGROUP with GROUP option"
+                )
+        return super().xreadgroup(keyword, group, consumer, *options)
+
+    def _blmove(self, *arguments: Any) -> Any:
+        """Replace fakeredis's BLMOVE, which does not wait for a missing list."""
+        move, signature = self._name_to_func("lmove")
+        *operands, timeout = arguments
+
+        def attempt(is_first: bool) -> Any:
+            if isinstance(moved := self._run_command(move, signature, operands, False), Exception):
+                raise moved
+            return moved
+
+        return self._blocking(timeout, attempt)
+
+    # ------------------------------------------------------------ server
+
+    def _config_get(self, *patterns: bytes) -> dict[bytes, bytes]:
+        names = [name for glob in patterns for name in fnmatch.filter(_SETTINGS, glob.lower())]
+        return {name: _SETTINGS[name] for name in names} or self._lack("this setting")
+
+    def _command_list(self) -> list[bytes]:
+        return [entry[0] for entry in self.command_()]
+
+    # ------------------------------------------------------------ scripts
+
+    def script_load(self, source: bytes, *extra: bytes) -> Any:
+        try:
+            outcome = self.get_lua().compile(source)
+        except BlockAbortedError as reason:
+            self._give_up(f"the script was not loaded because {reason}")
+        return super().script_load(source, *extra) if outcome == OK else _Encoded(outcome)
+
+    def evalsha(self, digest: bytes, count: int, *words: bytes) -> Any:
+        return super().evalsha(digest.lower(), count, *words)
+
+    def eval(self, source: bytes, count: int, *words: bytes) -> Any:
+        if not 0 <= count <= len(words):
+            return super().eval(source, count, *words)  # This replies with the error.
+        is_new = digest_of(source) not in self._server.script_cache
+        if is_new and isinstance(problem := self.script_load(source), _Encoded):
+            return problem
+        keys, argv, protocol = list(words[:count]), list(words[count:]), self._resp_version
+        try:
+            return _Encoded(self.get_lua().run(source, keys, argv, protocol, self._call))
+        except BlockAbortedError as reason:
+            self._give_up(f"the script was aborted because {reason}")
+        finally:
+            self._script_resp = None
+
+    def _call(self, words: list[bytes], protocol: int) -> bytes:
+        """Execute a command of a script."""
+        name, arguments = extract_command(words)
+        function, signature = self._name_to_func(name)
+        try:
+            signature.check_arity(arguments, self.version)
+        except SimpleError:
+            return error("Wrong number of args calling Redis command from script")
+        self._script_resp = protocol
+        return encode_reply(self._run_command(function, signature, arguments, True), protocol)
+
+
+def encode_reply(value: Any, protocol: int) -> bytes:
+    """Encode the result of a command."""
+    return b"".join(_encode(value, protocol))
+
+
+def _encode(value: Any, protocol: int) -> Iterator[bytes]:
+    if isinstance(value, _Encoded):
+        yield value.value
+    elif isinstance(value, SimpleString):
+        yield b"+%b\r\n" % value.value
+    elif isinstance(value, SimpleError):
+        yield f"-{' '.join(value.value.splitlines())}\r\n".encode()
+    elif isinstance(value, float):
+        text = repr(value).removesuffix(".0").encode()
+        yield b",%b\r\n" % text if protocol == 3 else bulk(text)
+    elif isinstance(value, dict):
+        yield b"%%%d\r\n" % len(value) if protocol == 3 else b"*%d\r\n" % (2 * len(value))
+        for pair in value.items():
+            for item in pair:
+                yield from _encode(item, protocol)
+    elif isinstance(value, list | tuple):
+        yield b"*%d\r\n" % len(value)
+        for item in value:
+            yield from _encode(item, protocol)
+    else:
+        yield encode(value, protocol)
