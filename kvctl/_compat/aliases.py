@@ -986,7 +986,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.dashboard.widgets.terminal_compat": {
         "InAscii": "AsciiFilter",
-        "OnBlack": "BlackBackgroundFilter",
+        "OnBlack": "BackgroundFilter",
     },
     "kvctl.dashboard.widgets.wrapped_text": {"steady_text": "escape_line"},
     "kvctl.demos.assertions": {"judge": "evaluate_check"},

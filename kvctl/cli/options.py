@@ -78,6 +78,9 @@ Level = Literal["local", "quorum", "each"]
 """The consistency level, which determines the data centers that need a quorum."""
 NODE_COUNT = Between(1, NODES_MAX)
 
+Theme = Annotated[
+    Literal["dark", "light"] | None, "Color theme (default: $KVCTL_THEME, or else dark)."
+]
 Key = Annotated[bytes, "KEY", "Key (UTF-8 text, up to 1 KiB)."]
 Prefix = Annotated[bytes, "PREFIX", "Key prefix to match (default: all keys)."]
 Limit = Annotated[int | None, "Maximum number of keys to list.", Between(1)]

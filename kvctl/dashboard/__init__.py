@@ -13,6 +13,7 @@ Suggested reading order:
   view, `painter` draws the view, and `status_messages` shows messages.
 * `stall_watchdog`: marks the screen as out of date when drawing stops. `termination` turns SIGTERM
   and SIGHUP into a normal quit. `terminal_encoding` handles terminals that do not use UTF-8.
+* `themes`: the dark and light themes, and their variants for 16 colors.
 * `platform`: detects the browser, which lacks threads and signals.
 * `navigator`: page switching and filters. `menus` opens the context menu and the help.
 * `actions`: changes to the cluster. `actions.controller` runs them on the engine and undoes them.

@@ -50,6 +50,13 @@ from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, is_typi
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.terminal_encoding import UTF8, limited_encoding, use_terminal_encoding
 from kvctl.dashboard.termination import quit_on_termination
+from kvctl.dashboard.themes import (
+    css_variables,
+    has_16_colors,
+    install_themes,
+    select_theme,
+    theme_filters,
+)
 from kvctl.dashboard.traffic.control import TrafficControl
 from kvctl.dashboard.web.launch import exit_with_server
 from kvctl.dashboard.widgets.glyphs import DIM
@@ -57,7 +64,7 @@ from kvctl.dashboard.widgets.narration_pane import Narration, NarrationPane
 from kvctl.dashboard.widgets.prompt import PromptLine
 from kvctl.dashboard.widgets.replay_control import ReplayBar
 from kvctl.dashboard.widgets.status_bar import StatusBar
-from kvctl.dashboard.widgets.terminal_compat import AsciiFilter, BlackBackgroundFilter
+from kvctl.dashboard.widgets.terminal_compat import AsciiFilter
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 from kvctl.engine.capabilities import Capability
 
@@ -88,9 +95,9 @@ class KvctlApp(App[None]):
     #bottom { dock: bottom; height: auto; }
     #keys { background: $panel; text-wrap: nowrap; }
     #bottom.-asking #keys { display: none; }
-    .panel { border-top: solid $surface-lighten-2; border-title-color: $text-muted; }
+    .panel { border-top: solid $rule; border-title-color: $text-muted; }
     .panel:focus { border-top: solid $primary; border-title-color: $text; }
-    .-wide .panel, .-vast .panel { border: round $surface-lighten-2; }
+    .-wide .panel, .-vast .panel { border: round $rule; }
     .-wide .panel:focus, .-vast .panel:focus { border: round $primary; }
     .-low .panel, .-narrow RingPane { border: none !important; }
     .-ascii SearchIcon { display: none; }
@@ -177,11 +184,7 @@ class KvctlApp(App[None]):
     def _adapt_to_terminal(self, *, ascii: bool) -> None:
         encoding = limited_encoding() or UTF8
         self._terminal_filters: list[LineFilter] = [AsciiFilter(encoding)] if ascii else []
-        if self.console.color_system == "standard":
-            # None of the 16 colors is close to the default theme's backgrounds, so use a theme
-            # without backgrounds.
-            self.theme = "ansi-dark"
-            self._terminal_filters.append(BlackBackgroundFilter())
+        install_themes(self)
         self.set_class(ascii, "-ascii")
 
     @property
@@ -232,8 +235,13 @@ class KvctlApp(App[None]):
         super().panic(*renderables)
 
     def get_line_filters(self) -> Sequence[LineFilter]:
-        """Add the filters for limited terminals, which Textual applies to all output."""
-        return [*super().get_line_filters(), *self._terminal_filters]
+        """Add the filters for the theme and the terminal, which Textual applies to all output."""
+        colors = theme_filters(is_dark=self.current_theme.dark, has_16_colors=has_16_colors(self))
+        return [*colors, *super().get_line_filters(), *self._terminal_filters]
+
+    def get_theme_variable_defaults(self) -> dict[str, str]:
+        """Define the CSS variables that Textual's own themes lack."""
+        return css_variables(self.current_theme)
 
     def get_default_screen(self) -> MainScreen:
         """Return the main screen, with its size classes already set."""
@@ -431,6 +439,9 @@ class KvctlApp(App[None]):
 
     def action_help(self) -> None:
         self.menus.open_help(self.painter.render_context)
+
+    def action_toggle_theme(self) -> None:
+        select_theme(self, is_dark=not self.current_theme.dark)
 
     def action_export_screen(self) -> None:
         save_screenshot(self, self.page.NAME, self.status)

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 from msgspec import Struct
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import Keyspace, check_mutually_exclusive
+from kvctl.cli.options import Keyspace, Theme, check_mutually_exclusive
 from kvctl.cli.parameters import Between
 from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.asciicast import write_cast
@@ -33,7 +33,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import open_engine
 from kvctl.errors import ExitCode
 from kvctl.paths import home_directory
-from kvctl.terminal.tty import check_terminal
+from kvctl.terminal.tty import check_terminal, request_theme, requested_theme
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 
@@ -57,6 +57,7 @@ class DashboardOptions(Struct, frozen=True):
         Path | None, "OUT", "Output file for an asciinema export of the --replay recording."
     ] = None
     ascii: Annotated[bool, "Use only ASCII characters."] = False
+    theme: Theme = None
     web: Annotated[
         bool, "Serve a read-only dashboard on localhost (requires the textual-serve package)."
     ] = False
@@ -90,6 +91,8 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
         raise InvalidRequestError("--port and --writable require --web")
     if run.options.no_color:
         os.environ["NO_COLOR"] = "1"  # Textual has no other way to disable color.
+    request_theme(look.theme)
+    requested_theme()  # Fail here, not in each browser tab.
     if look.cast is None and not look.web:
         check_terminal()
         return _run_in_terminal(run, look)

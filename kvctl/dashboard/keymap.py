@@ -25,6 +25,7 @@ GLOBAL_KEYS = (
     Key("space", "freeze", "freeze", about="Freeze or unfreeze the display."),
     Key("o", "sort", about="Sort the table by the next column."),
     Key("s", "screenshot", "export_screen", about="Save the screen as an SVG file."),
+    Key("i", "theme", "toggle_theme", about="Switch between the dark and the light theme."),
     cluster_key("K", "kill", "to_node('kill')", "Crash the selected node with SIGKILL."),
     cluster_key(
         "R",

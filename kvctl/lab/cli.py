@@ -15,7 +15,7 @@ from typing import Annotated, Literal
 from msgspec.structs import replace
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import NODE_COUNT, complete_settings
+from kvctl.cli.options import NODE_COUNT, Theme, complete_settings
 from kvctl.cli.parameters import Between, Names
 from kvctl.engine.config_diff import CHANGEABLE
 from kvctl.errors import ExitCode
@@ -39,7 +39,7 @@ from kvctl.schemas.lab import LabPuzzle, LabPuzzles, LabStep, LabWay
 from kvctl.terminal.output import Columns, Output, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import has_stdin
-from kvctl.terminal.tty import check_terminal
+from kvctl.terminal.tty import check_terminal, request_theme
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
@@ -83,6 +83,7 @@ def open_lab(
     script: Annotated[
         str, "FILE", "Lab script to run non-interactively, or - for standard input."
     ] = "",
+    theme: Theme = None,
 ) -> ExitCode:
     """Step through a simulated cluster one message at a time.
 
@@ -105,6 +106,7 @@ def open_lab(
     if script or run.options.output or not (is_interactive and run.out.is_terminal):
         _run_script(run.out, steps)
         return ExitCode.DONE
+    request_theme(theme)
     check_terminal()
     from kvctl.lab.tui import narrated_app, puzzle_app  # noqa: PLC0415 - slow to import
 
@@ -217,6 +219,7 @@ def puzzles_command(
     *,
     hint: Annotated[bool, "Show the next hint."] = False,
     solution: Annotated[bool, "Show a solution and explain each step."] = False,
+    theme: Theme = None,
 ) -> ExitCode:
     """Solve puzzles by reproducing the anomalies of a replicated store.
 
@@ -253,6 +256,7 @@ def puzzles_command(
     elif not sys.stdin.isatty():
         return _check_solution(run.out, puzzle, solved, _read_solution(puzzle))
     else:
+        request_theme(theme)
         check_terminal()
         from kvctl.lab.tui.puzzle_app import play_puzzles  # noqa: PLC0415 - slow to import
 

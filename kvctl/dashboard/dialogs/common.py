@@ -10,7 +10,7 @@ from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Horizontal, Vertical, VerticalScroll
 from textual.events import Key
-from textual.widgets import Button, Input, OptionList, Static
+from textual.widgets import Button, Input, OptionList
 
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem
 from kvctl.dashboard.screens import Dialog
@@ -139,7 +139,7 @@ class HelpDialog(Dialog[str]):
 
     def compose(self) -> ComposeResult:
         with VerticalScroll():
-            yield Static(self._text, markup=False, id="help")
+            yield WrappedText(*self._text.split(allow_blank=True), id="help")
 
 
 CHOICE_COMMAND_WIDTH = 34
@@ -163,6 +163,7 @@ class MenuDialog(Dialog[MenuItem | None]):
     MenuDialog #whole { height: auto; max-height: 50vh; }
     MenuDialog.-reading #whole { max-height: 80vh; }
     MenuDialog Choices { height: auto; max-height: 60vh; background: $surface; }
+    MenuDialog Choices:focus { background-tint: transparent; }
     MenuDialog Choices > .option-list--option-highlighted {
         color: $text; background: $surface; text-style: reverse;
     }

@@ -85,7 +85,7 @@ class OverviewPage(Page):
     .-told OverviewPage #operations, .-told OverviewPage #summaries { display: none; }
     OverviewPage .-collapsed { overflow: hidden hidden; }
     OverviewPage .-title-only {
-        border-top: solid $surface-lighten-2;
+        border-top: solid $rule;
         border-title-color: $text-muted; border-title-align: right;
     }
     """

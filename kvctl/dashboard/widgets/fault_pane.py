@@ -127,7 +127,7 @@ class FaultPane(TextPane):
 
     SCOPED_CSS = False
     DEFAULT_CSS = """
-    FaultPane { display: none; height: auto; background: $error 15%; }
+    FaultPane { display: none; height: auto; background: $fault-background; }
     .-wide FaultPane, .-vast FaultPane { margin: 0 1; }
     .-tall FaultPane.panel { margin: 0; }
     FaultPane.panel { background: $background; }

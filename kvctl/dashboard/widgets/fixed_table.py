@@ -24,14 +24,15 @@ from textual.message import Message
 from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
+from kvctl.dashboard.widgets.glyphs import BLURRED_CURSOR, CURSOR
 from kvctl.text.width import MARKS_MAX, fit_to_width, stabilize_width
 
 SCROLLBAR_WIDTH = 2
 """The width of the scroll bar, in cells."""
 _HEADER_STYLE = Style(bold=True)
 _CURSOR = {
-    (True, True): Style(bgcolor="#2c4f7c", bold=True),
-    (True, False): Style(bgcolor="#1d2733"),
+    (True, True): Style(bgcolor=CURSOR, bold=True),
+    (True, False): Style(bgcolor=BLURRED_CURSOR),
     (False, True): Style(reverse=True),
     (False, False): Style(underline=True),
 }

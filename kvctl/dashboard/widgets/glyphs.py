@@ -2,6 +2,9 @@
 
 No information depends on color alone. Each state has its own glyph, and each node has a
 symbol that the ring uses when colors are unavailable.
+
+The colors are the dark theme's, which `kvctl.dashboard.themes` translates for the others. They are
+adapted from Okabe and Ito's palette, so that protanopes and deuteranopes can tell them apart.
 """
 
 from __future__ import annotations
@@ -12,47 +15,40 @@ from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.text.width import cell_width, stabilize_width
 
 NODE_COLORS = (
-    "#4e9bff",
-    "#b388ff",
-    "#00c2d1",
-    "#ff8ac4",
-    "#d2a679",
-    "#c65cff",
-    "#7fe0d0",
-    "#ab639f",
-    "#b5b08a",
-    "#12a189",
-    "#ffb07c",
-    "#ffc7ff",
-    "#b97646",
-    "#c9a0dc",
-    "#e3ccb5",
-    "#a158d5",
-    "#4f8f9a",
-    "#ce7e9f",
-    "#d5f0f5",
-    "#d94f9b",
+    *("#56b4e9", "#e0a060", "#cc79a7", "#8a85ff", "#ffe0c2", "#dccfff", "#0df280", "#09aa8f"),
+    *("#b6fbf0", "#f27f0d", "#09aa59", "#f655a6", "#b88f7a", "#0df2f2", "#7ab8ad", "#55f6a6"),
+    *("#f4bed0", "#e08152", "#93ecbf", "#d4ebf7"),
 )
 """Node colors by configuration index, repeating after the last.
 
-Green, amber, red and gray are excluded because they indicate state. The most distinct colors come
-first. Only the first is blue, because the last node's arc always touches the first node's.
+The most distinct colors come first. Each differs clearly from the one before it and from the first,
+because the last node's arc always touches the first node's.
 """
 NODE_SYMBOLS = "123456789abcdefghijklmnopqrstuvwxyz"
 
-OK, WARN, BAD, DIM, PLAIN = "#2ecc71", "#f1c40f", "#ff6b6b", "#8a8f98", ""
-MARK = "#ffffff"
-PARTITIONED = "#e05dd0"
-SIDE_COLORS = (PARTITIONED, "#3fd8f0", "#ff9d45", "#a9a1ff")
+OK, WARN, BAD, DIM, PLAIN = "#2fe0c8", "#f0e442", "#ff7043", "#94979c", ""
+INFO, PARTITIONED = "#6ea8ff", "#e58ae0"
+MARK = "#fefefe"
+"""The color that stands out most. It is not pure white, which Textual uses in every theme."""
+INK = "#010101"
+"""The color of text on a node's or a side's color."""
+FAINT = "#666c76"
+"""The color of lines that only give structure."""
+SIDE_COLORS = ("#56a8ff", "#ffb0b4", "#d9902f", "#f5f0a8")
 """The colors of sides A, B and so on in a network partition, repeating after the last."""
+SIDE_SHADES = ("#2f8ce6", "#e09498", "#ba7614", "#d8d48d")
+"""A second shade of each side's color, which tells its adjacent arcs apart."""
 OFFLINE = "#3b3f46"
 """The color of a node's arc while the node is not responding."""
+CURSOR, BLURRED_CURSOR = "#22406a", "#1d2733"
+"""The background of the selected row, with and without the focus."""
+RIM_OK, RIM_DEGRADED, RIM_NO_QUORUM = "#2c3a49", "#f5dc3e", "#f0492e"
 
 _CONDITION_STYLES = {
     Condition.UP: ("●", OK),
     Condition.SUSPECT: ("◐", WARN),
     Condition.DOWN: ("○", BAD),
-    Condition.PAUSED: ("‖", "#4e9bff"),
+    Condition.PAUSED: ("‖", INFO),
     Condition.CUT: ("╳", PARTITIONED),
     Condition.UNKNOWN: ("·", DIM),
 }
@@ -97,9 +93,10 @@ def node_color(index: int) -> str:
     return NODE_COLORS[index % len(NODE_COLORS)]
 
 
-def side_color(side: str) -> str:
+def side_color(side: str, *, shaded: bool = False) -> str:
     """Return the color of the side of a network partition that has the name `side`."""
-    return SIDE_COLORS[(ord(side[-1]) - ord("A")) % len(SIDE_COLORS)]
+    colors = SIDE_SHADES if shaded else SIDE_COLORS
+    return colors[(ord(side[-1]) - ord("A")) % len(colors)]
 
 
 def column_headings(names: Sequence[str], width: int) -> list[str]:

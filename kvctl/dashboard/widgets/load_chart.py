@@ -12,11 +12,11 @@ from kvctl.dashboard.charts.line_chart import axis_top, line_chart
 from kvctl.dashboard.charts.sparkline import sparkline
 from kvctl.dashboard.model.throughput_history import BUCKET_MS, LoadBucket, bucket_load
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.glyphs import DIM, LINE, OK, SEPARATOR, THICK_LINE, WARN
+from kvctl.dashboard.widgets.glyphs import DIM, INFO, LINE, OK, SEPARATOR, THICK_LINE, WARN
 from kvctl.dashboard.widgets.node_rows import format_latency
 
 SCALE_WIDTH = 9
-LATENCY_COLOR = "#4e9bff"
+LATENCY_COLOR = INFO
 BUCKETS_MIN = 30
 """The shortest time span of a chart, in buckets. The span grows with the history."""
 TREND_HEADROOM = 1.4

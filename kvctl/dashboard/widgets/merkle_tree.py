@@ -24,9 +24,12 @@ from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, Pair, SubtreeDiff, Tr
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
+    BLURRED_CURSOR,
     BREADCRUMB_SEPARATOR,
     DIM,
     ELLIPSIS,
+    FAINT,
+    MARK,
     OK,
     THICK_LINE,
     WARN,
@@ -40,7 +43,6 @@ _CANVAS_WIDTH = 64
 _NOTE_WIDTH = 36
 _PITCH_MAX = 4
 _DIGITS_SHOWN = 8
-_BRANCH, _PATH = "#565c66", "#dfe7f1"
 _JUNCTIONS = {
     "lr": "─",
     "ud": "│",
@@ -143,8 +145,8 @@ def _branches(parent_x: int, children_x: Sequence[int], chosen_x: int) -> Text:
             "l" * (x > left) + "r" * (x < right) + "u" * (x == parent_x) + "d" * (x in columns)
         )
         line.append(_JUNCTIONS[directions])
-    line.stylize(_BRANCH)
-    line.stylize(_PATH, min(parent_x, chosen_x), max(parent_x, chosen_x) + 1)
+    line.stylize(FAINT)
+    line.stylize(MARK, min(parent_x, chosen_x), max(parent_x, chosen_x) + 1)
     return line
 
 
@@ -155,7 +157,7 @@ def _marks_row(
     for x, child in placed.items():
         symbol, style = (ELLIPSIS, DIM) if child is None else _mark(child)
         if child is chosen and child is not None:
-            style += " reverse" if is_selected else " underline on #343a44"
+            style += " reverse" if is_selected else f" underline on {BLURRED_CURSOR}"
         row.pad_right(x - len(row))
         row.append(symbol, style)
     return row

@@ -8,7 +8,18 @@ from itertools import pairwise
 
 from rich.text import Text
 
-from kvctl.dashboard.widgets.glyphs import DIM, FULL, OFFLINE, node_color, node_symbol, side_color
+from kvctl.dashboard.widgets.glyphs import (
+    DIM,
+    FULL,
+    MARK,
+    OFFLINE,
+    RIM_DEGRADED,
+    RIM_NO_QUORUM,
+    RIM_OK,
+    node_color,
+    node_symbol,
+    side_color,
+)
 from kvctl.text.width import cell_width, stabilize_width
 
 RIM_BLOCK = "▂"
@@ -21,10 +32,10 @@ _TITLE_WIDTH = 6
 class Rim(Enum):
     """The state that the rim shows next to a range, from most to least urgent."""
 
-    NO_QUORUM = ("no quorum", "#ff5449", "!")
-    DEGRADED = ("degraded", "#f5b82e", "~")
-    MOVING = ("moving", "#dfe7f1", ">")
-    OK = ("ok", "#2c3a49", " ")
+    NO_QUORUM = ("no quorum", RIM_NO_QUORUM, "!")
+    DEGRADED = ("degraded", RIM_DEGRADED, "~")
+    MOVING = ("moving", MARK, ">")
+    OK = ("ok", RIM_OK, " ")
 
     def __init__(self, label: str, color: str, symbol: str) -> None:
         self.label, self.color, self.symbol = label, color, symbol

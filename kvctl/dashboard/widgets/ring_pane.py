@@ -19,7 +19,6 @@ from typing import NamedTuple
 from rich.segment import Segment
 from rich.style import Style
 from rich.text import Text
-from textual.color import Color
 from textual.geometry import Size
 from textual.reactive import reactive
 from textual.strip import Strip
@@ -37,9 +36,9 @@ from kvctl.dashboard.charts.ring_raster import (
     ring_strip,
 )
 from kvctl.dashboard.widgets.glyphs import (
-    BAD,
     DIM,
     FULL,
+    INK,
     MARK,
     OFFLINE,
     node_color,
@@ -59,7 +58,6 @@ from kvctl.text.width import cell_width, stabilize_width, truncate, truncate_mid
 
 STRIP_HEIGHT_MAX = 3
 """The height below which the ring is drawn as a horizontal strip."""
-_INK = "#000000"
 MARK_HALF_WIDTH = 0.006
 """How far the highlight extends to each side of its range, as a fraction of the ring."""
 
@@ -247,7 +245,7 @@ class RingPane(Widget):
                 continue
             occupied.update(range(first, first + length))
             style = Style(
-                color=BAD if self._is_offline(position) else _INK,
+                color=MARK if self._is_offline(position) else INK,
                 bgcolor=self._owner_color(position),
                 bold=True,
                 underline=any(state is not Rim.OK for state in states[first : first + length]),
@@ -285,7 +283,7 @@ class RingPane(Widget):
             self._frame_picture.sides.get(self._owner(position)),
             self._owner_index(position),
         )
-        return _side_shade(side, is_dark=index % 2 == 1) if side else node_color(index)
+        return side_color(side, shaded=index % 2 == 1) if side else node_color(index)
 
     def _arc_color(self, position: float) -> str:
         return MARK if self._is_marked(position) else self._owner_color(position)
@@ -304,12 +302,6 @@ class RingPane(Widget):
         # A circumference has about pi pixels per column, so each of these is drawn at least once.
         pixels = width if height < STRIP_HEIGHT_MAX else 2 * min(width, 2 * height)
         return scale_rim(states, max(1, pixels))
-
-
-@lru_cache(maxsize=64)
-def _side_shade(side: str, *, is_dark: bool) -> str:
-    """Return one of two shades of a side's color, which tell adjacent arcs apart."""
-    return Color.parse(side_color(side)).darken(0.1).hex if is_dark else side_color(side)
 
 
 @lru_cache(maxsize=512)

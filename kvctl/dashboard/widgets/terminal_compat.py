@@ -2,7 +2,7 @@
 
 A 16-color terminal may have a dark or a light background, and the dashboard cannot detect which.
 Yellow is unreadable on white, and so is blue on black. Everything is therefore drawn on an explicit
-black background, and dark blue is replaced by bright blue.
+background.
 """
 
 from __future__ import annotations
@@ -16,8 +16,6 @@ from rich.style import Style
 from textual.color import Color
 from textual.filter import LineFilter
 
-_BLACK, _WHITE = TerminalColor.parse("black"), TerminalColor.parse("white")
-_BLUE, _BRIGHT_BLUE = 4, TerminalColor.parse("bright_blue")
 _ASCII = str.maketrans(
     {
         **dict(zip("●◐○‖╳·→›✓✗…│─━█░◆◇╌┼▲▼≠", "*~o=x.>>+x~|-=#.@o-+^v#", strict=True)),
@@ -33,12 +31,19 @@ _ASCII = str.maketrans(
 """ASCII look-alikes for the characters that the dashboard and Textual draw."""
 
 
-class BlackBackgroundFilter(LineFilter):
-    """A filter that replaces the terminal's default colors with white on black."""
+class BackgroundFilter(LineFilter):
+    """A filter that replaces the terminal's default colors with the given ones."""
+
+    def __init__(self, foreground: str = "white", background: str = "black") -> None:
+        super().__init__()
+        self._colors = TerminalColor.parse(foreground), TerminalColor.parse(background)
 
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:
-        """Return the segments with readable colors."""
-        return [Segment(text, _on_black(style or Style.null())) for text, style, _ in segments]
+        """Return the segments with explicit colors."""
+        return [
+            Segment(text, _with_colors(style or Style.null(), *self._colors))
+            for text, style, _ in segments
+        ]
 
 
 class AsciiFilter(LineFilter):
@@ -65,12 +70,8 @@ class AsciiFilter(LineFilter):
 
 
 @lru_cache(maxsize=4096)
-def _on_black(style: Style) -> Style:
-    color, background = style.color, style.bgcolor
-    if color is None or color.is_default:
-        color = _WHITE
-    elif color.number == _BLUE:
-        color = _BRIGHT_BLUE
-    if background is None or background.is_default:
-        background = _BLACK
-    return style + Style(color=color, bgcolor=background)
+def _with_colors(style: Style, color: TerminalColor, background: TerminalColor) -> Style:
+    return style + Style(
+        color=color if style.color is None or style.color.is_default else None,
+        bgcolor=background if style.bgcolor is None or style.bgcolor.is_default else None,
+    )

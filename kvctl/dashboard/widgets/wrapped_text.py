@@ -7,6 +7,7 @@ characters as escape codes, using `escape_line`.
 
 from __future__ import annotations
 
+from rich.style import Style
 from rich.text import Span, Text
 from textual.geometry import Size
 from textual.widget import Widget
@@ -52,6 +53,11 @@ class WrappedText(Static):
         if text != self._displayed:
             self._displayed = text
             self.update(text, layout=layout)
+
+    @property
+    def link_style(self) -> Style:
+        """No style, so that clickable text keeps its colors."""
+        return Style.null()
 
     @property
     def plain(self) -> str:

@@ -40,7 +40,7 @@ class ButtonRow(Horizontal):
     DEFAULT_CSS = """
     ButtonRow { height: 1; }
     ButtonRow Button { min-width: 0; margin-right: 1; }
-    ButtonRow Button.-style-default { background: $panel-lighten-2; }
+    ButtonRow Button.-style-default { background: $button-background; }
     """
 
     def __init__(self, choices: Sequence[Choice]) -> None:
