@@ -859,7 +859,6 @@ NAMES: dict[str, dict[str, str]] = {
         "Answer": "Response",
         "LOOK_INTERVAL_S": "CONFIG_POLL_INTERVAL_S",
         "ProcessSeen": "ProcessInfo",
-        "new_events": "read_new_events",
     },
     "kvctl.dashboard.feeds.polling_rate": {
         "Pace": "PollSchedule",

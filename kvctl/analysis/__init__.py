@@ -7,6 +7,7 @@
   writes one of them had seen.
 * `typed_values`: how the parts of a counter or a set combine.
 * `merkle_diff`: where the Merkle trees of two nodes differ. `merkle_lookup` fetches the levels.
+* `divergence`: the ranges in which replicas differ, apart from writes in flight.
 * `happened_before`: the causal order of events.
 * `event_format`: groups of related events, and sentences that describe them.
 * `diagrams`: space-time and sequence diagrams.

@@ -195,13 +195,14 @@ def compare_children(responses: Sequence[HashesAnswer]) -> tuple[SubtreeDiff, ..
     Nodes that temporarily have different rings may list different children. Only the children that
     both nodes list are compared.
     """
-    first, second = (_split_hashes(response) for response in responses)
+    first, second = (split_hashes(response) for response in responses)
     return tuple(
         SubtreeDiff(number, (first[number], second[number])) for number in first if number in second
     )
 
 
-def _split_hashes(response: HashesAnswer) -> dict[int, str]:
+def split_hashes(response: HashesAnswer) -> dict[int, str]:
+    """Return the hash of each child, in hexadecimal."""
     digits = response.hashes
     return {
         child: digits[offset : offset + HASH_DIGITS]

@@ -49,7 +49,11 @@ class AdminQueries(Protocol):
     """The part of the admin client (`kvctl.cluster.monitoring.admin_client`) used here."""
 
     def query(
-        self, arguments: Mapping[str, Arguments], command: AdminCommand[Arguments, Response]
+        self,
+        arguments: Mapping[str, Arguments],
+        command: AdminCommand[Arguments, Response],
+        *,
+        may_refuse: bool = False,
     ) -> dict[str, Response]:
         """Send `command` to each node with that node's arguments, and return the responses."""
         ...
@@ -153,7 +157,7 @@ def fetch_level(nodes: AdminQueries, position: TreePosition) -> LevelDiff:
     if position.level is not TreeLevel.KEYS:
         return _fetch_children(nodes, position, (position.parent,))
     listings = [
-        _fetch_keys(nodes, name, peer, position.parent)
+        fetch_keys(nodes, name, peer, position.parent)
         for name, peer in (position.pair, position.pair[::-1])
     ]
     first, second = (
@@ -180,7 +184,8 @@ def _fetch_children(
     return LevelDiff(position, compare_children([responses[first], responses[second]]))
 
 
-def _fetch_keys(nodes: AdminQueries, name: str, peer: str, leaf: int) -> list[KeyRow]:
+def fetch_keys(nodes: AdminQueries, name: str, peer: str, leaf: int) -> list[KeyRow]:
+    """Fetch the keys that node `name` has in a leaf that it shares with `peer`."""
     keys: list[KeyRow] = []
     start: bytes | None = b""
     while start is not None:

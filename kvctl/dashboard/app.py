@@ -150,7 +150,7 @@ class KvctlApp(App[None]):
             repaint=self.paint,
             page_class=partial(page_class, engine=self._engine),
         )
-        self.monitor.on_cluster_recreated(self.navigator.reset_lookups)
+        self.monitor.on_cluster_erased(self.navigator.reset_lookups)
         self.lookups = self.create_lookup_runner(open_lookups)
         self.actions = self.create_action_runner(read_only, usage_marker)
         self.shortcuts = Shortcuts(self, self.monitor, self.navigator, self.status, self.actions)

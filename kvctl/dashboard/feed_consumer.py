@@ -46,6 +46,7 @@ class FeedMonitor:
         self._status = status
         self._recorder = recorder
         self._recreation_callbacks: list[Callable[[], None]] = []
+        self._reset_callbacks: list[Callable[[], None]] = []
         self._reported_skew: set[str] = set()
         """The nodes that have already been reported as running a different version."""
 
@@ -62,6 +63,11 @@ class FeedMonitor:
     def on_cluster_recreated(self, callback: Callable[[], None]) -> None:
         """Call `callback` whenever the cluster is purged and recreated with the same name."""
         self._recreation_callbacks.append(callback)
+
+    def on_cluster_erased(self, callback: Callable[[], None]) -> None:
+        """Call `callback` whenever the cluster is recreated, or erased by `kvctl reset --purge`."""
+        self._recreation_callbacks.append(callback)
+        self._reset_callbacks.append(callback)
 
     def warn_if_truncated(self) -> None:
         """Show a warning if the feed replays a truncated recording."""
@@ -83,8 +89,8 @@ class FeedMonitor:
     def observe(self, observation: Observation) -> None:
         """Apply an observation from the feed."""
         before, self.view = self.view, reduce(self.view, observation)
-        if before.cluster_id != self.view.cluster_id and before.cluster_id:
-            self._report_recreation()
+        if before.incarnation != self.view.incarnation and before.cluster_id:
+            self._report_erasure(is_reset=before.cluster_id == self.view.cluster_id)
         self.problem = ""
         if self.frozen is not None:
             self.observed_while_frozen += 1
@@ -107,11 +113,11 @@ class FeedMonitor:
             self._reported_skew = set()
             self._status.show(f"all running nodes are on version {VERSION}", OK)
 
-    def _report_recreation(self) -> None:
-        for callback in self._recreation_callbacks:
+    def _report_erasure(self, *, is_reset: bool) -> None:
+        for callback in self._reset_callbacks if is_reset else self._recreation_callbacks:
             callback()
-        name = self.view.cluster
-        self._status.show(f"cluster {name!r} was recreated; cleared the dashboard's history")
+        name, verb = self.view.cluster, "reset" if is_reset else "recreated"
+        self._status.show(f"cluster {name!r} was {verb}; cleared the dashboard's history")
 
     def replace(self, view: ClusterView) -> None:
         """Replace the view after a replay seeks to another position."""

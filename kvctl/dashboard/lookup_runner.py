@@ -43,14 +43,14 @@ class ThreadedLookupRunner:
         self._monitor = monitor
         self._open_lookups = open_lookups
         self._lookups: Lookups | None = None
-        monitor.on_cluster_recreated(self._reset)
+        monitor.on_cluster_erased(self._reset)
 
     def _reset(self) -> None:
         self._lookups = None
 
     async def look_up(self, page: Page) -> None:
         """Run the page's lookup in a thread."""
-        cluster_id, open_lookups = self._monitor.view.cluster_id, self._open_lookups
+        incarnation, open_lookups = self._monitor.view.incarnation, self._open_lookups
         if open_lookups is None or self._monitor.frozen or not page.is_attached:
             return
         lookup = page.lookup(self._monitor.view)
@@ -63,7 +63,7 @@ class ThreadedLookupRunner:
         except StoreError as error:
             page.on_lookup_failed(error)
             return
-        if cluster_id == self._monitor.view.cluster_id:
+        if incarnation == self._monitor.view.incarnation:
             if isinstance(result, Observation):
                 self._monitor.observe(result)
             page.receive_lookup(result)

@@ -82,11 +82,13 @@ class Lookups:
             found = list(client.scan("", conflicts_only=True, limit=CONFLICTS_MAX + 1, gaps=gaps))
         listed = [result for result in found[:CONFLICTS_MAX] if len(result.siblings) > 1]
         keys = self._with_clocks(listed)
+        expiries = (version.expires_ms for result in listed for version in result.siblings)
         return ConflictScan(
             time.time_ns() // 1_000_000,
             tuple(sorted(keys, key=lambda item: item.key)),
             len(found) > CONFLICTS_MAX,
             str(gaps) if gaps else "",
+            min(filter(None, expiries), default=None),
         )
 
     def _with_clocks(self, results: Sequence[GetResult]) -> list[KeyConflict]:

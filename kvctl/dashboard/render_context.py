@@ -11,13 +11,13 @@ from kvctl.analysis.cluster_view.connectivity import (
     Sides,
     broken_links,
     median_phis,
-    network_sides,
     node_conditions,
 )
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.request_model import AVAILABLE, RangeHealth, RequestModel
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
-from kvctl.dashboard.model.fault_summary import link_problems, name_sides
+from kvctl.dashboard.model.convergence import Convergence, convergence
+from kvctl.dashboard.model.fault_summary import lettered_sides, link_problems
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress, estimate_rebalance
 
 
@@ -52,14 +52,23 @@ class RenderContext:
         return median_phis(self.view)
 
     @cached_property
+    def convergence(self) -> Convergence:
+        return convergence(self.view)
+
+    @cached_property
+    def _lettered_sides(self) -> Mapping[str, frozenset[str]]:
+        return lettered_sides(self.view)
+
+    @cached_property
     def sides(self) -> Sides:
-        """The responding nodes, grouped by their side of a network partition, largest first."""
-        return network_sides(self.view)
+        """The responding nodes, grouped by their side of a network partition, starting with A."""
+        return tuple(self._lettered_sides.values())
 
     @cached_property
     def side_names(self) -> Mapping[str, str]:
         """The letter of each responding node's side. Empty unless the network is partitioned."""
-        return name_sides(self.sides)
+        sides = self._lettered_sides.items()
+        return {name: letter for letter, side in sides for name in side if letter}
 
     @cached_property
     def link_problems(self) -> Mapping[str, str]:
@@ -99,7 +108,7 @@ class RenderContext:
         return request_model(self.view)
 
     def side_of(self, node: str) -> frozenset[str]:
-        """Return the nodes on the side of `node`, or on the largest side if `node` is on none."""
+        """Return the nodes on the side of `node`, or on the first side if `node` is on none."""
         sides = [side for side in self.sides if node in side] or self.sides
         return sides[0] if sides else frozenset()
 

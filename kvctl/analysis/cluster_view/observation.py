@@ -63,6 +63,8 @@ class ClusterObservation(msgspec.Struct, frozen=True, tag="cluster"):
     """The ID that distinguishes this cluster from a purged one with the same name."""
     level: str = "quorum"
     replica_timeout_ms: int = TimingConfig().replica_timeout_ms
+    resets: int = 0
+    """How often the feed has seen `kvctl reset --purge` erase the cluster, which keeps its ID."""
 
 
 class NodeResponse(msgspec.Struct, frozen=True, tag="answer"):
@@ -70,8 +72,8 @@ class NodeResponse(msgspec.Struct, frozen=True, tag="answer"):
 
     at_ms: int
     node: str
-    rtt_ms: float
-    """The round-trip time of the poll."""
+    rtt_ms: float | None
+    """The round-trip time of the poll, or None if the observer was too slow to measure it."""
     snapshot: NodeSnapshot
     hints: tuple[HintQueueRow, ...] = ()
     repair: tuple[ComparisonRow, ...] = ()
@@ -88,6 +90,8 @@ class NodeResponse(msgspec.Struct, frozen=True, tag="answer"):
     """The node's progress in the pending topology change, or None if there is no such change."""
     version: str = ""
     """The kvctl version that the node runs, or "" if it matches the observer's."""
+    roots: dict[str, str | None] | None = None
+    """The Merkle root that the node shares with each peer, or None if the feed did not ask."""
 
 
 class NodeSilent(msgspec.Struct, frozen=True, tag="silent"):
@@ -162,6 +166,29 @@ class ConflictScan(msgspec.Struct, frozen=True, tag="conflicts"):
     """Whether the scan stopped at its limit."""
     gaps: str = ""
     """A description of the ranges that had no read quorum, or "" if the scan was complete."""
+    expires_ms: int | None = None
+    """When the first of the siblings expires, or None if none does."""
+
+
+class PairDifference(msgspec.Struct, frozen=True):
+    """The ranges in which two nodes differ, not counting writes in flight."""
+
+    nodes: tuple[str, str]
+    """The two nodes, in configuration order."""
+    partitions: tuple[int, ...]
+    behind: tuple[str, ...] = ()
+    """Those of the nodes that are known to lack a write that the other has."""
+
+
+class DivergenceReport(msgspec.Struct, frozen=True, tag="divergence"):
+    """The result of comparing the range hashes of all replicas (`kvctl.analysis.divergence`)."""
+
+    at_ms: int
+    compared: tuple[str, ...]
+    """The nodes that reported their hashes."""
+    pairs: tuple[PairDifference, ...] = ()
+    unconfirmed: int = 0
+    """The number of further differences, which may be writes in flight."""
 
 
 class AutoscaleReport(msgspec.Struct, frozen=True, tag="autoscale"):
@@ -180,5 +207,6 @@ Observation = (
     | OperationObservation
     | EventsMissed
     | ConflictScan
+    | DivergenceReport
     | AutoscaleReport
 )

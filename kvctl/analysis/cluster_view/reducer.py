@@ -20,6 +20,7 @@ from kvctl.analysis.cluster_view.observation import (
     AutoscaleReport,
     ClusterObservation,
     ConflictScan,
+    DivergenceReport,
     EventsMissed,
     NodeResponse,
     NodeSilent,
@@ -63,8 +64,8 @@ def without_liveness(view: ClusterView) -> ClusterView:
 
 
 def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
-    if view.cluster_id != cluster.cluster_id and view.cluster_id:
-        view = ClusterView()  # a new cluster has reused the name
+    if view.incarnation != (cluster.cluster_id, cluster.resets) and view.cluster_id:
+        view = ClusterView()  # the cluster was reset, or a new one has reused the name
     ring = view.ring
     if ring is None or ring.to_document() != cluster.ring:
         ring = PartitionMap.from_document(cluster.ring)
@@ -80,6 +81,7 @@ def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
         view,
         cluster=cluster.cluster,
         cluster_id=cluster.cluster_id,
+        resets=cluster.resets,
         at_ms=max(view.at_ms, cluster.at_ms),
         ring=ring,
         quorum=with_data_centers(quorum, node_dcs, cluster.level),
@@ -96,8 +98,11 @@ def _on_response(view: ClusterView, response: NodeResponse) -> ClusterView:
     node = view.nodes.get(response.node)
     if node is None or response.at_ms <= node.seen_ms:
         return view
+    has_changed = node.answers and node.answer.roots != response.roots
     updated = replace(
         node,
+        rtt_ms=node.rtt_ms if response.rtt_ms is None else response.rtt_ms,
+        roots_changed_ms=response.at_ms if has_changed else node.roots_changed_ms,
         process=ProcessStatus.RUNNING,
         answers=True,
         version=response.version,
@@ -345,6 +350,10 @@ def _on_conflicts(view: ClusterView, scan: ConflictScan) -> ClusterView:
     return replace(view, siblings=scan)
 
 
+def _on_divergence(view: ClusterView, report: DivergenceReport) -> ClusterView:
+    return replace(view, divergence=report)
+
+
 def _on_autoscale(view: ClusterView, report: AutoscaleReport) -> ClusterView:
     previous = view.autoscale
     if previous is not None and (report.at_ms < previous.at_ms or report.status == previous.status):
@@ -364,5 +373,6 @@ _REDUCERS: dict[type, Callable[[ClusterView, Any], ClusterView]] = {
     OperationObservation: _on_operation,
     EventsMissed: _on_missed,
     ConflictScan: _on_conflicts,
+    DivergenceReport: _on_divergence,
     AutoscaleReport: _on_autoscale,
 }

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import Enum
 from functools import cached_property
+from itertools import combinations
 from typing import NamedTuple
 
 import msgspec
@@ -22,6 +23,7 @@ from kvctl.analysis.cluster_view.observation import (
     AutoscaleReport,
     ConflictScan,
     DeclaredNode,
+    DivergenceReport,
     NodeResponse,
     OperationObservation,
     ProcessStatus,
@@ -105,6 +107,10 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """The time of the last poll result, whether it was a response or a timeout."""
     answer: NodeResponse = NodeResponse(0, "", 0.0, NodeSnapshot())
     """The latest response, or a placeholder with `at_ms` 0 if there has been none."""
+    rtt_ms: float | None = None
+    """The latest round-trip time that could be measured."""
+    roots_changed_ms: int = 0
+    """When the node's Merkle roots last changed between two consecutive polls, or 0."""
     rates: Rates = Rates()
     heartbeat_ages_ms: tuple[int | None, ...] = ()
     """Samples of the lowest heartbeat age that any peer reported for the node, oldest first.
@@ -168,6 +174,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     cluster: str = ""
     cluster_id: str = ""
     """The ID that distinguishes this cluster from a purged one of the same name, or ""."""
+    resets: int = 0
+    """How often the cluster has been erased while it was observed."""
     at_ms: int = 0
     """Time of the latest observation."""
     ring: PartitionMap | None = None
@@ -187,6 +195,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     events_missed: int = 0
     siblings: ConflictScan | None = None
     """The latest scan for keys with siblings, or None before the first scan."""
+    divergence: DivergenceReport | None = None
+    """The latest comparison of range hashes, or None if no roots have differed yet."""
     autoscale: AutoscaleReport | None = None
     """The autoscaler's state, or None if it has not been read."""
     fault_onsets: Mapping[str, Onset] = {}
@@ -199,6 +209,11 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     replica_timeout_ms: int = TimingConfig().replica_timeout_ms
     is_last_write_wins: bool = False
     """Whether the engine orders writes by timestamp instead of by vector clock."""
+
+    @property
+    def incarnation(self) -> tuple[str, int]:
+        """A value that changes when the cluster is purged or reset, and its history ends."""
+        return self.cluster_id, self.resets
 
     @property
     def is_complete(self) -> bool:
@@ -253,22 +268,52 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         reported = {name: node.answer.changes for name, node in self.nodes.items() if node.answers}
         return {name: changes for name, changes in reported.items() if changes is not None}
 
+    @cached_property
+    def silent(self) -> tuple[str, ...]:
+        """The nodes whose hints, siblings and repairs are unknown, because they do not respond."""
+        return tuple(name for name, node in self.nodes.items() if not node.answers)
+
+    @cached_property
+    def unobserved_ranges(self) -> int:
+        """The number of ranges that have no responding replica with all of their data."""
+        serving = {
+            name: frozenset(node.snapshot.unproven)
+            for name, node in self.nodes.items()
+            if node.answers
+        }
+        if self.ring is None or not (self.silent or any(serving.values())):
+            return 0
+        return sum(
+            all(name not in serving or partition in serving[name] for name in replicas)
+            for partition, replicas in enumerate(self.ring.owners)
+        )
+
+    @cached_property
+    def mismatched_roots(self) -> frozenset[tuple[str, str]]:
+        """The pairs of responding nodes whose Merkle roots differ, in configuration order."""
+        roots = {name: node.answer.roots or {} for name, node in self.nodes.items() if node.answers}
+        return frozenset(
+            (first, second)
+            for first, second in combinations(roots, 2)
+            if (root := roots[first].get(second)) and (roots[second].get(first) or root) != root
+        )
+
     @property
     def hints_total(self) -> int:
-        """The number of pending hints across all nodes."""
-        return sum(queue.latest.count for queue in self.hints.values())
+        """The number of pending hints on the responding nodes."""
+        return sum(
+            queue.latest.count for queue in self.hints.values() if self.nodes[queue.holder].answers
+        )
 
     @property
     def conflicts(self) -> int:
-        """The number of keys with siblings.
+        """The number of keys with siblings on the responding nodes.
 
         A key is counted by each of its replicas. To avoid counting it several times, this takes the
         highest count within each replica set and adds those up.
         """
-        snapshots = [node.snapshot for node in self.nodes.values() if node.answers]
-        snapshots = snapshots or [node.snapshot for node in self.nodes.values()]
         highest: dict[str, int] = {}
-        for snapshot in snapshots:
+        for snapshot in (node.snapshot for node in self.nodes.values() if node.answers):
             for replicas, count in snapshot.conflicts_of.items():
                 highest[replicas] = max(count, highest.get(replicas, 0))
         return sum(highest.values())

@@ -132,7 +132,7 @@ def recheck_confirmation(
         {name: view.nodes[name].process for name in action.downed_nodes if name in view.nodes}
         for view in (asked, current)
     )
-    if asked.cluster_id != current.cluster_id or (asked.is_complete and before != now):
+    if asked.incarnation != current.incarnation or (asked.is_complete and before != now):
         return None
     after = predict_quorum_loss(current, action)
     lines = [*action.preview, *([] if after is None else describe_consequences(after))]

@@ -136,7 +136,7 @@ class EngineActionRunner:
         """Number of unfinished actions."""
         self._action_lock = asyncio.Lock()
         # The old cluster's changes do not apply to the new one.
-        monitor.on_cluster_recreated(self._undo_stack.clear)
+        monitor.on_cluster_erased(self._undo_stack.clear)
 
     @property
     def unfinished_tasks(self) -> Sequence[Task]:

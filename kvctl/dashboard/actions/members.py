@@ -62,7 +62,7 @@ def change_members(leaving: str = "", *, dc: str = "") -> Action:
             members.detach(request)
             summary = f"decommissioning {leaving}" if leaving else "adding a node"
             return ActionResult(
-                f"{summary}; streaming data in the background",
+                f"started {summary}",
                 irreversible_reason=alternative,
                 task=None if nodes_report_progress(engine) else _follow(request, begun),
             )

@@ -27,7 +27,7 @@ _GROUP = "repair or comparison"
 def compare(one: str, other: str) -> Action:
     """Build an action that compares two nodes' Merkle trees without repairing them."""
     pair = f"{one} and {other}"
-    started = ActionResult(f"comparing the Merkle trees of {pair}")
+    started = ActionResult(f"started comparing the Merkle trees of {pair}")
 
     def run(engine: Engine, _: OnProgress) -> str:
         row = engine.compare(one, other, None, timeout_s=COMPARISON_TIMEOUT_S)

@@ -7,6 +7,9 @@
 * `base`: the `Feed` and `Sink` protocols.
 * `live`: polls the built-in engine's nodes, at the rate that `polling_rate` chooses.
 * `poll_connection`: keeps the live feed connected to one node.
+* `deadline`: times a poll without counting the dashboard's own lag.
+* `event_reader`: reads the live feed's events, and detects a reset of the cluster.
+* `divergence_checks`: finds the ranges behind the Merkle roots that differ.
 * `survey`: polls any other engine through `Engine.survey`.
 * `recorder` and `replay`: write a feed to a file and play it back.
 * `process_lookup`: queries the operating system for a node's process.

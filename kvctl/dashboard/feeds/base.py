@@ -38,6 +38,9 @@ class FeedKind(Enum):
 class Sink(Protocol):
     """The receiver of a feed's observations."""
 
+    view: ClusterView
+    """The result of the observations so far."""
+
     def observe(self, observation: Observation) -> None:
         """Receive an observation."""
         ...

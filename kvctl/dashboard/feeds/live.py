@@ -5,9 +5,8 @@ a poll share one frame and one deadline. If a node does not respond, a thread lo
 The process of a responsive node is also looked up once per generation, because only its command
 line reveals its version.
 
-Events are read from the nodes' event files, as in `kvctl events`, so the feed starts with recent
-history. A second host does not have those files and subscribes to the nodes instead. An event about
-a node's state triggers an immediate poll of that node. Otherwise, `polling_rate` sets the schedule.
+An event about a node's state triggers an immediate poll of that node. Otherwise, `polling_rate`
+sets the schedule.
 
 The feed never modifies the cluster. All of its sockets are opened and closed inside `run`.
 """
@@ -15,15 +14,12 @@ The feed never modifies the cluster. All of its sockets are opened and closed in
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from heapq import merge
-from operator import attrgetter
+from collections.abc import Callable, Mapping
+from contextlib import closing
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 import msgspec
-import zmq
 import zmq.asyncio
 
 from kvctl.analysis.cluster_view.observation import (
@@ -35,17 +31,19 @@ from kvctl.analysis.cluster_view.observation import (
 )
 from kvctl.client.sockets import NodeSockets, Socket
 from kvctl.dashboard.feeds.base import Clock, FeedError, FeedKind, Sink
+from kvctl.dashboard.feeds.deadline import PollDeadline
+from kvctl.dashboard.feeds.divergence_checks import DivergenceChecks
+from kvctl.dashboard.feeds.event_reader import EventReader, subscribe
 from kvctl.dashboard.feeds.poll_connection import PollConnection
 from kvctl.dashboard.feeds.polling_rate import STATE_EVENTS, PollSchedule
 from kvctl.paths import ClusterDirectory, cluster_directory
-from kvctl.processes.logs import NodeLogTails
 from kvctl_node.config import ClusterConfig, NodeSpec
-from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.errors import ProtocolError, StoreError
 from kvctl_node.protocol.admin_messages import (
     CHANGES,
     FAULTS,
     HINTS,
+    MERKLE_ROOTS,
     OPERATIONS,
     REPAIR_STATUS,
     AdminCommand,
@@ -60,20 +58,16 @@ from kvctl_node.protocol.client_messages import (
     StatusDone,
 )
 from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
-from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
+from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.runtime.fd_limits import client_fd_budget, ensure_fd_limit
 from kvctl_node.topology.initial import initial_topology
 
 CONFIG_POLL_INTERVAL_S = 1.0
-"""Time between checks for new or removed nodes."""
+"""Time between checks for a changed configuration."""
 DEADLINE_S = 0.7
 """How long a node has to respond before it is reported as silent."""
-RESUBSCRIBE_MS = 1000
 FOLLOW_INTERVAL_S = 0.25
-_KEY_EVENT_MARKERS = tuple(f'"kind":"{kind}"'.encode() for kind in KEY_EVENTS)
-PAST_EVENTS_MAX = 200
-"""The maximum backlog of events per node, at startup or after the dashboard was suspended."""
 _TICK_S = 0.001
 """How early a timer may fire."""
 _POLLED_COMMANDS: tuple[AdminCommand[Any, Any], ...] = (
@@ -82,6 +76,7 @@ _POLLED_COMMANDS: tuple[AdminCommand[Any, Any], ...] = (
     FAULTS,
     OPERATIONS,
     CHANGES,
+    MERKLE_ROOTS,
 )
 _IDS_PER_POLL = len(_POLLED_COMMANDS) + 2
 """The number of request IDs reserved per poll, so that late replies can be recognized."""
@@ -120,35 +115,43 @@ class LiveFeed:
         self._wake: dict[str, asyncio.Event] = {}
         self._last_operation: dict[str, int] = {}
         """The sequence number of the last operation that each node reported."""
-        self._cluster_id = ""
-        """The ID of the cluster that those sequence numbers belong to."""
+        self._resets = 0
+        self._ring_epoch = 0
+        """The epoch of the ring in `_cluster`, or 0 if no node has described the ring yet."""
+        self._roots_changed = asyncio.Event()
 
     async def run(self, sink: Sink) -> None:
         """Observe the cluster until canceled. Raise `FeedError` if it does not exist."""
         try:
-            config = self._directory.load()
             while True:
-                self._report_cluster(sink, self._cluster_from_config(config))
-                config = await self._observe(config, sink)
+                with closing(EventReader(self._directory)) as events:
+                    config = first = self._directory.load()
+                    while config.cluster_id == first.cluster_id and not events.was_reset:
+                        self._report_config(sink, config)
+                        await self._observe(config, events, sink)
+                        config = self._directory.load()
+                    self._resets += events.was_reset
         except StoreError as error:
             raise FeedError(error.message, error.hint) from error
 
-    async def _observe(self, config: ClusterConfig, sink: Sink) -> ClusterConfig:
-        """Observe the nodes in `config` until the node list changes, and return the new config."""
+    async def _observe(self, config: ClusterConfig, events: EventReader, sink: Sink) -> None:
+        """Observe the nodes in `config` until they change or the cluster is reset."""
         remote = () if config.made_at else config.nodes  # all nodes, on a second host
-        # Each node needs a connection and an open event file.
-        ensure_fd_limit(client_fd_budget(2 * len(config.nodes) + len(remote)), "the dashboard")
+        # Each node needs two connections and an open event file.
+        ensure_fd_limit(client_fd_budget(3 * len(config.nodes) + len(remote)), "the dashboard")
         sockets = NodeSockets(self._directory.keys, is_exempt=True)
         connections = [PollConnection(sockets, node) for node in config.nodes]
-        subscriptions = [_subscribe(sockets, node) for node in remote]
+        subscriptions = {node.name: subscribe(sockets, node) for node in remote}
+        events.follow(config.names)
         self._schedule = PollSchedule(self._clock(), len(config.nodes))
         self._wake = {spec.name: asyncio.Event() for spec in config.nodes}
-        if config.cluster_id != self._cluster_id:
-            self._cluster_id, self._last_operation = config.cluster_id, {}
-        config_change = asyncio.ensure_future(self._wait_for_config_change(config))
+        self._roots_changed = asyncio.Event()
+        self._roots_changed.set()
+        checks = DivergenceChecks(self._directory, config, self._clock)
         tasks = [
-            config_change,
-            asyncio.ensure_future(self._follow_events(subscriptions, sink)),
+            asyncio.ensure_future(self._follow_config(config, sink)),
+            asyncio.ensure_future(self._follow_events(events, subscriptions, sink)),
+            asyncio.ensure_future(checks.run(sink, self._roots_changed)),
             *(
                 asyncio.ensure_future(self._poll_forever(spec, connection, sink))
                 for spec, connection in zip(config.nodes, connections, strict=True)
@@ -158,22 +161,32 @@ class LiveFeed:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 task.result()
-            return config_change.result()
         finally:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
             sockets.close_all()
 
-    async def _wait_for_config_change(self, config: ClusterConfig) -> ClusterConfig:
-        """Wait until the node list or the cluster ID changes, and return the new config."""
-        latest = config
-        while (latest.nodes, latest.cluster_id) == (config.nodes, config.cluster_id):
+    async def _follow_config(self, config: ClusterConfig, sink: Sink) -> None:
+        """Report changed settings, until the node list or the cluster ID changes."""
+        while True:
             await asyncio.sleep(CONFIG_POLL_INTERVAL_S)
             latest = self._directory.load()
-        return latest
+            if (latest.nodes, latest.cluster_id) != (config.nodes, config.cluster_id):
+                return
+            if latest != config:
+                self._report_config(sink, config := latest)
 
     # ------------------------------------------------------------ cluster description
+
+    def _report_config(self, sink: Sink, config: ClusterConfig) -> None:
+        """Report the configuration. The ring that the nodes have described takes precedence."""
+        cluster, known = self._cluster_from_config(config), self._cluster
+        if known is None or (known.cluster_id, known.resets) != (config.cluster_id, self._resets):
+            self._last_operation, self._ring_epoch = {}, 0
+        elif self._ring_epoch and sink.view.ring and {*sink.view.ring.members} <= {*config.names}:
+            cluster = msgspec.structs.replace(cluster, ring=known.ring)
+        self._report_cluster(sink, cluster)
 
     def _cluster_from_config(self, config: ClusterConfig) -> ClusterObservation:
         """Describe the cluster from its configuration, before any node has responded."""
@@ -199,6 +212,7 @@ class LiveFeed:
             config.cluster_id,
             config.level,
             config.timing.replica_timeout_ms,
+            self._resets,
         )
 
     def _report_cluster(self, sink: Sink, cluster: ClusterObservation) -> None:
@@ -209,8 +223,12 @@ class LiveFeed:
             self._cluster = cluster
             sink.observe(cluster)
 
-    def _on_description(self, sink: Sink, description: Description) -> None:
+    def _on_description(self, sink: Sink, description: Description, epoch: int) -> None:
+        """Report a node's ring, unless the node has missed a topology change."""
         assert self._cluster is not None
+        if epoch < self._ring_epoch:
+            return
+        self._ring_epoch = epoch
         n, r, w, mode = description.quorum
         changed = msgspec.structs.replace(
             self._cluster, at_ms=self._clock(), ring=description.ring, n=n, r=r, w=w, mode=mode
@@ -220,66 +238,58 @@ class LiveFeed:
     # ------------------------------------------------------------ polling
 
     async def _poll_forever(self, spec: NodeSpec, connection: PollConnection, sink: Sink) -> None:
-        loop, wake = asyncio.get_running_loop(), self._wake[spec.name]
+        name, wake = spec.name, self._wake[spec.name]
         described_hash = ""
         first_id = 0
         is_first = True
         nonce = version = ""
         while True:
-            started_s = loop.time()
             first_id += _IDS_PER_POLL
             socket = connection.current_socket()
-            replies = await self._poll(socket, first_id, spec.name, describe=not described_hash)
+            deadline = PollDeadline(DEADLINE_S * self._schedule.slowdown)
+            replies = await self._poll(
+                socket, first_id, name, deadline=deadline, describe=not described_hash
+            )
             status = replies.get(0)
             if not isinstance(status, StatusDone):
-                process = await asyncio.to_thread(self._look_up, spec.name)
+                process = await asyncio.to_thread(self._look_up, name)
                 if is_first and process.state is ProcessStatus.RUNNING:
                     # Retry once, because the first connection is slow on a busy host.
                     is_first = False
                     continue
-                sink.observe(NodeSilent(self._clock(), spec.name, *process))
+                sink.observe(NodeSilent(self._clock(), name, *process))
             else:
-                snapshot = status.snapshot
+                snapshot, now_ms = status.snapshot, self._clock()
                 for reply in replies.values():
                     if isinstance(reply, Description):
-                        self._on_description(sink, reply)
+                        self._on_description(sink, reply, snapshot.ring_epoch)
                         described_hash = snapshot.ring_hash
                 if snapshot.ring_hash != described_hash:
                     described_hash = ""  # the ring changed, so fetch it in the next poll
-                now_ms, rtt_ms = self._clock(), (loop.time() - started_s) * 1000
                 if nonce != snapshot.nonce and not is_first:  # do not delay the first frame
                     nonce = snapshot.nonce
-                    version = (await asyncio.to_thread(self._look_up, spec.name)).version
-                hints, repair = (
-                    _admin_response(replies, HINTS),
-                    _admin_response(replies, REPAIR_STATUS),
-                )
-                faults, changes = (
-                    _admin_response(replies, FAULTS),
-                    _admin_response(replies, CHANGES),
-                )
-                traced = _admin_response(replies, OPERATIONS)
-                response = NodeResponse(
-                    now_ms,
-                    spec.name,
-                    round(rtt_ms, 3),
-                    snapshot,
-                    hints.queues if hints else (),
-                    repair.pairs if repair else (),
-                    faults.faults if faults else (),
-                    traced.operations if traced else (),
-                    traced.answered if traced else 0,
-                    changes if changes and changes.pending else None,
-                    version,
-                )
-                self._schedule.on_response(response, now_ms)
-                sink.observe(response)
+                    version = (await asyncio.to_thread(self._look_up, name)).version
+                response = NodeResponse(now_ms, name, deadline.rtt_ms, snapshot, version=version)
+                self._report_response(sink, _with_admin_results(response, replies))
             is_first = False
             delay_s = self._schedule.next_poll_delay_s(self._clock())
             await _wait_for_next_poll(wake, delay_s, self._schedule.gap_min_s)
 
+    def _report_response(self, sink: Sink, response: NodeResponse) -> None:
+        before = sink.view.nodes[response.node]
+        if not before.answers or before.answer.roots != response.roots:
+            self._roots_changed.set()
+        self._schedule.on_response(response, response.at_ms)
+        sink.observe(response)
+
     async def _poll(
-        self, socket: zmq.asyncio.Socket, first_id: int, node: str, *, describe: bool
+        self,
+        socket: zmq.asyncio.Socket,
+        first_id: int,
+        node: str,
+        *,
+        deadline: PollDeadline,
+        describe: bool,
     ) -> dict[int, ClientReply]:
         """Send one frame of requests, and return the replies keyed by request index.
 
@@ -297,7 +307,7 @@ class LiveFeed:
         ]
         replies: dict[int, ClientReply] = {}
         try:
-            async with asyncio.timeout(DEADLINE_S * self._schedule.slowdown):
+            async with deadline:
                 # The send blocks while there is no connection, so requests do not pile up for a
                 # node that is down.
                 await socket.send(encode_frame(requests))
@@ -307,7 +317,7 @@ class LiveFeed:
                         if first_id <= reply.id < first_id + _IDS_PER_POLL:
                             replies[reply.id - first_id] = reply
         except TimeoutError:
-            pass  # use the replies that arrived in time
+            return {}  # a missing reply would be taken for no hints, or no faults
         traced = _admin_response(replies, OPERATIONS)
         if traced is not None:
             self._last_operation[node] = traced.last
@@ -315,25 +325,29 @@ class LiveFeed:
 
     # ------------------------------------------------------------ events
 
-    async def _follow_events(self, subscriptions: Sequence[Socket], sink: Sink) -> None:
-        """Deliver recent and new events from the event files and the subscriptions.
-
-        An event may be delivered more than once, because the reducer ignores duplicates.
-        """
-        files = NodeLogTails(self._directory, EVENT_FILE)
+    async def _follow_events(
+        self, reader: EventReader, subscriptions: Mapping[str, Socket], sink: Sink
+    ) -> None:
+        """Deliver recent and new events, until they reveal that the cluster was reset."""
         await asyncio.sleep(FOLLOW_INTERVAL_S)
         # The first read uses a thread because the files may be long. Later reads are cheaper than
         # the thread would be.
-        events = await asyncio.to_thread(read_new_events, files)
-        while True:
-            for event in merge(
-                events, *map(_receive_events, subscriptions), key=attrgetter("at_ms")
-            ):
-                self._wake_pollers(event)
-                sink.observe(event)
+        first_read = asyncio.ensure_future(asyncio.to_thread(reader.read, {}))
+        try:
+            await asyncio.shield(first_read)
+        finally:  # The reader outlives this task, and does not return an event twice.
+            self._report_events(sink, reader, await first_read)
+        while not reader.was_reset:
             await asyncio.sleep(FOLLOW_INTERVAL_S)
-            files.refresh_nodes()
-            events = read_new_events(files)
+            self._report_events(sink, reader, reader.read(subscriptions))
+
+    def _report_events(self, sink: Sink, reader: EventReader, events: list[NodeEvent]) -> None:
+        if reader.saw_writes and self._schedule.on_activity(self._clock()):
+            for wake in self._wake.values():
+                wake.set()
+        for event in events:
+            self._wake_pollers(event)
+            sink.observe(event)
 
     def _wake_pollers(self, event: NodeEvent) -> None:
         """Trigger an immediate poll of the nodes that `event` mentions.
@@ -347,35 +361,20 @@ class LiveFeed:
                 wake.set()
 
 
-def read_new_events(files: NodeLogTails) -> list[NodeEvent]:
-    """Return each node's most recent events since the previous call, merged by time."""
-    by_node = (_parse_recent_events(file.new_lines()) for file in files.by_name.values())
-    return list(merge(*by_node, key=attrgetter("at_ms")))
-
-
-def _receive_events(socket: Socket) -> Iterator[NodeEvent]:
-    """Return the most recent events that a node has published since the previous call."""
-    lines = []
-    while socket.poll(0):
-        lines.append(socket.recv_multipart()[-1])
-    return _parse_recent_events(lines)
-
-
-def _parse_recent_events(lines: Iterable[bytes]) -> Iterator[NodeEvent]:
-    """Parse the last `PAST_EVENTS_MAX` events, skipping those about individual writes.
-
-    Per-write events are numerous, and the traced operations already cover them.
-    """
-    others = (line for line in lines if not any(kind in line for kind in _KEY_EVENT_MARKERS))
-    events = map(read_event, deque(others, maxlen=PAST_EVENTS_MAX))
-    return (event for event in events if event is not None)
-
-
-def _subscribe(sockets: NodeSockets, node: NodeSpec) -> Socket:
-    socket = sockets.open(node.name, kind=zmq.SUB, reconnect_ms=RESUBSCRIBE_MS)
-    socket.subscribe(b"")
-    sockets.connect(socket, node.name, node.event_endpoint)
-    return socket
+def _with_admin_results(response: NodeResponse, replies: Mapping[int, ClientReply]) -> NodeResponse:
+    hints, repair = _admin_response(replies, HINTS), _admin_response(replies, REPAIR_STATUS)
+    faults, changes = _admin_response(replies, FAULTS), _admin_response(replies, CHANGES)
+    traced, roots = _admin_response(replies, OPERATIONS), _admin_response(replies, MERKLE_ROOTS)
+    return msgspec.structs.replace(
+        response,
+        hints=hints.queues if hints else (),
+        repair=repair.pairs if repair else (),
+        faults=faults.faults if faults else (),
+        operations=traced.operations if traced else (),
+        answered=traced.answered if traced else 0,
+        changes=changes if changes and changes.pending else None,
+        roots=roots.roots if roots else None,
+    )
 
 
 def _decode_replies(frame: bytes) -> list[ClientReply]:

@@ -72,8 +72,10 @@ class PollSchedule:
         Return True if the event ends an idle period, in which case the caller should poll all
         nodes.
         """
-        if is_routine(event):
-            return False
+        return not is_routine(event) and self.on_activity(now_ms)
+
+    def on_activity(self, now_ms: int) -> bool:
+        """Record activity, and return True if it ends an idle period."""
         was_idle = self.is_idle(now_ms)
         self._last_activity_ms = now_ms
         return was_idle

@@ -1,5 +1,6 @@
 """The dashboard's logic that needs neither a screen nor a clock.
 
+* `convergence`: whether the replicas have the same data now.
 * `explanations`: the sentences in the help that explain the current state.
 * `fault_summary`: the sides of a partition, and the nodes behind faulty links.
 * `hint_queues`: the depth of each hint queue, and why it is or is not draining.
@@ -7,6 +8,7 @@
 * `outages`: how to bring back a node that is down or paused.
 * `overview_layout`: the height of each pane of the overview page.
 * `partition_plan`: a network partition that the user is editing.
+* `quorum_summary`: the quorum sizes at the cluster's consistency level.
 * `rebalance_progress`: how much data remains to be streamed during a topology change.
 * `repairs`: the running and latest rebuilds, joins and repairs.
 * `ring_walk`: the primary replicas and fallback nodes of a key.

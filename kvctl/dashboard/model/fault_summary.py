@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from string import ascii_uppercase
 
-from kvctl.analysis.cluster_view.connectivity import Sides, connected_groups
+from kvctl.analysis.cluster_view.connectivity import (
+    Sides,
+    connected_groups,
+    cut_links,
+    network_sides,
+)
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.text.node_names import natural_order
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
@@ -23,6 +28,39 @@ def name_sides(sides: Sides) -> dict[str, str]:
         for index, side in enumerate(sides)
         for name in side
     }
+
+
+def order_sides(view: ClusterView, groups: Iterable[frozenset[str]]) -> Sides:
+    """Sort groups of nodes as they are lettered: largest first, and then by their first node."""
+    indexes = {name: index for index, name in enumerate(view.nodes)}
+    return tuple(
+        sorted(groups, key=lambda group: (-len(group), min(map(indexes.__getitem__, group))))
+    )
+
+
+def lettered_sides(view: ClusterView) -> dict[str, frozenset[str]]:
+    """Return the responding nodes of each side by letter, or under "" if there is only one side.
+
+    A node that does not respond still counts for its side, so that an outage changes no letter.
+    """
+    sides = network_sides(view)
+    if len(sides) < 2:
+        return {"": sides[0]} if sides else {}
+    cut, groups, detached = cut_links(view), [set(side) for side in sides], []
+    for name in view.silent:
+        linked = [
+            group
+            for side, group in zip(sides, groups, strict=True)
+            if any(cut.isdisjoint(((name, peer), (peer, name))) for peer in side)
+        ]
+        if len(linked) == 1:
+            linked[0].add(name)
+        elif not linked:
+            detached.append(name)
+    ordered = order_sides(view, (*map(frozenset, groups), *connected_groups(detached, cut)))
+    letters = name_sides(ordered)
+    responding = (group.difference(view.silent) for group in ordered)
+    return {letters[min(side)]: side for side in responding if side}
 
 
 def endpoints(fault: LinkFault) -> list[str]:

@@ -27,6 +27,8 @@ SHARED, SEEN, OWN, UNSEEN, OMITTED = "#+@.<"
 """The characters of a clock bar: a write that every sibling had seen, any other write that this one
 had seen, its own write, a write that it had not seen, and the start of a history that is too long.
 """
+PROMPT_RESCAN_KEYS_MAX = 500
+"""With more conflicts than this, a scan is too expensive to repeat after every change."""
 
 
 class ClockEntry(NamedTuple):
@@ -103,7 +105,11 @@ def newest_conflicts(scan: ConflictScan, limit: int) -> list[KeyConflict]:
 
 def scan_fingerprint(view: ClusterView) -> object:
     """Return a value that changes whenever the result of a scan for siblings has likely changed."""
-    return tuple(node.snapshot.conflicts for node in view.nodes.values()), network_sides(view)
+    snapshots = [node.snapshot for node in view.nodes.values() if node.answers]
+    changes = [(item.generation, item.conflicts, item.sibling_changes) for item in snapshots]
+    expires_ms = view.siblings.expires_ms if view.siblings else None
+    has_expired = expires_ms is not None and expires_ms <= view.at_ms
+    return changes, network_sides(view), has_expired and expires_ms
 
 
 class SharedParts(NamedTuple):

@@ -103,6 +103,7 @@ class Page(Container):
         """
         self._last_lookup: tuple[object, int] = (None, 0)
         """The fingerprint and time of the last lookup."""
+        self._hastened: object = None
         self._selected_node = ""
         """The node that the user selected last."""
 
@@ -129,6 +130,12 @@ class Page(Container):
             return False
         self._last_lookup = (fingerprint, at_ms)
         return True
+
+    def hasten_lookup(self, fingerprint: object) -> None:
+        """Look up at once, instead of at the next interval, if `fingerprint` has changed."""
+        if fingerprint != self._hastened:
+            self._hastened = fingerprint
+            self.host.request_lookup()
 
     def invalidate_lookup(self) -> None:
         """Make the next lookup due even if its fingerprint has not changed."""

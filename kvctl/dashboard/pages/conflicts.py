@@ -14,7 +14,11 @@ from kvctl.dashboard.actions.action import Action, abbreviate
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem, key_menu_items
 from kvctl.dashboard.dialogs.edit import EditDialog
 from kvctl.dashboard.model.explanations import Explanation, explain_siblings
-from kvctl.dashboard.model.sibling_clocks import newest_sibling, scan_fingerprint
+from kvctl.dashboard.model.sibling_clocks import (
+    PROMPT_RESCAN_KEYS_MAX,
+    newest_sibling,
+    scan_fingerprint,
+)
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.activity_pane import ActivityPane
@@ -31,7 +35,7 @@ from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 
 RESCAN_INTERVAL_MS = 15_000
-"""The interval between scans while no node reports a change in its conflict count."""
+"""The interval between scans while no node reports a change of siblings."""
 RETRY_AFTER_MS = 2000
 """The interval between scans after a failed or partial scan."""
 EVENTS_HEIGHT = 6
@@ -105,7 +109,7 @@ class ConflictsPage(Page):
     def lookup(self, view: ClusterView) -> Lookup | None:
         """Return a scan for conflicts if one is due.
 
-        A scan is due periodically, and whenever a node's conflict count or reachability changes.
+        A scan is due periodically, and whenever a node's siblings or reachability change.
         """
         interval_ms = RETRY_AFTER_MS if self.awaits_recovery else RESCAN_INTERVAL_MS
         if not self.claim_lookup(scan_fingerprint(view), view.at_ms, interval_ms):
@@ -154,6 +158,8 @@ class ConflictsPage(Page):
         return "" if self.conflict is None else self.conflict.key
 
     def paint(self, context: RenderContext) -> None:
+        if context.view.conflicts <= PROMPT_RESCAN_KEYS_MAX:
+            self.hasten_lookup(scan_fingerprint(context.view))
         scan = context.view.siblings
         self._paint_problem(scan)
         inputs = (scan, context.filter, self._marked, self._failure)

@@ -15,6 +15,7 @@ from kvctl.dashboard.model.hint_queues import QueueStatus, hint_queues
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.activity_pane import ActivityPane
+from kvctl.dashboard.widgets.convergence_text import describe_silence
 from kvctl.dashboard.widgets.fixed_table import Cell, Column, Row, column_widths
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.key_hints import cluster_key
@@ -106,7 +107,7 @@ class HintsPage(Page):
             _row(context, key, queue, trend(counts[key], trend_width, peak))
             for key, queue in self._queues.items()
         ]
-        self.table.show(COLUMNS, rows, context.empty_message("no pending hints"))
+        self.table.show(COLUMNS, rows, context.empty_message(describe_no_hints(context)))
         pane, queue = self.query_one("#hint-queue", TextPane), self.queue
         pane.border_title = "hinted handoff" if queue is None else "selected queue"
         if queue is None:
@@ -142,6 +143,14 @@ class HintsPage(Page):
         if target in context.view.nodes:
             choices += node_menu_items(context, target)
         return Menu(f"hints for {target}", [summary], choices)
+
+
+def describe_no_hints(context: RenderContext) -> str:
+    """Say that there are no hints, as far as the responding nodes can tell."""
+    view, silence = context.view, describe_silence(context)
+    if len(view.silent) == len(view.nodes):
+        return f"unknown: {silence}"
+    return f"no hints on the responding nodes; {silence}" if silence else "no pending hints"
 
 
 def _row(context: RenderContext, key: str, queue: QueueStatus, sparkline: str) -> Row:

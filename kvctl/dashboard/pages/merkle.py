@@ -21,6 +21,7 @@ from kvctl.dashboard.model.repairs import current_repairs
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets import merkle_tree
+from kvctl.dashboard.widgets.convergence_text import convergence_lines
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key
@@ -126,7 +127,7 @@ class MerklePage(Page):
 
     def compose(self) -> ComposeResult:
         yield TextPane(id="repairs")
-        yield panel("anti-entropy by node pair", SortedTable(id="pairs"))
+        yield panel("node pairs", SortedTable(id="pairs"))
         with panel("Merkle tree", Vertical(id="comparison")):
             yield TreePane(id="tree")
             yield FixedTable(id="leaf-keys")
@@ -323,6 +324,8 @@ class MerklePage(Page):
         rows = pair_rows(context, roots_match)
         self.table.show(PAIR_COLUMNS, rows, context.empty_message("no node pairs to compare"))
         self._follow_repair(context.view)
+        state = Text("; ").join(convergence_lines(context, self.cursor_node))
+        self.table.border_title = escape_line(Text.assemble("node pairs: ", state))
 
         target, tree = self.target, self.query_one(TreePane)
         is_offline = target is not None and not context.offline.isdisjoint(target.pair)

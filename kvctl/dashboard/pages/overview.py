@@ -22,7 +22,7 @@ from kvctl.dashboard.model.overview_layout import (
     TableSize,
     share_lines,
 )
-from kvctl.dashboard.model.sibling_clocks import scan_fingerprint
+from kvctl.dashboard.model.sibling_clocks import PROMPT_RESCAN_KEYS_MAX, scan_fingerprint
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.screens import HIGH_HEIGHT, TALL_HEIGHT, VAST_WIDTH, WIDE_WIDTH
@@ -145,7 +145,7 @@ class OverviewPage(Page):
         scan = view.siblings
         if not (view.conflicts or (scan and scan.keys)) or self.host.narration is not None:
             return None
-        # A request can add or replace a sibling without changing the number of conflicts.
+        # Nodes before release 0.9.0 do not report a request that adds or replaces a sibling.
         is_current = (
             scan is not None
             and not (scan.gaps or self.query_one(ConflictSummary).failure)
@@ -156,6 +156,11 @@ class OverviewPage(Page):
         if not self.claim_lookup(scan_fingerprint(view), view.at_ms, interval_ms):
             return None
         return lambda reader: reader.conflicts()
+
+    def reset_lookups(self) -> None:
+        """Discard the failure of the last scan, and make a new one due."""
+        self.invalidate_lookup()
+        self.receive_lookup(None)
 
     def receive_lookup(self, result: object) -> None:
         """Clear the failure of an earlier scan."""
@@ -173,6 +178,8 @@ class OverviewPage(Page):
         self.host.paint()
 
     def paint(self, context: RenderContext) -> None:
+        if context.view.conflicts <= PROMPT_RESCAN_KEYS_MAX:
+            self.hasten_lookup(scan_fingerprint(context.view))
         nodes = self.query_one("#nodes", FixedTable)
         nodes.show(NODE_COLUMNS, node_rows(context), context.empty_message("no nodes yet"))
         gossip = self.query_one("#gossip", FixedTable)
@@ -199,6 +206,7 @@ class OverviewPage(Page):
         panes, width = self.query(SummaryPane), self.app.size.width
         is_boxed = height >= SUMMARY_BOX_MIN
         self.query_one(f"#{SUMMARIES}").set_class(is_boxed, "-boxes")
+        self.query_one(RepairSummary).selected_node = self.selected_node
         for pane in panes:
             if is_boxed:
                 pane.paint(context, width // len(panes) - 2, height - 2)  # inside the border

@@ -19,10 +19,9 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 from textual.app import App
 
-from kvctl.analysis.cluster_view.connectivity import Sides, network_sides
 from kvctl.dashboard.actions.controller import notify_read_only
 from kvctl.dashboard.feed_consumer import FeedMonitor
-from kvctl.dashboard.model.fault_summary import name_sides
+from kvctl.dashboard.model.fault_summary import lettered_sides
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.traffic.generator import RECENT_COUNT, Outcome, Tally, TrafficGenerator
 from kvctl.dashboard.widgets.glyphs import BAD, COUNTED, DIM, OK, UNREACHABLE, WARN, side_color
@@ -85,15 +84,15 @@ class TrafficRun:
         """The results of the clients that are not paused, by side."""
         return {side: client.tally for side, client in self.clients.items() if client.tally}
 
-    def route(self, sides: Sides) -> None:
-        """Run a client for each of several `sides`, or else only the main client.
+    def route(self, sides: Mapping[str, frozenset[str]]) -> None:
+        """Run a client for each of the lettered `sides`, or else only the main client.
 
         A side's counts start over after a heal, or if its letter passes to other nodes.
         """
-        letters = name_sides(sides)
         routes = {
-            letters[min(side)]: tuple(sorted(side, key=natural_order)[:ENTRY_NODES_MAX])
-            for side in sides[: SIDES_MAX if letters else 0]
+            letter: tuple(sorted(side, key=natural_order)[:ENTRY_NODES_MAX])
+            for letter, side in list(sides.items())[:SIDES_MAX]
+            if letter
         } or {"": ()}
         for side in self.clients.keys() - routes.keys():
             self.clients[side].tally = None
@@ -154,7 +153,7 @@ class TrafficControl:
             notify_read_only(self._status, self._monitor)
         elif self._running is None:
             self._running = run = TrafficRun(self._open_engine)
-            run.route(network_sides(self._monitor.view))
+            run.route(lettered_sides(self._monitor.view))
             self._status.show("started background traffic", OK, "press T to stop it")
             self._app.run_worker(self._display(run), name="traffic")
         elif self._running.is_stopping:
@@ -182,7 +181,7 @@ class TrafficControl:
             if any(client.error for client in run.clients.values()):
                 run.stop()
             if not run.is_stopping:
-                run.route(network_sides(self._monitor.view))
+                run.route(lettered_sides(self._monitor.view))
             lines = traffic_lines(run, self._app.size.width)
             pane.styles.height = len(lines)
             pane.show(*lines)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from enum import IntEnum, auto
 
 from rich.text import Text
@@ -12,6 +12,7 @@ from kvctl.analysis.availability import count_range_states, format_share
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.request_model import RangeHealth, RangeState, ReadAvailability
 from kvctl.dashboard.feeds.base import FeedKind, polled_ms
+from kvctl.dashboard.model.quorum_summary import describe_quorum
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import (
@@ -99,9 +100,7 @@ def _header_line(
         *([Text(f"faults {faults}", f"bold {BAD}")] if faults else []),
     ]
     if view.has_totals:
-        totals = {"conflicts" if wide else "confl": view.conflicts, "hints": view.hints_total}
-        has_zeros = brevity < _Brevity.NO_ZERO_TOTALS
-        parts += [_count_text(*total, WARN) for total in totals.items() if total[1] or has_zeros]
+        parts += _total_texts(view, brevity)
     if context.recording:
         parts.append(Text("REC", f"bold {BAD}"))
     if context.filter:
@@ -140,9 +139,8 @@ def _freshness_text(context: RenderContext) -> Text:
 def _settings_texts(view: ClusterView, brevity: _Brevity) -> list[Text]:
     if not (view.nodes or view.has_totals) or brevity >= _Brevity.NO_SETTINGS:
         return []
-    quorum, equals = view.quorum, "=" * (brevity < _Brevity.NO_EQUALS_SIGNS)
-    numbers = f"N{equals}{quorum.n} R{equals}{quorum.r} W{equals}{quorum.w} "
-    return [Text(numbers * (brevity < _Brevity.MODE_ONLY) + quorum.mode)]
+    settings = describe_quorum(view, equals="=" * (brevity < _Brevity.NO_EQUALS_SIGNS))
+    return [Text(settings if brevity < _Brevity.MODE_ONLY else view.quorum.mode)]
 
 
 def _availability_texts(context: RenderContext, node: str, brevity: _Brevity) -> list[Text]:
@@ -218,5 +216,14 @@ def _rebalance_text(rebalance: RebalanceProgress, wide: bool) -> Text:
     return Text(f"moving {amount}{eta and f', {eta} left'}", "bold")
 
 
-def _count_text(label: str, count: int, style: str) -> Text:
-    return Text(f"{label} {count}", style if count else DIM)
+def _total_texts(view: ClusterView, brevity: _Brevity) -> Iterator[Text]:
+    """Count the conflicts and hints. If silent nodes may have more, say `3+` or `?`."""
+    conflicts = "conflicts" if brevity < _Brevity.ABBREVIATED else "confl"
+    for label, count, is_partial in (
+        (conflicts, view.conflicts, view.unobserved_ranges > 0 or not view.nodes),
+        ("hints", view.hints_total, bool(view.silent) or not view.nodes),
+    ):
+        if count:
+            yield Text(f"{label} {count}{'+' * is_partial}", WARN)
+        elif brevity < _Brevity.NO_ZERO_TOTALS:
+            yield Text(f"{label} {'?' if is_partial else 0}", DIM)

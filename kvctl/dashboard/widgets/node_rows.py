@@ -108,8 +108,15 @@ def _node_cells(context: RenderContext, name: str, index: int) -> tuple[Cell, ..
             format_count(snapshot.hints) if has_responded else "-",
             faded or (WARN if snapshot.hints else ""),
         ),
-        Cell(format_latency(node.answer.rtt_ms) if node.answers else "-", faded),
+        _rtt_cell(node),
     )
+
+
+def _rtt_cell(node: NodeView) -> Cell:
+    """Return the round-trip time, which is gray if the latest poll could not measure it."""
+    if not node.answers or node.rtt_ms is None:
+        return Cell("-", DIM)
+    return Cell(format_latency(node.rtt_ms), DIM if node.answer.rtt_ms is None else "")
 
 
 def _heartbeat_cell(node: NodeView, condition: Condition) -> Cell:

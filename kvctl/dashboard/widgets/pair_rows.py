@@ -16,12 +16,13 @@ from rich.text import Text
 from kvctl.analysis.cluster_view.connectivity import disconnection_onset
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Onset
 from kvctl.analysis.merkle_diff import Pair, TreeLevel
+from kvctl.dashboard.model.convergence import SyncState
 from kvctl.dashboard.model.repairs import as_observed
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, WARN
 from kvctl.dashboard.widgets.node_rows import format_compact_bytes, format_count, format_onset
-from kvctl.dashboard.widgets.repair_bar import progress_bar
+from kvctl.dashboard.widgets.repair_bar import describe_outcome, progress_bar
 from kvctl.engine.repair_progress import exchange_progress
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.admin_messages import ComparisonRow
@@ -131,7 +132,10 @@ def pair_rows(context: RenderContext, roots_match: Mapping[Pair, bool]) -> list[
 
 def needs_attention(context: RenderContext, pair: Pair) -> bool:
     """Return whether two nodes cannot reach each other, or have keys left to repair."""
-    return is_unreachable(context, pair) or has_unrepaired_keys(latest_exchange(context.view, pair))
+    if is_unreachable(context, pair) or pair in context.convergence.differing:
+        return True
+    is_known = context.convergence.state not in (SyncState.UNKNOWN, SyncState.CHECKING)
+    return not is_known and has_unrepaired_keys(latest_exchange(context.view, pair))
 
 
 def _pair_row(
@@ -183,12 +187,22 @@ def _state_cell(
             age = _format_since(exchange.last_success_ms, context.now_ms)
             return Cell(f"stale {age}", DIM)
         roots_match = not has_unrepaired_keys(exchange)
+    elif not roots_match and _may_be_in_flight(context, pair):
+        return Cell("in flight", DIM)
     return Cell("equal", OK) if roots_match else Cell("differs", WARN)
+
+
+def _may_be_in_flight(context: RenderContext, pair: Pair) -> bool:
+    sync = context.convergence
+    return sync.is_changing and pair not in sync.differing and sync.state is not SyncState.CHECKING
 
 
 def _exchange_cell(exchange: ComparisonRow, now_ms: int) -> Cell:
     """Return the age of a finished exchange, or the progress of a running one."""
     if exchange.finished:
+        if exchange.state == "interrupted" and exchange.started_ms:
+            age = _format_since(exchange.started_ms + exchange.elapsed_ms, now_ms)
+            return Cell(f"failed {age} ago", DIM)
         if exchange.state == "interrupted" or exchange.last_success_ms is None:
             return Cell(exchange.state, WARN if has_unrepaired_keys(exchange) else DIM)
         return Cell(f"{_format_since(exchange.last_success_ms, now_ms)} ago", DIM)
@@ -211,8 +225,8 @@ def exchange_summary(context: RenderContext, pair: Pair, roots_match: bool | Non
         progress = exchange_progress([exchange])
         return Text(f"this exchange: {progress.amount}, {progress.outlook}")
     if exchange.state == "interrupted":
-        reason = exchange.reason and f": {exchange.reason}"
-        return Text(f"the last exchange was interrupted{reason}", WARN)
+        outcome = describe_outcome(exchange_progress([exchange]), context.now_ms)
+        return Text(f"the last exchange was {outcome}", DIM if roots_match else WARN)
     finished_ms = exchange.last_success_ms
     age = "" if finished_ms is None else f", {_format_since(finished_ms, context.now_ms)} ago"
     result = "no keys differed"

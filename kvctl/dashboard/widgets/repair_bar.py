@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import Onset
@@ -9,7 +11,9 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM, EMPTY, FULL, OK, WARN
 from kvctl.dashboard.widgets.node_rows import format_onset
 from kvctl.engine.repair_progress import RepairProgress
 
-_STYLES = {"running": WARN, "waiting": BAD, "finished": OK, "interrupted": BAD}
+_STYLES = {"running": WARN, "waiting": BAD, "finished": OK, "interrupted": DIM}
+_PAST_TENSE = {"is": "was", "are": "were", "has": "had", "cannot": "could not", "do": "did"}
+"""The verbs in the reasons that nodes give for an interruption."""
 _BAR_WIDTH_MIN, _BAR_WIDTH_MAX = 6, 40
 _TEXT_WIDTH = 74
 """The room that a line keeps for its text, so that the bar does not change size as it fills."""
@@ -26,16 +30,26 @@ def progress_bar(repair: RepairProgress, width: int) -> Text:
     return Text.assemble((FULL * filled, repair_style(repair)), (EMPTY * (width - filled), DIM))
 
 
-def dated_outlook(repair: RepairProgress, now_ms: int) -> str:
-    """Return the outlook of a repair, followed by its age if it has finished."""
-    if repair.state == "finished" and repair.ended_ms:
-        return f"{repair.outlook}, {format_onset(Onset(repair.ended_ms), now_ms)} ago"
-    return repair.outlook
+def describe_outcome(repair: RepairProgress, now_ms: int) -> str:
+    """Say in the past tense how a repair ended and when, as in `finished in 2s, 5s ago`."""
+    age = f" {format_onset(Onset(repair.ended_ms), now_ms)} ago" if repair.ended_ms else ""
+    if repair.state == "interrupted":
+        reason = re.sub(r"\w+", lambda word: _PAST_TENSE.get(word[0], word[0]), repair.note)
+        return f"interrupted{age}{reason and ': '}{reason}"
+    result = f"{repair.amount} differed" if repair.kind == "comparison" else repair.outlook
+    return f"{result}{age and ','}{age}"
+
+
+def past_repair_text(repair: RepairProgress, now_ms: int) -> str:
+    """Describe a repair that has ended. It has no bar, which would suggest that all is well now."""
+    has_amount = repair.state == "finished" and repair.kind != "comparison"
+    return f"{repair.title}: {f'{repair.amount}, ' * has_amount}{describe_outcome(repair, now_ms)}"
 
 
 def repair_line(repair: RepairProgress, now_ms: int, width: int) -> Text:
     """Describe a repair in one line: its title, a bar, the keys done, and the outlook."""
-    outlook = dated_outlook(repair, now_ms)
+    if not repair.is_active:
+        return Text(past_repair_text(repair, now_ms), DIM)
     bar = progress_bar(repair, min(_BAR_WIDTH_MAX, max(_BAR_WIDTH_MIN, width - _TEXT_WIDTH)))
-    style = DIM if repair.state == "finished" else repair_style(repair)
-    return Text.assemble((repair.title, "bold"), " ", bar, f" {repair.amount}, ", (outlook, style))
+    outlook = (repair.outlook, repair_style(repair))
+    return Text.assemble((repair.title, "bold"), " ", bar, f" {repair.amount}, ", outlook)

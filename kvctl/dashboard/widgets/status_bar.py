@@ -1,6 +1,6 @@
 """The status bar, which shows the latest message, its equivalent command and a hint.
 
-    killed n2  [kvctl kill n2]  press U to undo
+    killed n2 (12s ago)  [kvctl kill n2]  press U to undo
 
 A command is shown in full or not at all, because a truncated command could be a different valid
 command. A long message therefore takes several lines, and a command that is wider than the screen
@@ -8,6 +8,8 @@ is omitted.
 """
 
 from __future__ import annotations
+
+import time
 
 from rich.text import Text
 from textual.timer import Timer
@@ -18,6 +20,8 @@ from kvctl.text.width import cell_width, stabilize_width
 
 MESSAGE_TIMEOUT_S = 30.0
 """How long a message is shown, which is long enough to copy its command."""
+AGE_STEP_S = 5
+"""The interval at which the age of a message is updated."""
 COMMAND_IS_LONG = "[command too long to show]"
 _GAP = "  "
 
@@ -30,7 +34,9 @@ class StatusBar(WrappedText):
     def __init__(self) -> None:
         super().__init__(id="notice")
         self._current = ("", "", "", "")
-        self._expiry_timer: Timer | None = None
+        self._aging_timer: Timer | None = None
+        self._shown_s = 0.0
+        self._age_s = 0
 
     def show_message(
         self,
@@ -42,9 +48,10 @@ class StatusBar(WrappedText):
         sticky: bool = False,
     ) -> None:
         """Show a message. It expires after `MESSAGE_TIMEOUT_S` unless `sticky` is set."""
-        if self._expiry_timer is not None:
-            self._expiry_timer.stop()
-        self._expiry_timer = None if sticky else self.set_timer(MESSAGE_TIMEOUT_S, self._clear)
+        if self._aging_timer is not None:
+            self._aging_timer.stop()
+        self._aging_timer = None if sticky else self.set_interval(AGE_STEP_S, self._grow_older)
+        self._shown_s, self._age_s = time.monotonic(), 0
         self._current = (message, style, hint, command)
         self.on_resize()
 
@@ -58,12 +65,19 @@ class StatusBar(WrappedText):
         """The message on display, without its hint and command."""
         return self._current[0]
 
-    def _clear(self) -> None:
-        self.show_message("", sticky=True)
+    def _grow_older(self) -> None:
+        self._age_s = round(time.monotonic() - self._shown_s)
+        if self._age_s >= MESSAGE_TIMEOUT_S:
+            self.show_message("", sticky=True)
+        else:
+            self.on_resize()
 
     def on_resize(self) -> None:
         """Wrap the message for the new width."""
-        self.show(*status_lines(*self._current, width=max(20, self.app.size.width)))
+        message, style, hint, command = self._current
+        if message and self._age_s and style != DIM:  # A dim message is advice, not an outcome.
+            message += f" ({self._age_s}s ago)"
+        self.show(*status_lines(message, style, hint, command, width=max(20, self.app.size.width)))
 
 
 def status_lines(message: str, style: str, hint: str, command: str, *, width: int) -> list[Text]:

@@ -4,6 +4,9 @@ A summary is a box if there is room, and otherwise a single line:
 
     conflicts  1 key  cart  {n1:3} pears | {n1:1, n4:1} bread
     hints      52 pending  target down: n1→n3 40, n4→n3 12
+    repair     2 pairs differ in 5 ranges; n3 is behind; press F to repair
+
+A summary says that there is nothing to report only for the nodes that respond.
 """
 
 from __future__ import annotations
@@ -19,15 +22,17 @@ from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, S
 from kvctl.analysis.cluster_view.snapshot import Onset
 from kvctl.analysis.write_clock import format_clock
 from kvctl.dashboard.feeds.base import FeedKind
+from kvctl.dashboard.model.convergence import SyncState
 from kvctl.dashboard.model.hint_queues import DELIVERED, QueueStatus, hint_queues
 from kvctl.dashboard.model.overview_layout import SUMMARY_BOX_MAX
 from kvctl.dashboard.model.repairs import current_repairs, list_repairs
 from kvctl.dashboard.model.sibling_clocks import last_written_ms, newest_conflicts
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.convergence_text import convergence_lines, describe_silence
 from kvctl.dashboard.widgets.glyphs import ARROW, BAD, DIM, OK, THICK_LINE, WARN
 from kvctl.dashboard.widgets.node_rows import format_count, format_onset, name_color
 from kvctl.dashboard.widgets.repair_bar import (
-    dated_outlook,
+    past_repair_text,
     progress_bar,
     repair_line,
     repair_style,
@@ -43,6 +48,7 @@ LABEL_WIDTH = 11
 AGES_WIDTH_MIN = 56
 """The width from which a box of conflicts also shows their ages."""
 STATE_WIDTH = 14
+REPAIR_HEIGHT = 3
 
 
 class SummaryPane(TextPane, can_focus=True):
@@ -59,6 +65,8 @@ class SummaryPane(TextPane, can_focus=True):
     """The word that starts the single line."""
     TITLE: ClassVar[str]
     EMPTY: ClassVar[str]
+    EMPTY_SO_FAR: ClassVar[str]
+    """The replacement for `EMPTY` while some nodes do not respond."""
     ABOUT: ClassVar[str]
     """A sentence for an empty box, which says what would appear in it."""
 
@@ -73,13 +81,27 @@ class SummaryPane(TextPane, can_focus=True):
         """Fill a box whose content has this size, or a single line if `height` is None."""
         self.set_class(height is not None, "panel").set_class(height is None, "-line")
         if height is None:
-            line = self.summary_line(context, width - LABEL_WIDTH) or Text(self.EMPTY, DIM)
+            line = self.summary_line(context, width - LABEL_WIDTH)
+            line = line or Text("; ".join(self.empty_lines(context)), DIM)
             self.show(Text.assemble((self.LABEL.ljust(LABEL_WIDTH), "bold"), line))
         elif lines := self.box_lines(context, width, height):
             self.show(*lines)
+        elif context.view.silent or self.is_unknown(context):
+            self.show(*_wrapped(self.empty_lines(context), width)[:height])
         else:
-            about = ["", *wrap(self.ABOUT, max(1, width))]
-            self.show(self.EMPTY, *(Text(line, DIM) for line in about if len(about) < height))
+            about = [Text(), *_wrapped([self.ABOUT], width)]
+            self.show(self.EMPTY, *(about if len(about) < height else ()))
+
+    def is_unknown(self, context: RenderContext) -> bool:
+        """Return whether too few nodes respond to say that there is nothing to report."""
+        return len(context.view.silent) == len(context.view.nodes)
+
+    def empty_lines(self, context: RenderContext) -> list[str]:
+        """Say that there is nothing to report, as far as that is known."""
+        silence = describe_silence(context)
+        if self.is_unknown(context):
+            return [f"unknown: {silence or 'the replicas are rebuilding'}"]
+        return [self.EMPTY_SO_FAR, silence] if silence else [self.EMPTY]
 
     def summary_line(self, context: RenderContext, width: int) -> Text | None:
         """Return the single line, or None if there is nothing to report."""
@@ -96,11 +118,15 @@ class ConflictSummary(SummaryPane):
     PAGE = LABEL = "conflicts"
     TITLE = "vector clock conflicts"
     EMPTY = "no keys have siblings"
+    EMPTY_SO_FAR = "no siblings on the responding nodes"
     ABOUT = "Concurrent writes to a key become siblings once they reach the same replica."
     failure = ""
     """Why the last scan failed, or "" if it returned a result."""
     _sorted: tuple[ConflictScan | None, list[KeyConflict]] = (None, [])
     """The last scan and its newest keys, kept because a scan may have thousands."""
+
+    def is_unknown(self, context: RenderContext) -> bool:
+        return super().is_unknown(context) or context.view.unobserved_ranges > 0
 
     def _newest(self, context: RenderContext) -> list[KeyConflict]:
         scan = context.view.siblings
@@ -113,7 +139,7 @@ class ConflictSummary(SummaryPane):
         scan = context.view.siblings
         if self.failure:
             return f"the scan failed: {self.failure}"
-        if scan is not None and scan.gaps:
+        if context.view.unobserved_ranges or (scan is not None and scan.gaps):
             return "some ranges could not be scanned"
         if self._newest(context):
             return ""
@@ -193,14 +219,15 @@ class HintSummary(SummaryPane):
     PAGE = LABEL = "hints"
     TITLE = "hint queues"
     EMPTY = "no pending hints"
+    EMPTY_SO_FAR = "no hints on the responding nodes"
     ABOUT = "A node stores hints for the writes that an unreachable replica misses."
 
     def summary_line(self, context: RenderContext, width: int) -> Text | None:
         queues = [queue for queue in hint_queues(context.view) if queue.pending]
         if not queues:
             return None
-        total = sum(queue.pending for queue in queues)
-        line = Text.assemble((f"{total:,} pending", WARN))
+        total, is_partial = context.view.hints_total, bool(context.view.silent)
+        line = Text.assemble((f"{total:,}{'+' * is_partial} pending" if total else "unknown", WARN))
         queues.sort(key=lambda queue: (not queue.is_blocked, queue.state))
         for state, group in groupby(queues, key=lambda queue: queue.state):
             same = list(group)
@@ -212,9 +239,11 @@ class HintSummary(SummaryPane):
         known = hint_queues(context.view)
         queues = [queue for queue in known if queue.pending]
         if not queues:
-            targets = {queue.target for queue in known if queue.state == DELIVERED}
-            delivered = Text(f"delivered to {format_names(targets)}", OK)
-            return [Text(self.EMPTY), delivered] if targets else []
+            if not (delivered := [queue for queue in known if queue.state == DELIVERED]):
+                return []
+            age = format_onset(Onset(max(q.history.at_ms for q in delivered)), context.now_ms)
+            outcome = f"delivered to {format_names({q.target for q in delivered})} {age} ago"
+            return [*map(Text, self.empty_lines(context)), Text(outcome, OK)][:height]
         listed = queues if len(queues) <= height else queues[: height - 1]
         pairs = [_pair_text(context, queue, f" {ARROW} ") for queue in listed]
         pair_width = max(pair.cell_len for pair in pairs)
@@ -246,43 +275,59 @@ def _state_style(queue: QueueStatus) -> str:
 
 
 class RepairSummary(SummaryPane):
-    """The running rebuilds, joins and repairs, followed by the latest ones that have ended."""
+    """Whether the replicas agree, followed by the running repairs and then the latest ones."""
 
     PAGE = "merkle"
     LABEL = "repair"
     TITLE = "Merkle repair"
-    EMPTY = "no recent repairs"
     ABOUT = "Replicas compare Merkle trees, and exchange only the keys that differ."
+    selected_node = ""
+    """The node that F would repair."""
 
     def summary_line(self, context: RenderContext, width: int) -> Text | None:
-        repairs = current_repairs(context.view)
-        if not repairs:
-            return None
-        line = repair_line(repairs[0], context.now_ms, width)
-        return line.append(f"  +{len(repairs) - 1} more" * (len(repairs) > 1), DIM)
+        repairs, sync = current_repairs(context.view), context.convergence
+        parts = convergence_lines(context, self.selected_node)
+        if repairs and repairs[0].is_active:
+            count = pluralize(sync.ranges, "range differs", "ranges differ")
+            parts = [Text(count, WARN)] if sync.ranges else []
+        if repairs and (repairs[0].is_active or sync.state is not SyncState.DIVERGED):
+            parts.append(repair_line(repairs[0], context.now_ms, width))
+            parts[-1].append(f"  +{len(repairs) - 1} more" * (len(repairs) > 1), DIM)
+        return Text("; ").join(parts)
 
     def box_lines(self, context: RenderContext, width: int, height: int) -> list[Text]:
-        repairs, lines = list_repairs(context.view), list[Text]()
-        for index, repair in enumerate(repairs):
-            block = [Text()] * bool(index) + _repair_lines(repair, context.now_ms, width)
-            room = height - len(lines) - any(later.is_active for later in repairs[index + 1 :])
-            if index and len(block) > room:
-                active = sum(later.is_active for later in repairs[index:])
-                return [*lines, Text(f"and {active} more", DIM)] if active else lines
+        repairs = list_repairs(context.view)
+        active = [repair for repair in repairs if repair.is_active]
+        lines = convergence_lines(context, self.selected_node)
+        del lines[max(1, height - REPAIR_HEIGHT * bool(active)) :]
+        for index, repair in enumerate(active):
+            block, room = _repair_lines(repair, width), height - len(lines)
+            if index and len(block) + (index + 1 < len(active)) > room:
+                return [*lines[: height - 1], Text(f"and {len(active) - index} more", DIM)]
             lines += block[:room]
+        past = [past_repair_text(repair, context.now_ms) for repair in repairs[len(active) :]]
+        for text in past if repairs else [self.ABOUT]:
+            block = _wrapped([text], width)
+            if len(lines) + len(block) > height:
+                break
+            lines += [Text()] * (len(lines) + len(block) < height) + block
         return lines
 
 
-def _repair_lines(repair: RepairProgress, now_ms: int, width: int) -> list[Text]:
-    """Return the title with a bar, the keys done, and the outlook."""
+def _repair_lines(repair: RepairProgress, width: int) -> list[Text]:
+    """Return the title of an active repair with a bar, the keys done, and the outlook."""
     title, style = stabilize_width(repair.title), repair_style(repair)
     share = f"{int(100 * repair.fraction):>4}%" if repair.total is not None else ""
     bar = progress_bar(repair, max(0, width - cell_width(title) - len(share) - 1))
     return [
         Text.assemble((title, "bold"), " ", bar, (share, style)),
         Text(repair.amount),
-        *(Text(line, style) for line in wrap(dated_outlook(repair, now_ms), max(1, width))),
+        *_wrapped([repair.outlook], width, style),
     ]
+
+
+def _wrapped(sentences: list[str], width: int, style: str = DIM) -> list[Text]:
+    return [Text(line, style) for text in sentences for line in wrap(text, max(1, width))]
 
 
 def _clip(key: str, width: int) -> str:

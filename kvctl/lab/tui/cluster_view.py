@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.observation import (
     ClusterObservation,
     DeclaredNode,
@@ -29,6 +30,7 @@ from kvctl.analysis.cluster_view.snapshot import (
     ClusterView,
     LoadSample,
 )
+from kvctl.analysis.divergence import DivergenceDetector
 from kvctl.dashboard.feeds.base import FeedKind, Sink
 from kvctl.lab.assertions.client_request_log import LoggedReply, LoggedRequest
 from kvctl.lab.steps.admin_client import LabAdminClient
@@ -41,6 +43,7 @@ from kvctl_node.protocol.admin_messages import (
     CHANGES,
     FAULTS,
     HINTS,
+    MERKLE_ROOTS,
     REPAIR_STATUS,
     SessionsRequest,
 )
@@ -56,6 +59,10 @@ def build_view(run: Run) -> ClusterView:
     view = reduce(ClusterView(), cluster_observation(cluster))
     for observation in node_observations(cluster):
         view = reduce(view, observation)
+    if view.mismatched_roots:  # Time stands still, so a write in flight is a difference too.
+        detector = DivergenceDetector(cluster.ring.partitions, confirm_after_ms=0)
+        nodes_up = serving_nodes(view)
+        view = reduce(view, detector.check(LabAdminClient(cluster), nodes_up, (), cluster.wall_ms))
     events = [event for event in cluster.node_events if event.kind not in KEY_EVENTS]
     requests, replies = cluster.log.requests[-OPERATIONS_MAX:], cluster.log.replies
     completed = [logged for logged in requests if logged.request.id in replies]
@@ -141,13 +148,22 @@ def node_observations(cluster: SteppedCluster) -> Iterator[Observation]:
         nodes.broadcast(FAULTS),
     )
     repair = nodes.query(dict.fromkeys(hints, SessionsRequest()), REPAIR_STATUS)
+    roots = nodes.broadcast(MERKLE_ROOTS)
     for name in cluster.config.names:
         host = cluster.hosts[name]
         if name in hints:
             snapshot = cluster.node(name).snapshot(cluster.host_time(host))
             responses = (hints[name].queues, repair[name].pairs, faults[name].faults)
             pending_changes = changes[name] if changes[name].pending else None
-            yield NodeResponse(at_ms, name, 0.0, snapshot, *responses, changes=pending_changes)
+            yield NodeResponse(
+                at_ms,
+                name,
+                0.0,
+                snapshot,
+                *responses,
+                changes=pending_changes,
+                roots=roots[name].roots,
+            )
         else:
             process_state = ProcessStatus.DEAD if host.node is None else ProcessStatus.PAUSED
             yield NodeSilent(at_ms, name, process_state)

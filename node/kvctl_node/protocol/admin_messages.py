@@ -223,6 +223,7 @@ class HashesRequest(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     peer: str
+    """The peer, or the node's own name for all of its ranges."""
     level: int
     """The tree level, from 0 to 3, as numbered by `MerkleLevel`."""
     parents: tuple[int, ...] = ()

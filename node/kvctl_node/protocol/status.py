@@ -227,6 +227,8 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     """Number of keys that have siblings."""
     conflicts_of: dict[str, int] = {}
     """Number of keys with siblings per replica set, keyed by sorted, space-separated node names."""
+    sibling_changes: int | None = None
+    """Number of writes since the node started that gave a key siblings, or changed them."""
     in_flight: int = 0
     """Number of unanswered requests that the node is coordinating."""
     stale_requests: int = 0

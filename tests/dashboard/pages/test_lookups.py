@@ -6,13 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.dashboard.feeds.live import read_new_events
+from kvctl.dashboard.feeds.event_reader import EventReader
 from kvctl.dashboard.node_queries import LogLine, Lookups
 from kvctl.dashboard.sibling_events import CoordinatorEvents
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl.paths import ClusterDirectory
-from kvctl.processes.logs import NodeLogTails
 from kvctl_node.config.node_layout import EVENT_FILE, LOG_FILE
 from kvctl_node.protocol.events import NodeEvent
 from tests.cli.stopped_cluster import make_cluster
@@ -70,6 +69,26 @@ def test_new_events_are_sorted_by_time_and_omit_individual_writes(
     for node, at, kind in (("n2", 3, "fault_set"), ("n1", 1, "key_written"), ("n3", 2, "mended")):
         line = f'{{"at":{at},"node":"{node}","generation":1,"seq":1,"kind":"{kind}"}}\n'
         (directory.node(node) / EVENT_FILE).write_text(line)
-    files = NodeLogTails(directory, EVENT_FILE)
-    assert [event.kind for event in read_new_events(files)] == ["mended", "fault_set"]
-    assert read_new_events(files) == []
+    reader = EventReader(directory)
+    reader.follow(directory.load().names)
+    assert [event.kind for event in reader.read({})] == ["mended", "fault_set"]
+    assert reader.saw_writes
+    assert reader.read({}) == [] and not reader.saw_writes
+    reader.close()
+
+
+def test_only_a_newer_event_with_an_earlier_number_is_a_reset(directory: ClusterDirectory) -> None:
+    reader, path = EventReader(directory), directory.node("n1") / EVENT_FILE
+    reader.follow(["n1"])
+
+    def is_reset(at_ms: int, generation: int, seq: int) -> bool:
+        path.unlink(missing_ok=True)
+        path.write_bytes(NodeEvent(at_ms, "n1", generation, seq, "fault_set").to_line() + b"\n")
+        assert len(reader.read({})) == 1
+        return reader.was_reset
+
+    assert not is_reset(10, 1, 5)
+    assert not is_reset(20, 2, 1), "a wipe"
+    assert not is_reset(10, 1, 5), "a restored backup"
+    assert is_reset(30, 1, 1)
+    reader.close()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.analysis.cluster_view.observation import DivergenceReport, PairDifference
 from kvctl.analysis.merkle_diff import LevelDiff, SubtreeDiff, TreeLevel, TreePosition
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.merkle_tree import TreeMarks, tree_lines
@@ -214,5 +215,6 @@ def test_differing_pairs_sort_first_and_can_be_compared_repaired_and_explained()
         assert "How do n1 and n2 find the keys that differ?" in text
         assert "Key user:1 (" in text and ") has vector clock " in text
 
-    observations = [*busy_cluster(), node_response("n3", BEGAN_MS + 2500, repair=[different])]
-    run_dashboard(scenario, *observations, reader=merkle_lookups())
+    behind = node_response("n3", BEGAN_MS + 2500, repair=[different], roots={"n4": "other"})
+    report = DivergenceReport(NOW_MS, ("n3", "n4"), (PairDifference(("n3", "n4"), (7,)),))
+    run_dashboard(scenario, *busy_cluster(), behind, report, reader=merkle_lookups())

@@ -91,6 +91,7 @@ def build_snapshot(
         hints=handoff.count,
         conflicts=sum(conflicts.values()),
         conflicts_of=conflicts,
+        sibling_changes=replica.conflicts.changes,
         in_flight=in_flight,
         stale_requests=stale_requests,
         clock_correction_ms=membership.clock.correction_ms,

@@ -38,6 +38,8 @@ class ConflictTracker:
 
     def __init__(self, storage: StorageEngine, partitions: int, outbox: Outbox) -> None:
         self.keys = storage.conflicted
+        self.changes = 0
+        """The number of updates of keys that had or have siblings."""
         self._storage = storage
         self._partitions = partitions
         self._outbox = outbox
@@ -54,6 +56,7 @@ class ConflictTracker:
         Two tombstones are not a conflict, and neither are two dots of the same request.
         """
         siblings = len(stored.versions)
+        self.changes += siblings > 1 or key in self.keys
         if siblings > 1:
             self._note_end(key, stored)
         elif self._ends_ms:

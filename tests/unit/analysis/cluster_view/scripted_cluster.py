@@ -75,6 +75,7 @@ def node_response(node: str, at_ms: int, **changes: Any) -> NodeResponse:
         for name in ("hints", "repair", "faults", "operations")
         if isinstance(changes.get(name), list)
     }
+    roots = changes.pop("roots", {name: "same" for name in NAMES if name != node})
     snapshot: dict[str, Any] = {
         "name": node,
         "pid": 4000 + int(node[1:]),
@@ -86,6 +87,7 @@ def node_response(node: str, at_ms: int, **changes: Any) -> NodeResponse:
         "keys": 120,
         "hints": 0,
         "conflicts": 0,
+        "sibling_changes": 0,
         "in_flight": 0,
         "accepts_writes": True,
         "storage": {"memtable_keys": 120, "memtable_bytes": 36_000, "sstables": 2},
@@ -102,6 +104,7 @@ def node_response(node: str, at_ms: int, **changes: Any) -> NodeResponse:
         "node": node,
         "rtt_ms": 1.5,
         "snapshot": snapshot,
+        "roots": roots,
         **response_fields,
     }
     return msgspec.convert(document, NodeResponse)

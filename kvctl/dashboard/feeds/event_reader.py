@@ -1,0 +1,92 @@
+"""The nodes' events for the live feed, and the detection of `kvctl reset --purge`.
+
+Events are read from the nodes' event files, as in `kvctl events`, so the feed starts with recent
+history. A second host does not have those files and subscribes to the nodes instead.
+
+A reset keeps the cluster's ID, but the nodes number their events from the start again. Neither a
+file nor a subscription repeats an event, so a newer event with an earlier number reveals the reset.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from heapq import merge
+from operator import attrgetter
+
+import zmq
+
+from kvctl.client.sockets import NodeSockets, Socket
+from kvctl.paths import ClusterDirectory
+from kvctl.processes.log_tail import LogTail
+from kvctl_node.config import NodeSpec
+from kvctl_node.config.node_layout import EVENT_FILE
+from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
+
+RESUBSCRIBE_MS = 1000
+PAST_EVENTS_MAX = 200
+"""The maximum backlog of events per node, at startup or after the dashboard was suspended."""
+_KEY_EVENT_MARKERS = tuple(f'"kind":"{kind}"'.encode() for kind in KEY_EVENTS)
+
+
+class EventReader:
+    """A reader of one cluster's events. It is of no further use once `was_reset` is set."""
+
+    def __init__(self, directory: ClusterDirectory) -> None:
+        self.was_reset = False
+        self.saw_writes = False
+        """Whether the last `read` skipped events about individual writes."""
+        self._directory = directory
+        self._files: dict[str, LogTail] = {}
+        self._latest: dict[tuple[str, str], NodeEvent] = {}
+        """The latest event by node and source."""
+
+    def follow(self, names: Collection[str]) -> None:
+        """Read the files of exactly these nodes from now on."""
+        for name in self._files.keys() - names:
+            self._files.pop(name).close()
+        self._latest = {key: event for key, event in self._latest.items() if key[0] in names}
+        for name in names:
+            self._files.setdefault(name, LogTail(self._directory.node(name) / EVENT_FILE))
+
+    def close(self) -> None:
+        """Close all files."""
+        self.follow(())
+
+    def read(self, subscriptions: Mapping[str, Socket]) -> list[NodeEvent]:
+        """Return each node's most recent events since the previous call, merged by time."""
+        self.saw_writes = False
+        sources = {(name, "file"): file.new_lines() for name, file in self._files.items()}
+        sources |= {(name, "socket"): _receive(socket) for name, socket in subscriptions.items()}
+        by_source = [self._parse(source, lines) for source, lines in sources.items()]
+        return list(merge(*by_source, key=attrgetter("at_ms")))
+
+    def _parse(self, source: tuple[str, str], lines: Iterable[bytes]) -> list[NodeEvent]:
+        """Parse the last events. Those about writes are numerous, and tracing covers them."""
+        kept = deque[bytes](maxlen=PAST_EVENTS_MAX)
+        for line in lines:
+            if any(marker in line for marker in _KEY_EVENT_MARKERS):
+                self.saw_writes = True
+            else:
+                kept.append(line)
+        events = [event for event in map(read_event, kept) if event is not None]
+        for event in events:
+            previous = self._latest.get(source, event)
+            is_renumbered = (event.generation, event.seq) <= (previous.generation, previous.seq)
+            # A restored backup of a node's directory also goes back, but to older events.
+            self.was_reset |= is_renumbered and event.at_ms > previous.at_ms
+            self._latest[source] = event
+        return events
+
+
+def subscribe(sockets: NodeSockets, node: NodeSpec) -> Socket:
+    """Return a socket that receives the events of `node`."""
+    socket = sockets.open(node.name, kind=zmq.SUB, reconnect_ms=RESUBSCRIBE_MS)
+    socket.subscribe(b"")
+    sockets.connect(socket, node.name, node.event_endpoint)
+    return socket
+
+
+def _receive(socket: Socket) -> Iterator[bytes]:
+    while socket.poll(0):
+        yield socket.recv_multipart()[-1]

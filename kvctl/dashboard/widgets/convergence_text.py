@@ -1,0 +1,64 @@
+"""The sentences that say whether the replicas agree, and what repairs them if they do not."""
+
+from __future__ import annotations
+
+from rich.text import Text
+
+from kvctl.dashboard.model.convergence import SyncState
+from kvctl.dashboard.model.repairs import current_repairs
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
+from kvctl.text.node_names import format_names
+from kvctl.text.plural import pluralize
+
+
+def convergence_lines(context: RenderContext, selected_node: str) -> list[Text]:
+    """Return the state of the replicas, followed by its remedy and its exceptions."""
+    sync = context.convergence
+    if sync.state is SyncState.UNKNOWN:
+        return [Text(f"unknown: {describe_silence(context) or 'no Merkle roots to compare'}", DIM)]
+    if sync.state is SyncState.DIVERGED:
+        pairs = pluralize(len(sync.pairs), "pair differs", "pairs differ")
+        lines = [Text(f"{pairs} in {pluralize(sync.ranges, 'range')}", f"bold {WARN}")]
+        behind = f"{_subject(sync.behind)} behind" if sync.behind else ""
+        if advice := "; ".join(filter(None, (behind, _remedy(context, selected_node)))):
+            lines.append(Text(advice, WARN))
+    elif sync.state is SyncState.CHECKING:
+        lines = [Text("some roots differ; comparing ranges...", DIM)]
+    else:
+        lines = [Text("the compared replicas agree") if sync.uncompared else Text("converged", OK)]
+        if sync.state is SyncState.IN_FLIGHT and not sync.uncompared:
+            lines[0].append(", with writes in flight", DIM)
+    if sync.uncompared:
+        lines.append(Text(f"{format_names(sync.uncompared)} cannot be compared", DIM))
+    return lines
+
+
+def describe_silence(context: RenderContext) -> str:
+    """Say which nodes have not reported their state, or return "" if all have."""
+    view = context.view
+    if context.problem:
+        return "the nodes cannot be polled"
+    if not view.is_complete:
+        return "polling the nodes"
+    if len(view.silent) == len(view.nodes):
+        return "no nodes are responding"
+    return f"{_subject(frozenset(view.silent))} not responding" if view.silent else ""
+
+
+def _subject(names: frozenset[str]) -> str:
+    return f"{format_names(names)} {'is' if len(names) == 1 else 'are'}"
+
+
+def _remedy(context: RenderContext, selected_node: str) -> str:
+    sync = context.convergence
+    if context.read_only or any(repair.is_active for repair in current_repairs(context.view)):
+        return ""
+    if any(context.is_cut(*pair.nodes) for pair in sync.pairs):
+        return "press H to heal" if context.view.faults else ""
+    if selected_node in sync.nodes_to_repair:
+        return "press F to repair"
+    if not sync.nodes_to_repair:
+        return "run :repair"
+    name = min(sync.nodes_to_repair)
+    return f"select {'it' if sync.behind == {name} else name} and press F"
