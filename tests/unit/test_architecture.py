@@ -329,6 +329,7 @@ def test_analysis_imports_no_ui_and_reads_no_clock() -> None:
     allowed = {
         "live": {"zmq"},
         "poll_connection": {"zmq"},
+        "event_reader": {"zmq"},
         "survey": {"threading", "time"},
         "process_lookup": {"time"},
         "space_time": {"time"},
