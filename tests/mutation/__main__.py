@@ -38,6 +38,7 @@ CRITICAL_CODE = [
         "replication/replica/acceptor.py",
         "replication/replica/authority.py",
         "replication/replica/promises.py",
+        "replication/replica/range_losses.py",
         "replication/replica/backdating.py",
         "replication/replica/gc_marks.py",
         "replication/replica/unverified_keys.py",

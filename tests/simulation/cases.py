@@ -372,6 +372,8 @@ CASES = [
         needs=lambda options: Fault.CLOCK_JUMP in options.faults,
     ),
     Case(released_bugs.unfinished_clock_gc_raises_the_watermark, {1}, needs=has_focus("restore")),
+    Case(released_bugs.disk_check_keeps_no_copy, {44}, needs=has_focus("restore")),
+    Case(released_bugs.empty_replicas_vouch_for_deletes, {1}, needs=has_focus("restore")),
     Case(released_bugs.suspected_disk_is_no_witness, {8}, needs=has_focus("restore")),
     Case(released_bugs.old_copies_clear_each_other, {8}, needs=has_focus("restore")),
     Case(released_bugs.unverified_key_disqualifies_a_witness, {8}, needs=has_focus("restore")),

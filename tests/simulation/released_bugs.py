@@ -32,6 +32,7 @@ from kvctl_node.replication.bootstrap.witness_roster import WitnessRoster
 from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.gc_marks import GcMarks
 from kvctl_node.replication.replica.local_replica import Replica
+from kvctl_node.replication.replica.range_losses import RangeLosses
 
 
 def pruned_actor_mints_again(patch: pytest.MonkeyPatch) -> None:
@@ -141,6 +142,16 @@ def disk_check_trusts_a_future_watermark(patch: pytest.MonkeyPatch) -> None:
         StaleDiskCheck, "_read_disk_age", lambda self: read_age(self)._replace(reap_consent_ms=0)
     )
     patch.setattr(stale_disk_check, "has_untrusted_version", lambda *_: False)
+
+
+def disk_check_keeps_no_copy(patch: pytest.MonkeyPatch) -> None:
+    """Drop an obsolete record without saving it to lost+found."""
+    patch.setattr(StaleDiskCheck, "_preserve", lambda *_: None)
+
+
+def empty_replicas_vouch_for_deletes(patch: pytest.MonkeyPatch) -> None:
+    """Take a missing key for a deleted one, although all of its replicas have lost their data."""
+    patch.setattr(RangeLosses, "record", lambda *_: None)
 
 
 def unfinished_clock_gc_raises_the_watermark(patch: pytest.MonkeyPatch) -> None:

@@ -202,6 +202,7 @@ class Node:
             storage_uuid=identity.storage_uuid,
         )
         self._membership.start(now)
+        self.parts.replica.on_tick(now.wall_ms)
         if self._authority.needs_disk_check:
             self._disk_check.begin()
         self.parts.anti_entropy.start(now)

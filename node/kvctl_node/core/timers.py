@@ -73,7 +73,7 @@ class Timers:
             return
         self.poll_requested, self.next_poll_s = False, now.monotonic_s + INTERVAL_S
         clock = self._membership.clock  # This turn may have corrected it since `now` was read.
-        self._replica.backdating.on_tick(clock.wall_ms + clock.correction_ms)
+        self._replica.on_tick(clock.wall_ms + clock.correction_ms)
         for part in self.runtime_timers:
             part.on_tick(now)
         if now.monotonic_s >= self._consensus.next_s:

@@ -111,6 +111,25 @@ def test_unfinished_clock_gc_does_not_condemn_an_overwrite(suspects, release, ex
     assert sorted(values(cluster.get("n3", "k", r=3))) == expected
 
 
+def test_write_that_an_inherited_watermark_condemns_is_set_aside_as_a_last_copy():
+    """Release 0.7.0 did not record whether a round of clock GC had finished."""
+    cluster = make_long_clock_cluster()
+    cluster.tap = lambda sender, _, message: (
+        not (isinstance(message, PruneQuery) and (message.is_final or sender != "n3"))
+    )
+    overwrite(cluster, ["n1", "n2", "n3"], "k", "old", 11)
+    overwrite(cluster, ["n1", "n2"], "k", "new")
+    overwrite(cluster, ["n3"], "k", "concurrent")
+    cluster.run_for(20)
+    written = cluster.primary_records("k")["n1"]
+    images = backup_disks(cluster, *cluster.hosts)
+    restore_disks(cluster, {name: as_left_by("0.7.0", image) for name, image in images.items()})
+    await_healthy(cluster)
+    assert values(cluster.get("n3", "k", r=3)) == ["concurrent"]
+    [saved] = cluster.hosts["n1"].storage.lost_found
+    assert (saved.entry.record.content, saved.may_be_last_copy) == (written, True)
+
+
 def test_disks_that_are_still_rebuilding_keep_their_new_writes():
     cluster = make_cluster(3, partitions=1)
     reap_something(cluster)

@@ -38,6 +38,9 @@ class DiskOracle:
         self._reaped: list[tuple[KeyHistory, set[Dot]]] = []
         self._evicted: list[Version] = []
         """Versions whose request IDs the cap evicted in the current turn."""
+        self._discarded: set[Position] = set()
+        """The records of any kind that recovery has dropped in the current turn."""
+        self._preserved_before = len(storage.lost_found)
         self._checked_contents: set[bytes] = set()
         self._present_since_s: dict[bytes, float] = {}
         self._dropped_before = 0
@@ -77,6 +80,8 @@ class DiskOracle:
 
     def on_put(self, position: Position, old: Record | None, new: Record | None) -> None:
         """Check a change to a record, and register any versions that it creates."""
+        if new is None and self._world.node(self._name).parts.authority.needs_disk_check:
+            self._discarded.add(position)
         if kind_of(position.key) is not Kind.PLAIN:
             return
         history = self._oracle.history(position.key)
@@ -246,12 +251,25 @@ class DiskOracle:
         self._created.clear()
         self._reaped.clear()
         self._evicted.clear()
+        self._discarded.clear()
         self._checked_contents.clear()
+
+    def _check_recoverable(self) -> None:
+        """Check that this turn has preserved each record that recovery drops, as it was stored."""
+        lost_found = self.storage.lost_found
+        preserved = {saved.entry for saved in lost_found[self._preserved_before :]}
+        for position in sorted(self._discarded):
+            if (*position, self.storage.committed(*position)) not in preserved:
+                raise Violation(44, position.key, f"{self._name} dropped it without a copy")
+        self._discarded.clear()
+        self._preserved_before = len(lost_found)
 
     def on_commit(self, records: dict[Position, Record | None]) -> None:
         """Check the turn's changes, and record them as durable."""
         if not records:
             return
+        if self._discarded:
+            self._check_recoverable()
         now_s = self._world.time.time_s
         for position, record in records.items():
             if record is not None and kind_of(position.key) in CRDTS:

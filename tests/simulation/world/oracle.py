@@ -89,6 +89,8 @@ class Oracle:
         self.disks: dict[str, DiskOracle] = {}
         self.destroyed: set[str] = set()
         """Nodes whose disks lost acknowledged data."""
+        self.has_lost_all_replicas = False
+        """Whether a drill has wiped a whole replica set, so that reads may miss any write."""
         self.primaries_only = config.quorum.mode == "strict"
         """Whether no fallback nodes are in use: in strict mode, or while all nodes are healthy."""
         self.has_mixed_quorums = False

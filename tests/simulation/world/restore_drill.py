@@ -6,6 +6,8 @@ The second events are drawn independently: intact disks are suspected, a record 
 of clock GC stops halfway, a node joins during the check, and a witness is slow. Afterward the
 cluster must hold what it held before the restore. Only a key whose replicas were all restored may
 differ.
+
+Some seeds then wipe all replicas of a key together, and restore their backups one at a time.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
 
 KEYS = 8
-CORRUPT_KEY, LONG_KEY = Kind.MIXED.key(200), Kind.MIXED.key(201)
+CORRUPT_KEY, LONG_KEY, LOST_KEY, REAPED_KEY = map(Kind.MIXED.key, range(200, 204))
 REAPED_S_MAX = 60.0
 CHECK_DELAY_S = 4.0
 REPAIRS = (repairs.MerkleQuery, repairs.MerkleKeys, repairs.RepairKeys)
@@ -70,6 +72,8 @@ class RestoreDrill:
             self._corrupt_a_record()
         self._restore()
         self._check()
+        if rng.random() < 0.3:
+            self._lose_and_restore_in_turn()
 
     def _dump(self) -> Dump:
         world = self._world
@@ -108,6 +112,10 @@ class RestoreDrill:
                 user.delete(key)
             elif rng.random() < 0.5:
                 user.put(key)
+        self._await_reap(deleted)
+
+    def _await_reap(self, deleted: list[bytes]) -> None:
+        world = self._world
 
         def are_reaped() -> bool:
             return not any(
@@ -220,3 +228,31 @@ class RestoreDrill:
             if found.get(key) != expected:
                 detail = f"the key holds {found.get(key)} instead of {expected} after a restore"
                 raise Violation(1 if expected else 8, key, detail)
+
+    # ------------------------------------------------------------ After the restore
+
+    def _lose_and_restore_in_turn(self) -> None:
+        """Check that replicas which rebuilt from nothing do not make a backup drop its keys."""
+        world, user = self._world, self._user
+        replicas = world.replicas_of(LOST_KEY)
+        if len(replicas) == len(world.members()) and world.config.members_changed:
+            return  # No disk would know the topology.
+        world.extra_keys += [LOST_KEY, REAPED_KEY]
+        user.put(LOST_KEY)
+        expected = self._dump()[LOST_KEY]
+        images = {name: world.snapshot_disk(name) for name in replicas}
+        world.oracle.has_lost_all_replicas = True
+        for name in replicas:
+            world.nemesis.stop(name)
+            world.wipe(name)
+        world.nemesis.heal()
+        world.converge()
+        user.delete(REAPED_KEY)
+        self._await_reap([REAPED_KEY])
+        for name in self._rng.sample(replicas, len(replicas)):
+            world.nemesis.stop(name)
+            world.restore(name, images[name])
+            world.nemesis.heal()
+            world.converge()
+        if (found := self._dump().get(LOST_KEY)) != expected:
+            raise Violation(1, LOST_KEY, f"the key holds {found} although all backups had it")

@@ -136,4 +136,5 @@ class TopologyOracle:
             and write.w >= self._quorum.w
             and self._quorum.r + self._quorum.w > self._oracle.quorums.n
         )
-        return is_strict and write.outcome is PutState.ACKED
+        is_acked = write.outcome is PutState.ACKED
+        return is_strict and is_acked and not self._oracle.has_lost_all_replicas

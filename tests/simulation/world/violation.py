@@ -42,6 +42,7 @@ INVARIANTS: Final = {
     41: "the documented recovery commands restore the cluster",
     42: "a node whose disk is full still serves as the source of a transfer",
     43: "a power failure loses only unsynced commits, and a false alarm loses nothing",
+    44: "a record that the stale-disk check drops is in lost+found before the drop commits",
 }
 
 

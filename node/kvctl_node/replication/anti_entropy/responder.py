@@ -79,7 +79,7 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
 
     def _closing_reply(self, query_id: int, pair: PairTree) -> MerkleReply:
         """Return this node's standing as a source, and the marks that the peer adopts."""
-        marks = self.replica.marks.read()
+        marks, authority = self.replica.marks.read(), self.replica.authority
         return MerkleReply(
             query_id,
             MerkleState.READY,
@@ -91,6 +91,8 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
             prune_watermark_ms=marks.prune_watermark_ms,
             prune_consent_ms=marks.prune_consent_ms,
             pruned_length=marks.pruned_length,
+            incomplete=tuple(sorted({*pair.partitions} - authority.complete)),
+            losses=authority.losses.of(pair.partitions),
         )
 
     def _unverified_partitions(self, pair: PairTree) -> set[int]:

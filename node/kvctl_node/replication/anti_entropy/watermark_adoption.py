@@ -1,8 +1,8 @@
-"""The adoption of a peer's GC watermarks and consent marks at the end of an exchange.
+"""The adoption of a peer's GC marks and range losses at the end of an exchange.
 
 A new disk took no part in earlier GC rounds, but its records reflect them once it has streamed. It
-needs the watermarks to be a witness in a stale-disk check, and the consent marks to keep its
-records if it is wrongly taken for stale (see `replica.gc_marks`).
+needs the watermarks and losses to be a witness in a stale-disk check, and the consent marks to keep
+its records if it is wrongly taken for stale (see `replica.gc_marks`).
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ def adopt_watermarks(replica: Replica, closing: MerkleReply) -> None:
     if closing.reap_watermark_ms > marks.read().reap_consent_ms:
         # This disk has missed a reap, so its old records do not match the new watermark.
         authority.mark_incomplete(authority.rebuilding)
+    authority.losses.adopt(closing.losses)
     marks.advance_reap_watermark(closing.reap_watermark_ms)
     if authority.complete.isdisjoint(authority.rebuilding):  # The test above needs the old mark.
         marks.advance_reap_consent(closing.reap_consent_ms)

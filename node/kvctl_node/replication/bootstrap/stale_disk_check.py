@@ -27,6 +27,9 @@ During the check, the node serves no data and ignores probes, so its peers treat
 and store hints for it. Otherwise a read could return a deleted value, or a put could be merged with
 one.
 
+A verdict can be wrong, for example if the witness missed a write whose other copies were lost.
+Every record therefore goes to `lost+found` before it is dropped.
+
 A read error may be transient, so the check and its witness both wait until the salvage finishes or
 fails. If the record is still unreadable, the check skips it, and a witness reports it as not
 obsolete.
@@ -34,9 +37,9 @@ obsolete.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import compress
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -44,13 +47,14 @@ from kvctl_node.causality.dvvset import StoredObject, decode_object, encode_cont
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.feature_gate import FeatureGate
-from kvctl_node.ports import Instant, Position, StoredEntry
+from kvctl_node.ports import Instant, Position, Record, StoredEntry
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import WitnessQuery, WitnessReply
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.replication.bootstrap.verdicts import (
     DiskAge,
     has_untrusted_version,
+    may_be_reaped,
     predates_watermarks,
 )
 from kvctl_node.replication.bootstrap.witness import is_salvaging
@@ -66,20 +70,22 @@ SALVAGE_POLL_S = 0.2
 WITNESS_POLL_S = 0.5
 _DISK_AGE = "scrub_disk_age"
 """Metadata key: the encoded `DiskAge` of an unfinished check, or empty."""
+_REAPED = "its disk was out of date, and the other replicas reported these keys as deleted"
+_PRUNED = "its disk was out of date, and these values may have been overwritten since"
 
 
-class _Candidate(msgspec.Struct, frozen=True):
+class _Candidate(NamedTuple):
     """A local record whose key may have been deleted and reaped."""
 
     partition: int
     key: bytes
-    digest: bytes
+    record: Record
     stored: StoredObject
 
     @classmethod
     def from_entry(cls, entry: StoredEntry) -> _Candidate:
         partition, key, record = entry
-        return cls(partition, key, record.digest, decode_object(record.content))
+        return cls(partition, key, record, decode_object(record.content))
 
 
 class StaleDiskCheck:
@@ -240,28 +246,31 @@ class StaleDiskCheck:
         current = {witness: self._roster.reply_of(witness).current for witness in batches}
         queries = {witness: self._query(batch) for witness, batch in batches.items()}
         responses = yield from self._runner.request(queries, WitnessReply)
-        obsolete: set[bytes] = set()
+        obsolete: dict[bytes, int] = {}  # Each key has the highest reap watermark of its witnesses.
         unchecked: set[bytes] = set()
         for witness, batch in batches.items():
             keys, reply = [candidate.key for candidate in batch], responses.get(witness)
             if reply and len(reply.obsolete) == len(batch) and reply.current == current[witness]:
-                obsolete.update(compress(keys, reply.obsolete))
+                for key in compress(keys, reply.obsolete):
+                    obsolete[key] = max(obsolete.get(key, 0), reply.reap_watermark_ms)
             else:
                 unchecked.update(keys)
                 self._roster.discard(witness)
-        self._drop([candidate for candidate in candidates if candidate.key in obsolete])
-        unchecked -= obsolete
+        self._drop([candidate for candidate in candidates if candidate.key in obsolete], obsolete)
+        unchecked.difference_update(obsolete)
         return [candidate for candidate in candidates if candidate.key in unchecked]
 
     def _query(self, batch: Sequence[_Candidate]) -> WitnessQuery:
         records = tuple(
             (candidate.key, encode_context(candidate.stored.context)) for candidate in batch
         )
-        return WitnessQuery(self._outbox.next_id(), records, *self._disk_age)
+        losses = self._authority.losses.of(candidate.partition for candidate in batch)
+        return WitnessQuery(self._outbox.next_id(), records, *self._disk_age, losses)
 
-    def _drop(self, candidates: Sequence[_Candidate]) -> None:
+    def _drop(self, candidates: Sequence[_Candidate], reaped_ms: Mapping[bytes, int]) -> None:
         """Drop these records, except those that have an untrusted timestamp or have changed."""
-        dropped = kept = 0
+        dropped: list[_Candidate] = []
+        kept = 0
         untrusted_ms = self._marks.read().untrusted_through_ms
         for candidate in candidates:
             if has_untrusted_version(candidate.stored, untrusted_ms):
@@ -269,23 +278,38 @@ class StaleDiskCheck:
                 continue
             try:
                 record = self._storage.get(candidate.partition, candidate.key)
-                if record is None or record.digest != candidate.digest:
+                if record is None or record.digest != candidate.record.digest:
                     continue
                 self._handoff.release(candidate.key, record)
             except CorruptRecordError:
                 pass  # It is dropped anyway, because it could become readable again.
             self._replica.drop(candidate.partition, candidate.key)
-            dropped += 1
+            dropped.append(candidate)
         if kept:
             self._outbox.record("scrub_records_kept", count=kept)
         if dropped:
-            self.dropped += dropped
+            self._preserve(dropped, reaped_ms)
+            self.dropped += len(dropped)
             self._outbox.record(
                 "forgotten_copies_dropped",
-                count=dropped,
+                count=len(dropped),
                 reason="the keys were deleted and their tombstones garbage-collected while this "
                 "disk was out of date",
             )
+
+    def _preserve(self, dropped: Sequence[_Candidate], reaped_ms: Mapping[bytes, int]) -> None:
+        """Save records to `lost+found`, in the turn that drops them.
+
+        A verdict that no reap explains rests on the clock GC watermark. If a release before 0.8.0
+        set that watermark, it can condemn a write that no other replica has.
+        """
+        entries: dict[str, list[StoredEntry]] = {}
+        for partition, key, record, stored in dropped:
+            is_reaped = may_be_reaped(stored.context, self._disk_age, reaped_ms[key])
+            reason = _REAPED if is_reaped else _PRUNED
+            entries.setdefault(reason, []).append(StoredEntry(partition, key, record))
+        for reason, batch in entries.items():
+            self._storage.preserve(batch, reason, may_be_last_copy=reason == _PRUNED)
 
     def _finish(self) -> None:
         """End the check. The node then responds to probes, so its peers see that it is back."""

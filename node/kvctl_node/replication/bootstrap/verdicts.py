@@ -42,6 +42,10 @@ class Evidence(msgspec.Struct, frozen=True, kw_only=True):
     """The witness's marks."""
     clock_entries: int
     """The configured limit of a vector clock."""
+    loss_ms: int = 0
+    """The latest loss of the key's partition that the witness knows of, or 0."""
+    disk_loss_ms: int = 0
+    """The latest such loss that the stale disk knows of, or 0."""
 
 
 def predates_watermarks(stale: CausalContext, reaped_ms: int, pruned_ms: int) -> bool:
@@ -52,23 +56,34 @@ def predates_watermarks(stale: CausalContext, reaped_ms: int, pruned_ms: int) ->
 def is_obsolete(evidence: Evidence) -> bool:
     """Return whether discarded history may supersede the record, so that a merge is unsafe."""
     stale, held = evidence.stale, evidence.held
+    if may_be_lost(evidence):
+        return False
+    predates_reap = may_be_reaped(stale, evidence.disk, evidence.marks.reap_watermark_ms)
     if held is None:
-        return may_be_reaped(evidence)
+        return predates_reap
     if is_proposal(held):
         # The witness's proposal may never be chosen, so the merge cannot be relied on.
-        return has_lower_ballot(stale, held) and may_be_reaped(evidence)
+        return has_lower_ballot(stale, held) and predates_reap
     if may_be_pruned(evidence, held):
         return True
     return is_unrelated(stale, held) and (
-        may_be_reaped(evidence) or may_be_pruned_by_old_release(evidence, held)
+        predates_reap or may_be_pruned_by_old_release(evidence, held)
     )
 
 
-def may_be_reaped(evidence: Evidence) -> bool:
+def may_be_lost(evidence: Evidence) -> bool:
+    """Return whether the witness may lack the record because all replicas lost their data.
+
+    That requires a loss that the disk does not know of, and a record with a write from before it
+    (see `replica.range_losses`).
+    """
+    has_missed_loss = evidence.disk_loss_ms < evidence.loss_ms
+    return has_missed_loss and oldest_stamp_ms(evidence.stale) <= evidence.loss_ms
+
+
+def may_be_reaped(stale: CausalContext, disk: DiskAge, watermark_ms: int) -> bool:
     """Return whether the disk has missed a reap, and the record has no later write."""
-    watermark_ms = evidence.marks.reap_watermark_ms
-    has_missed_round = evidence.disk.reap_consent_ms < watermark_ms
-    return has_missed_round and newest_stamp_ms(evidence.stale) <= watermark_ms
+    return disk.reap_consent_ms < watermark_ms and newest_stamp_ms(stale) <= watermark_ms
 
 
 def has_lower_ballot(stale: CausalContext, held: StoredObject) -> bool:

@@ -92,5 +92,7 @@ class Witness(msgspec.Struct, frozen=True):
             held=None if record is None else decode_object(record.content),
             marks=marks,
             clock_entries=replica.limits.clock_entries,
+            loss_ms=replica.authority.losses.of([partition]).get(partition, 0),
+            disk_loss_ms=query.losses.get(partition, 0),
         )
         return is_obsolete(evidence)

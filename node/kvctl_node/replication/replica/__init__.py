@@ -16,5 +16,6 @@
 * `merkle_tree`: the incrementally updated hashes of all local records.
 * `unverified_keys`: the keys whose record replaced a corrupt one and is not authoritative yet.
 * `gc_marks`: the durable watermarks and consent marks of tombstone GC and clock GC.
+* `range_losses`: the partitions that have been lost on all replicas at some time.
 * `backdating`: detects writes that are dated before a watermark.
 """

@@ -115,6 +115,11 @@ class Replica:
         self.marks = GcMarkStore(storage)
         self.backdating = BackdatingCheck(self.marks, timing)
 
+    def on_tick(self, now_ms: int) -> None:
+        """Pass the cluster time to the parts that are not given it with each call."""
+        self.backdating.on_tick(now_ms)
+        self.authority.losses.now_ms = now_ms
+
     def read_for_quorum(self, partition: int, key: bytes) -> tuple[Record | None, bool]:
         """Return the record or None, and whether that result counts toward R. HOT PATH.
 

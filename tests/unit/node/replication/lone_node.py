@@ -78,6 +78,7 @@ class LoneNode:
         ring.moving = dict.fromkeys(ranges if moving_to else (), tuple(moving_to))
         ring.moving_w = ring.read_w if moving_to else 0
         ring.pending = frozenset(ranges if "a" in moving_to and "a" not in owners else ())
+        self.parts.authority.on_complete_source(ranges)
         self.parts.authority.update_complete()
 
     def position(self, key=b"k"):

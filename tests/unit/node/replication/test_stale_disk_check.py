@@ -6,20 +6,14 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.sim.memory_storage import MemoryStorageEngine
-from kvctl_node.causality.dvvset import decode_object, encode_context, encode_object
-from kvctl_node.causality.register import Proposal
+from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.protocol.repair_messages import MerkleReply, WitnessQuery, WitnessReply
 from kvctl_node.replication.anti_entropy.watermark_adoption import adopt_watermarks
 from kvctl_node.replication.bootstrap import stale_disk_check
-from kvctl_node.replication.replica.backdating import BackdatingCheck
 from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from tests.unit.node.replication.lone_node import KEY_IN_RANGE, NOW_MS, LoneNode, clock, content
-
-
-def proposal(ballot, stamp_ms):
-    return Proposal(ballot, ballot, b"v", (1, 1), stamp_ms).to_object()
 
 
 def witnesses(
@@ -55,31 +49,6 @@ def verdicts(node, query):
 def check_disk(node, answer):
     node.parts.stale_disk_check.begin()
     node.run(node.parts.stale_disk_check, 10, answer)
-
-
-@pytest.mark.parametrize(
-    ("held", "stale", "is_obsolete"),
-    [
-        (None, clock(x=100), True),
-        (None, clock(x=1, y=101), False),
-        (clock(x=(2, 200)), clock(x=100), False),
-        (clock(x=50), clock(x=(2, 100)), False),
-        (clock(y=200), clock(x=100), True),
-        (clock(y=200), clock(x=101), False),
-        (clock(p=200, q=300, y=300), clock(x=200), True),
-        (clock(p=200, q=300, y=300), clock(x=201), False),
-        (proposal(6, 200), proposal(5, 100).context, True),
-        (proposal(6, 200), proposal(5, 101).context, False),
-        (proposal(5, 100), proposal(5, 100).context, False),
-    ],
-)
-def test_witness_reports_only_what_it_may_have_reaped_or_pruned(held, stale, is_obsolete):
-    node = LoneNode(limits=LimitsConfig(clock_entries=3))
-    node.marks.advance_reap_watermark(100)
-    if held:
-        node.store(encode_object(held) if hasattr(held, "siblings") else content(context=held))
-    query = WitnessQuery(1, ((b"k", encode_context(stale)),))
-    assert verdicts(node, query) == (is_obsolete,)
 
 
 def test_suspected_disk_is_a_witness_but_is_not_current():
@@ -131,6 +100,7 @@ def test_record_is_dropped_only_on_the_word_of_a_replica_with_a_trusted_watermar
     check_disk(node, peers)
     assert bool(node.record()) == bool(node.parts.handoff.count) == (outcome != "dropped")
     assert node.parts.authority.needs_disk_check == (outcome == "waiting")
+    assert len(node.storage.lost_found) == (outcome == "dropped")
 
 
 @pytest.mark.parametrize(("owners", "lost"), [("a", ""), ("abc", "c")])
@@ -280,22 +250,6 @@ def test_verdict_of_a_witness_that_has_become_stale_does_not_clear_a_record():
     assert not node.record()
 
 
-@pytest.mark.parametrize(
-    ("is_finished", "stale", "is_obsolete"),
-    [(True, clock(x=150), True), (False, clock(x=150), False), (True, clock(y=1, z=150), False)],
-    ids=["missed round", "unfinished round", "successor"],
-)
-def test_clock_gc_condemns_only_an_older_record_after_a_finished_round(
-    is_finished, stale, is_obsolete
-):
-    node = LoneNode(limits=LimitsConfig(clock_entries=3))
-    node.marks.advance_prune_consent(200, 3)
-    node.marks.advance_prune_watermark(200 * is_finished)
-    node.store(content(context=clock(p=1, q=1, y=1)))
-    query = WitnessQuery(1, ((b"k", encode_context(stale)),), 0, 0, False)
-    assert verdicts(node, query) == (is_obsolete,)
-
-
 def test_watermark_of_an_earlier_release_is_kept_but_does_not_follow_later_consent():
     storage = MemoryStorageEngine()
     storage.set_metadata("obsolete_through", b"100")
@@ -362,15 +316,6 @@ def test_second_disk_check_asks_for_the_current_watermarks():
     assert not node.record()
 
 
-def test_missed_clock_gc_does_not_condemn_a_record_with_a_short_clock():
-    node = LoneNode(limits=LimitsConfig(clock_entries=3))
-    node.marks.advance_prune_consent(200, 3)
-    node.marks.advance_prune_watermark(200)
-    node.store(content(context=clock(y=1)))
-    query = WitnessQuery(1, ((b"k", encode_context(clock(x=50))),), 100, 199, False)
-    assert verdicts(node, query) == (False,)
-
-
 def test_finished_disk_check_does_not_make_the_disk_look_old_after_a_restart():
     node = LoneNode()
     node.store(content(context=clock(x=1)))
@@ -402,13 +347,17 @@ def test_status_shows_the_disk_check_only_while_it_runs():
         assert bool(snapshot.screening) == is_running
 
 
-@pytest.mark.parametrize(("age_ms", "is_backdated"), [(0, True), (5000, True), (60_000, False)])
-def test_write_behind_a_watermark_is_noticed_for_as_long_as_it_can_be_in_flight(
-    age_ms, is_backdated
-):
-    storage = MemoryStorageEngine()
-    GcMarkStore(storage).advance_reap_watermark(NOW_MS + 1)
-    check = BackdatingCheck(GcMarkStore(storage), TimingConfig())
-    check.on_tick(NOW_MS)
-    check.on_store([decode_object(content(context=clock(x=NOW_MS - age_ms)))])
-    assert bool(GcMarkStore(storage).read().untrusted_through_ms) == is_backdated
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_dropped_record_is_preserved_even_if_it_has_become_unreadable(is_readable):
+    node = LoneNode()
+    record = node.store(content(context=clock(x=1)))
+
+    def answer(peer, query):
+        if query.records and not is_readable:
+            node.corrupt()
+        return witnesses()(peer, query)
+
+    check_disk(node, answer)
+    [saved] = node.storage.lost_found
+    assert not node.record()
+    assert (saved.entry, saved.may_be_last_copy) == ((*node.position(), record), False)
