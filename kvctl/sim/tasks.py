@@ -168,6 +168,15 @@ class Task:
             self._resumed.acquire()
         raise TaskKilled
 
+    def runs_on(self, thread: threading.Thread) -> bool:
+        """Return whether `thread` is this task's stack."""
+        return thread is self._thread
+
+    def forget(self) -> None:
+        """Release the function and the result of a task that is done."""
+        if self.done:
+            self._function, self.result = lambda: None, None
+
     def stack(self) -> list[tuple[FrameType, int]]:
         """Return the task's frames and their lines, starting with the innermost."""
         frame = self._thread and sys._current_frames().get(self._thread.ident or 0)

@@ -7,7 +7,6 @@ caller is part of a run, so other threads are unaffected.
 from __future__ import annotations
 
 import asyncio
-import gc
 import random
 import threading
 import uuid
@@ -73,18 +72,6 @@ def _redirect(original: Function, simulated: Function) -> Function:
         return simulated(actor, *arguments, **options)
 
     return call
-
-
-@contextmanager
-def without_garbage_collection() -> Iterator[None]:
-    """Keep finalizers, which close connections and stop pools, from running at arbitrary times."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
 
 
 @contextmanager

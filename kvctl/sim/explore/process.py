@@ -32,6 +32,7 @@ class Process:
         self.after_exit: list[Callable[[], object]] = []
         """What the operating system does once the main thread has ended, however it did."""
         self.exited = Signal(clock)
+        self.has_read_pid = False
         self._own: dict[Hashable, Any] = {}
 
     @property

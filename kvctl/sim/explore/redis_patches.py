@@ -23,6 +23,7 @@ from typing import Any
 from kvctl.errors import SimulationError
 from kvctl.gateway.settings import HOST, REDIS_PORT
 from kvctl.sim.explore.event_loop import think
+from kvctl.sim.explore.finalizers import FinalizerGuard
 from kvctl.sim.explore.patches import Function, redirect, wrap
 from kvctl.sim.explore.redis_backend import Server
 from kvctl.sim.explore.redis_connection import RedisConnection, is_handshake, parse_request
@@ -53,12 +54,13 @@ class SimulatedRedis(ExitStack):
 
     def _patch(self, name: str) -> None:
         blocking, awaitable = import_module(name), import_module(f"{name}.asyncio")
+        connect = partial(self._connect, getattr(blocking, f"{name.title()}Error"))
         for owner in (
             blocking.Connection,
             blocking.SSLConnection,
             blocking.UnixDomainSocketConnection,
         ):
-            self.enter_context(redirect(owner, "_connect", self._connect))
+            self.enter_context(redirect(owner, "_connect", connect))
         for owner in awaitable.Connection, awaitable.UnixDomainSocketConnection:
             self.enter_context(redirect(owner, "_connect", self._connect_async))
         self.enter_context(
@@ -74,7 +76,7 @@ class SimulatedRedis(ExitStack):
             self.enter_context(wrap(getattr(module, name.title()), "parse_response", order))
             self.enter_context(wrap(module.client.Pipeline, "execute", order))
             for owner in module.ConnectionPool, module.BlockingConnectionPool:
-                use_own = partial(_use_own_pool, module is awaitable)
+                use_own = partial(_use_own_pool, module is awaitable, blocking.ConnectionError)
                 for method in vars(owner).keys() & {"get_connection", "release", "disconnect"}:
                     self.enter_context(wrap(owner, method, use_own))
         hiredis = getattr(blocking._parsers, "hiredis", None)
@@ -93,7 +95,9 @@ class SimulatedRedis(ExitStack):
                 connection._reader = connection._writer = None  # Avoid a `ResourceWarning`.
             self._async_connections = []
 
-    def _connect(self, actor: Actor, connection: Any) -> _Socket:
+    def _connect(self, refusal: type[Exception], actor: Actor, connection: Any) -> _Socket:
+        """`refusal` is not a `ConnectionError`, which a connection would retry for seconds."""
+        FinalizerGuard.install(connection, "_connect", refusal)
         return _Socket(self._server, connection.socket_timeout)
 
     async def _connect_async(self, actor: Actor, connection: Any) -> None:
@@ -118,12 +122,21 @@ def _refuse_fork(actor: Actor) -> None:
 
 
 def _use_own_pool(
-    is_async: bool, method: Function, actor: Actor, pool: Any, /, *arguments: Any, **options: Any
+    is_async: bool,
+    refusal: type[Exception],
+    method: Function,
+    actor: Actor,
+    pool: Any,
+    /,
+    *arguments: Any,
+    **options: Any,
 ) -> Any:
     process, loop = actor.process, asyncio._get_running_loop() if is_async else None
 
     def create() -> Any:
+        FinalizerGuard.install(pool, "get_connection", refusal)
         own = copy.copy(pool)
+        del own.get_connection
         for name, value in vars(pool).items():
             if isinstance(value, asyncio.Lock | asyncio.Condition | set):
                 setattr(own, name, type(value)())

@@ -24,10 +24,12 @@ from kvctl.errors import SimulationError
 from kvctl.sim.explore.clocks import simulated_clocks
 from kvctl.sim.explore.execution import execute
 from kvctl.sim.explore.faults import Fault, Kind, parse_kinds
+from kvctl.sim.explore.finalizers import collect_garbage, without_garbage_collection
 from kvctl.sim.explore.locations import is_application
 from kvctl.sim.explore.locks import await_real_threads
 from kvctl.sim.explore.network_guard import NetworkPolicy, guard_network, reject_network_only
-from kvctl.sim.explore.patches import simulated_stdlib, without_garbage_collection
+from kvctl.sim.explore.patches import simulated_stdlib
+from kvctl.sim.explore.process_ids import simulated_process_ids
 from kvctl.sim.explore.random_schedule import RandomSchedule
 from kvctl.sim.explore.redis_choice import ServeRedis, fakeredis_problem, simulated_redis
 from kvctl.sim.explore.replay_check import WarmUps, difference, keyless_requests
@@ -52,6 +54,12 @@ overrides: ContextVar[Mapping[str, int]] = ContextVar("overrides")
 _REDIS_FAULTS = (Kind.LOST_REQUEST, Kind.LOST_REPLY, Kind.APP_PAUSE, Kind.APP_CRASH)
 """The faults that the client of a single Redis server can suffer."""
 WARM_UPS_MAX = 3
+_SQLITE_BUSY = "database is locked"
+_SQLITE_HINT = (
+    "hint: SQLite waits for a lock in real time, while no other function can run and commit; make "
+    "no request and do not sleep inside a transaction, or connect with `timeout=0` and retry after "
+    "`time.sleep`"
+)
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
 """Its multiples spread the late starts of a search evenly."""
 
@@ -124,6 +132,7 @@ def simulate(
             simulated_clocks() as reset_clocks,
             simulated_threads(),
             simulated_signals(),
+            simulated_process_ids(),
             output_marker() as mark_output,
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
@@ -258,12 +267,16 @@ class Search:
             simulated_connect.set(sim.client)
             simulated_connect_async.set(partial(TracedAsyncClient, run))
 
+        def test() -> None:
+            complete(run.actors[0], self.test(sim))
+            collect_garbage(run)
+
         run.prepare_thread, run.await_real_threads = prepare_thread, await_real_threads
         with (
             self.serve_redis(run) if self.serve_redis else nullcontext(),
             without_garbage_collection(),
         ):
-            execute(run, lambda: complete(run.actors[0], self.test(sim)))
+            execute(run, test)
         if run.failure and isinstance(run.failure.error, ClusterNeededError):
             raise run.failure.error
         if run.failure and not is_failure(run.failure.error):
@@ -329,6 +342,8 @@ def _report(run: Run, title: str, *, in_full: bool) -> BaseException:
         *render(run.events, in_full=in_full),
         f'To replay it in full, add to @kvctl.simulate: replay="{run.schedule}"',
     ]
+    if type(error).__name__ == "OperationalError" and _SQLITE_BUSY in str(error):
+        error.add_note(_SQLITE_HINT)
     error.add_note("\n".join(lines[:-1] if in_full else lines))
     trace = error.__traceback__
     while trace and not is_application(trace.tb_frame.f_globals.get("__name__", "")):

@@ -1,11 +1,12 @@
 """Signal handlers and alarms for each function, as workers use to shut down and to time out jobs.
 
-No signal reaches the test's real process. One that a function sends to its own process ID goes to
-its main thread, and crashes the function if there is no handler.
+No signal reaches the test's real process. One that is sent to a function's process ID goes to its
+main thread, and crashes the function if there is no handler.
 """
 
 from __future__ import annotations
 
+import errno
 import os
 import signal
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from typing import Any
 
 from kvctl.errors import SimulationError
 from kvctl.sim.explore.patches import Function, redirect, wrap
+from kvctl.sim.explore.process_ids import find_function
 from kvctl.sim.explore.run import Actor
 
 __tracebackhide__ = True
@@ -72,16 +74,24 @@ class _Signals:
             self.raise_signal(signal.SIGALRM)
 
 
+def _signals_of(actor: Actor) -> _Signals:
+    return actor.process.own(_Signals, partial(_Signals, actor))
+
+
 def _call(name: str, actor: Actor, /, *arguments: Any) -> Any:
     actor.task.raise_if_crashed()
-    return getattr(actor.process.own(_Signals, partial(_Signals, actor)), name)(*arguments)
+    return getattr(_signals_of(actor), name)(*arguments)
 
 
 def _kill(kill: Function, actor: Actor, pid: int, number: int) -> None:
-    if number and pid == os.getpid():
-        signal.raise_signal(number)
-    else:
+    if (target := find_function(actor, pid)) is None:
         kill(pid, number)
+        return
+    actor.task.raise_if_crashed()
+    if target.process.has_exited:
+        raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH))
+    if number:
+        _signals_of(target).raise_signal(number)
 
 
 @contextmanager

@@ -111,6 +111,11 @@ class Simulation:
             actor.think()
         try:
             result = self._call(actor, function)
+        except SystemExit as exit_request:
+            if exit_request.code not in (0, None):
+                raise
+            result = None
+            run.record(actor.task.name, "exits with status 0")
         except Exception as error:
             if actor.tolerates(error):
                 actor.process.join()

@@ -1,0 +1,97 @@
+"""The finalizers of a run's objects, which must not send their commands to a real server.
+
+The garbage collector is off during a run, and collects the run's garbage once the test has
+returned. An object can still outlive its run, in a global or in the traceback of a failure. Each
+client that a run has used therefore refuses, from then on, to connect on behalf of a finalizer.
+"""
+
+from __future__ import annotations
+
+import gc
+import inspect
+import sys
+import traceback
+import weakref
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import cache
+from typing import Any
+
+from kvctl.client.thread_slot import ThreadSlot
+from kvctl.sim.explore.run import Run, current_actor
+
+__tracebackhide__ = True
+
+_is_collecting: ThreadSlot[bool] = ThreadSlot()
+_FINALIZE = weakref.finalize.__call__.__code__
+
+
+@contextmanager
+def without_garbage_collection() -> Iterator[None]:
+    """Keep finalizers from running at arbitrary times. The youngest generation starts empty."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        gc.collect(0)
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+def collect_garbage(run: Run) -> None:
+    """Finalize what a run has left behind. Call this in the test's thread, after the test."""
+    length = len(run.events)
+    for actor in run.actors[1:]:
+        actor.task.forget()
+        _clear_frames(actor.task.error)
+    gc.collect(0)
+    if run.failure is None:  # Caches make the garbage differ between a run and its replay.
+        del run.events[length:]
+
+
+def _clear_frames(error: BaseException | None) -> None:
+    """Release the local variables of an exception's tracebacks. Generators may still be in use."""
+    cleared = set()
+    while error is not None and id(error) not in cleared:
+        for frame, _ in traceback.walk_tb(error.__traceback__):
+            if not frame.f_code.co_flags & inspect.CO_GENERATOR:
+                with suppress(RuntimeError):  # The frame is still executing.
+                    frame.clear()
+        cleared.add(id(error))
+        error = error.__context__
+
+
+class FinalizerGuard:
+    """An object's own version of a method, which raises an error if a finalizer calls it."""
+
+    def __init__(self, owner: object, name: str, error_type: type[Exception]) -> None:
+        self._owner, self._name, self._error_type = weakref.ref(owner), name, error_type
+
+    @classmethod
+    def install(cls, owner: object, name: str, error_type: type[Exception]) -> None:
+        """Guard a method of a pool or a connection for the rest of its life."""
+        if name not in vars(owner):
+            _track_collections()
+            setattr(owner, name, cls(owner, name, error_type))
+
+    def __call__(self, *arguments: Any, **options: Any) -> Any:
+        owner = self._owner()
+        if current_actor.get() is None and _is_in_finalizer():
+            raise self._error_type(
+                "a finalizer cannot reach a real server through a client that `kvctl.simulate` "
+                "has used; release the object inside the test"
+            )
+        return getattr(type(owner), self._name)(owner, *arguments, **options)
+
+
+@cache
+def _track_collections() -> None:
+    """Notice the finalizers that have no telling name, such as a generator's `finally` block."""
+    note = _is_collecting.set  # The callback also runs at exit, when globals may be gone.
+    gc.callbacks.append(lambda phase, _: note(phase == "start"))
+
+
+def _is_in_finalizer() -> bool:
+    codes = (frame.f_code for frame, _ in traceback.walk_stack(sys._getframe()))
+    return _is_collecting.get() or any(c.co_name == "__del__" or c is _FINALIZE for c in codes)

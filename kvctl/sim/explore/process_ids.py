@@ -1,0 +1,91 @@
+"""A process ID for each function, and native thread IDs that are the same on replay.
+
+The first function keeps the real ID, so a test of one function can still compare it or look it up
+in `/proc`. The others get IDs above any that a system assigns.
+"""
+
+from __future__ import annotations
+
+import _thread
+import posix
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import cache
+from typing import Any
+from unittest import mock
+
+import psutil
+
+from kvctl.sim.explore.builtin_hooks import BuiltinHook
+from kvctl.sim.explore.locations import is_application, is_user_code
+from kvctl.sim.explore.patches import Function, wrap
+from kvctl.sim.explore.run import Actor, current_actor
+
+__tracebackhide__ = True
+
+ID_BASE = 5_000_000
+_REAL_ID_CALLERS = frozenset({"coverage", "psutil", "redis", "valkey"})
+"""Like the standard library, these packages manage resources of the real process."""
+_native_id = vars(threading.Thread)["native_id"]
+
+
+def find_function(caller: Actor, pid: int) -> Actor | None:
+    """Return the main thread of the function that `pid` names, or None for a real process."""
+    actors = caller.run.actors
+    if pid == posix.getpid():
+        # Unless the first function has asked for this ID, the caller got it from the test.
+        own = caller.process.number
+        return actors[1 if own and actors[1].process.has_read_pid else own]
+    number = pid - ID_BASE
+    return actors[actors[number].process.number] if 0 <= number < len(actors) else None
+
+
+def _getpid(real: Function) -> Any:
+    if (actor := current_actor.get()) is not None:
+        caller, process = sys._getframe(2), actor.process
+        module = caller.f_globals.get("__name__", "")
+        if module.partition(".")[0] not in _REAL_ID_CALLERS and is_application(module):
+            if process.number > 1:
+                return ID_BASE + process.number
+            process.has_read_pid |= process.number == 1 and is_user_code(caller)
+    return real()
+
+
+def _get_native_id(real: Function) -> Any:
+    actor = current_actor.get()
+    return real() if actor is None else ID_BASE + actor.number
+
+
+def _get_thread_native_id(thread: threading.Thread) -> Any:
+    caller = current_actor.get()
+    for actor in caller.run.actors if caller else ():
+        if actor.task.runs_on(thread):
+            return ID_BASE + actor.number
+    return _native_id.fget(thread)
+
+
+def _inspect_process(init: Function, actor: Actor, process: object, pid: int | None = None) -> None:
+    """Let psutil describe the real process, whichever function it is asked about."""
+    init(process, None if pid and find_function(actor, pid) else pid)
+
+
+@cache
+def _hooks() -> list[BuiltinHook]:
+    return [
+        BuiltinHook(posix, "getpid", _getpid),
+        BuiltinHook(_thread, "get_native_id", _get_native_id),
+    ]
+
+
+@contextmanager
+def simulated_process_ids() -> Iterator[None]:
+    """Install the replacements."""
+    with ExitStack() as stack:
+        for hook in _hooks():
+            stack.enter_context(hook.installed())
+        native_id = property(_get_thread_native_id)
+        stack.enter_context(mock.patch.object(threading.Thread, "native_id", native_id))
+        stack.enter_context(wrap(psutil.Process, "__init__", _inspect_process))
+        yield

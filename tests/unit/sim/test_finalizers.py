@@ -1,0 +1,128 @@
+"""The finalizers of simulated code, next to a listening socket that stands for the real server."""
+
+import gc
+import socket
+import weakref
+from contextlib import suppress
+
+import pytest
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+import kvctl
+from tests.support.simulated import simulate
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings("error"),
+    pytest.mark.usefixtures("no_earlier_garbage"),
+]
+
+
+class RealHost:
+    def __init__(self, listener):
+        self._listener = listener
+
+    def connect(self, *, has_pool=True):
+        url = f"redis://127.0.0.1:{self._listener.getsockname()[1]}"
+        pool = redis.ConnectionPool.from_url(url, socket_timeout=0.05, retry=Retry(NoBackoff(), 1))
+        return redis.Redis(connection_pool=pool, single_connection_client=not has_pool)
+
+    def was_reached(self):
+        with suppress(BlockingIOError):
+            self._listener.accept()[0].close()
+            return True
+        return False
+
+
+@pytest.fixture
+def host():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        yield RealHost(listener)
+
+
+def release(client, replies):
+    try:
+        replies.append(client.delete("lease"))
+    except redis.RedisError as error:
+        replies.append(str(error))
+
+
+class Lease:
+    def __init__(self, client, replies):
+        client.set("lease", 1)
+        self.arguments, self.cycle = (client, replies), self
+
+    def __del__(self):
+        release(*self.arguments)
+
+
+@pytest.mark.parametrize("server", [True, "gateway"])
+@pytest.mark.parametrize("fate", ["dropped", "returned", "in a traceback", "in a closure"])
+def test_the_garbage_of_a_run_is_finalized_on_its_own_server(host, server, fate):
+    client, replies = host.connect(), []
+
+    @kvctl.simulate(redis=server, runs=2, faults=[])
+    def test(sim):
+        shared = Lease(client, replies) if fate == "in a closure" else None
+
+        def work():
+            lease = shared or Lease(client, replies)
+            if fate == "in a traceback":
+                raise redis.ConnectionError
+            return fate == "returned" and lease
+
+        sim.run(work, lambda: client.get("k"))
+        assert client.exists("lease")
+
+    if fate == "in a traceback":
+        with pytest.warns(RuntimeWarning, match="work never returned"):
+            test()
+    else:
+        test()
+    gc.collect()
+    assert (replies, host.was_reached()) == ([1, 1, 1], False)
+
+
+def with_weakref(client, replies):
+    client.ping()
+    weakref.finalize(owner := set(), release, client, replies)
+    return owner
+
+
+def with_generator(client, replies):
+    def hold():
+        try:
+            yield client.ping()
+        finally:
+            release(client, replies)
+
+    cycle = [hold()]
+    cycle += [next(cycle[0]), cycle]
+    return cycle
+
+
+@pytest.mark.parametrize("has_pool", [True, False])
+@pytest.mark.parametrize("create", [Lease, with_weakref, with_generator])
+def test_an_object_that_outlives_the_search_cannot_reach_the_real_host(host, create, has_pool):
+    replies = []
+
+    def work():
+        return create(host.connect(has_pool=has_pool), replies)
+
+    outcomes = simulate(work, redis=True, faults=[])
+    assert not replies
+    outcomes.clear()
+    gc.collect()
+    assert not host.was_reached()
+    assert [reply[:38] for reply in replies] == ["a finalizer cannot reach a real server"] * 2
+
+
+def test_other_code_can_still_use_the_client_afterward(host):
+    client = host.connect()
+    simulate(lambda: client.get("k"), redis=True)
+    with pytest.raises(redis.TimeoutError):
+        client.get("k")
+    assert host.was_reached()

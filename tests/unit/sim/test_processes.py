@@ -1,0 +1,117 @@
+"""What a function has of its own, as a process would: its IDs, its exit status and its locks."""
+
+import asyncio
+import os
+import signal
+import sqlite3
+import sys
+import threading
+import time
+from contextlib import closing
+
+import psutil
+import pytest
+
+import kvctl
+from tests.support.redis_programs import store
+from tests.support.simulated import simulate
+
+pytestmark = pytest.mark.slow
+
+
+@kvctl.simulate(redis=True, runs=3, faults=[])
+def test_an_election_by_process_id_has_one_leader(sim):
+    def elect(read_id=os.getpid):
+        store.setnx("leader", read_id())
+        return int(store.get("leader")) == read_id()
+
+    assert sum(outcome.value for outcome in sim.run(elect, elect, elect)) == 1
+    assert not sim.run(elect)[0].value
+
+
+def test_the_first_function_has_the_real_id_and_psutil_accepts_all():
+    def describe():
+        return os.getpid(), psutil.Process(os.getpid()).pid
+
+    first, second, *_ = (outcome.value for outcome in simulate(describe, describe, redis=False))
+    assert first == (os.getpid(), os.getpid()) != second
+    assert second[1] == os.getpid()
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_function_can_signal_another(order):
+    def leader():
+        store.set("leader", os.getpid())
+        time.sleep(60)
+
+    def supervisor():
+        time.sleep(20)
+        os.kill(pid := int(store.get("leader")), 0)
+        os.kill(pid, signal.SIGTERM)
+        time.sleep(1)
+        with pytest.raises(ProcessLookupError):
+            os.kill(pid, 0)
+
+    killed, killer = simulate(*[leader, supervisor][::order], redis=True)[:2][::order]
+    assert (killed.crashed, killer.ok) == (True, True)
+
+
+def test_the_id_of_the_test_still_names_the_caller():
+    pid = os.getpid()
+    outcomes = simulate(lambda: time.sleep(9), lambda: os.kill(pid, signal.SIGTERM))
+    assert [outcome.crashed for outcome in outcomes[:2]] == [False, True]
+
+
+@kvctl.simulate(redis=True, runs=2, faults=[])
+def test_native_thread_ids_are_distinct_and_replay(sim):
+    def register():
+        assert threading.current_thread().native_id == threading.get_native_id()
+        store.set(f"thread:{threading.get_native_id()}", 1)
+
+    sim.run(register, lambda: (threading.Thread(target=register).start(), register()))
+    assert store.dbsize() == 3
+
+
+def exit_on_sigterm(status):
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(status))
+    threading.Timer(5, os.kill, (os.getpid(), signal.SIGTERM)).start()
+
+
+def test_a_function_can_exit_with_status_0():
+    def work():
+        exit_on_sigterm(0)
+        try:
+            time.sleep(60)
+        finally:
+            store.incr("stopped")
+
+    async def serve():
+        exit_on_sigterm(None)
+        await asyncio.sleep(60)
+
+    @kvctl.simulate(redis=True, runs=2, faults=[])
+    def test(sim):
+        assert all(outcome.ok for outcome in sim.run(work, serve))
+        assert store.get("stopped") == b"1"
+
+    test()
+    with pytest.raises(SystemExit, match="3"):
+        simulate(lambda: (exit_on_sigterm(3), time.sleep(60)))
+
+
+def test_a_request_inside_a_sqlite_transaction_gets_a_hint_that_works(tmp_path):
+    def insert(attempts):
+        with closing(sqlite3.connect(tmp_path / "db", timeout=0)) as database:
+            for attempt in range(attempts)[::-1]:
+                try:
+                    database.execute("BEGIN IMMEDIATE")
+                    return store.incr("n")
+                except sqlite3.OperationalError:
+                    if not attempt:
+                        raise
+                    time.sleep(1)
+        return None
+
+    with pytest.raises(sqlite3.OperationalError, match=r"hint: .*`timeout=0` and retry"):
+        simulate(*[lambda: insert(1)] * 2, redis=True, runs=20, faults=[])
+    assert all(o.ok for o in simulate(*[lambda: insert(3)] * 2, redis=True, runs=20, faults=[]))
