@@ -14,6 +14,7 @@ RELEASE_FORMATS = {
     "0.5.0": 8,
     "0.6.0": 8,
     "0.7.0": 8,
+    "0.8.0": 8,
 }
 
 
@@ -29,7 +30,9 @@ def unpack_release(release: str, folder: Path) -> Path:
     All nodes of the store were killed during a network partition.
     """
     with tarfile.open(Path(__file__).with_name(f"{release}.tar.xz")) as archive:
-        archive.extractall(folder, filter="data")
+        # Debian 12 has Python 3.11.2, which lacks the `filter` argument.
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(folder)
     return folder / "home"
 
 
