@@ -190,12 +190,20 @@ def _functions(cls) -> dict:
     return found
 
 
+def _type_names(annotation) -> list[str]:
+    """Return the capitalized names in an annotation.
+
+    Since Python 3.14, the text of a `ForwardRef` also names the class in which it appears.
+    """
+    return re.findall(r"[A-Z]\w+", str(getattr(annotation, "__forward_arg__", annotation)))
+
+
 def _mentioned_types(value) -> Iterator[type]:
     is_class = inspect.isclass(value)
     for holder in (*_own_classes(value), *_functions(value).values()) if is_class else (value,):
         namespace = vars(sys.modules[holder.__module__])
         for name, annotation in inspect.get_annotations(holder).items():
-            for word in re.findall(r"[A-Z]\w+", str(annotation)) if name[0] != "_" else ():
+            for word in _type_names(annotation) if name[0] != "_" else ():
                 if _is_ours(namespace.get(word)):
                     yield namespace[word]
 

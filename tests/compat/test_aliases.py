@@ -14,9 +14,20 @@ MODULES = {**aliases.MODULES, **node_aliases.MODULES}
 NAMES = {**aliases.NAMES, **node_aliases.NAMES}
 
 
+def lacks_driver(path):
+    """Return whether a module needs the optional Cassandra driver, and that is not installed."""
+    try:
+        import_module(path)
+    except ModuleNotFoundError as error:
+        if error.name != "cassandra":
+            raise
+        return True
+    return False
+
+
 def test_old_module_paths_are_the_current_modules():
     for old, current in MODULES.items():
-        if current:
+        if current and not lacks_driver(current):
             assert import_module(old) is import_module(current), old
             assert import_module(old).__name__ == current
 
@@ -25,15 +36,16 @@ def test_old_names_are_the_current_objects():
     for path, names in NAMES.items():
         for old, current in names.items():
             module, _, name = current.rpartition(":")
-            assert getattr(import_module(path), old) is attrgetter(name)(
-                import_module(module or path)
-            )
+            if not lacks_driver(path) and not lacks_driver(module or path):
+                expected = attrgetter(name)(import_module(module or path))
+                assert getattr(import_module(path), old) is expected
 
 
 def test_unknown_modules_and_names_are_still_errors():
     with pytest.raises(ModuleNotFoundError):
         import_module("kvctl.cluster.no_such_module")
-    assert not any(hasattr(import_module(path), "no_such_name") for path in NAMES)
+    modules = [import_module(path) for path in NAMES if not lacks_driver(path)]
+    assert not any(hasattr(module, "no_such_name") for module in modules)
 
 
 @pytest.mark.parametrize(

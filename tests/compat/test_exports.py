@@ -5,7 +5,6 @@ from __future__ import annotations
 import ast
 import importlib
 import inspect
-import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -15,7 +14,7 @@ from pathlib import Path
 import pytest
 
 import kvctl
-from tests.compat.public_surface import _attributes, _functions, _is_ours, _own_classes
+from tests.compat.public_surface import _attributes, _functions, _is_ours, _own_classes, _type_names
 
 pytestmark = pytest.mark.slow
 
@@ -51,7 +50,7 @@ def mentioned_types(value) -> Iterator[type]:
     for function in functions:
         annotations += [(function, text) for text in inspect.get_annotations(function).values()]
     for holder, annotation in annotations:
-        for word in re.findall(r"[A-Z]\w+", str(annotation)):
+        for word in _type_names(annotation):
             found = namespace(holder.__module__).get(word)
             if inspect.isclass(found) and _is_ours(found):
                 yield found
