@@ -435,7 +435,9 @@ def grade_command(
     for other in skipped:
         run.out.warn(f"skipped {escape_unprintable(str(other))}: no .lab file")
     grades = []
-    with Progress("grade", total=len(submissions), enabled=not run.out.quiet, unit="files") as bar:
+    with Progress(
+        "grade", total=len(submissions), enabled=not run.out.quiet, unit="files", threaded=False
+    ) as bar:
         for grade in grade_all(puzzle, submissions, run.options.timeout or CPU_S_DEFAULT):
             grades.append(grade)
             bar.advance(1)

@@ -19,9 +19,20 @@ class Progress:
     """A context manager that displays a record count and progress toward an optional total."""
 
     def __init__(
-        self, label: str, *, total: float | None = None, enabled: bool, unit: str = "records"
+        self,
+        label: str,
+        *,
+        total: float | None = None,
+        enabled: bool,
+        unit: str = "records",
+        threaded: bool = True,
     ) -> None:
-        """Create an indicator. `unit` is the plural noun for the items being counted."""
+        """Create an indicator. `unit` is the plural noun for the items being counted.
+
+        A thread keeps the elapsed time current. Pass `threaded=False` if the process forks, because
+        a child would inherit any lock that the thread holds.
+        """
+        self._threaded = threaded
         self.records = 0
         self._template = f"{label}: {{:,}} {unit}"
         self._done = 0.0
@@ -32,7 +43,7 @@ class Progress:
 
     def __enter__(self) -> Progress:
         if self._is_visible:
-            self._bar = load_renderer().Bar(self._total)
+            self._bar = load_renderer().Bar(self._total, threaded=self._threaded)
         return self
 
     def __exit__(self, *exception: object) -> None:

@@ -68,13 +68,15 @@ def render_table(
 class Bar:
     """A transient progress line on stderr, with a completion bar if the total is known."""
 
-    def __init__(self, total: float | None) -> None:
+    def __init__(self, total: float | None, *, threaded: bool) -> None:
+        self._threaded = threaded
         self._progress = Progress(
             TextColumn("{task.description}", markup=False),
             BarColumn(),
             TimeElapsedColumn(),
             console=Console(file=cast("IO[str]", Stderr())),
             transient=True,
+            auto_refresh=threaded,
         )
         self._task = self._progress.add_task("", total=total)
         self.close = self._progress.stop
@@ -82,6 +84,8 @@ class Bar:
 
     def show(self, description: str, done: float) -> None:
         self._progress.update(self._task, description=description, completed=done)
+        if not self._threaded:
+            self._progress.refresh()
 
 
 def show_page(text: str, *, color: bool) -> None:

@@ -1,7 +1,8 @@
 """A process for each solution, with limits on its CPU time, memory and wall time.
 
 Every worker is forked from the same parent state, so no solution can affect another. The time limit
-counts CPU time, which keeps a verdict from depending on what else the machine is running.
+counts CPU time, which keeps a verdict from depending on what else the machine is running. The
+parent must not start a thread, because a worker would inherit any lock that the thread holds.
 
 A worker enforces its own limits, so it ends even if the parent is killed. A profiling timer checks
 its CPU time and memory (macOS does not enforce `RLIMIT_AS`). If the worker blocks, or never returns

@@ -7,6 +7,8 @@ import gzip
 import io
 import os
 import signal
+import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -20,7 +22,11 @@ from kvctl.lab.puzzles.puzzle import all_puzzles
 from kvctl.paths import home_directory
 from tests.cli.cli_run import Command
 
-pytestmark = pytest.mark.slow
+# These tests run the command inside pytest, which has threads. The real command has none.
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning"),
+]
 
 HEADER = """\
 # Stale
@@ -242,6 +248,28 @@ def test_a_worker_that_fails_affects_no_other(
     monkeypatch.setattr(workers, "WALL_S_EXTRA", 0.0)
     [grade] = grades(kvctl, "hangs", "--timeout", "200ms")
     assert (grade["verdict"], "wall time" in grade["reason"]) == ("limit", True)
+
+
+COUNTS_THREADS_AT_EACH_FORK = """
+import os, psutil
+from kvctl.__main__ import main
+
+def report():
+    with open("threads", "a") as file:
+        print(psutil.Process().num_threads(), file=file)
+
+os.register_at_fork(before=report)
+main()
+"""
+
+
+def test_the_command_has_one_thread_whenever_it_forks() -> None:
+    """A worker could otherwise inherit a lock that another thread holds, and deadlock."""
+    command = [sys.executable, "-c", COUNTS_THREADS_AT_EACH_FORK, "lab", "grade", "hw.lab"]
+    controller, terminal = os.openpty()  # The progress bar needs a terminal.
+    with open(controller, "rb"), open(terminal, "wb") as screen:  # noqa: PTH123
+        subprocess.run([*command, *["good.lab"] * 3], stderr=screen, check=True, timeout=60)
+    assert Path("threads").read_text().split() == ["1"] * 3
 
 
 def test_names_and_submission_text_are_escaped(kvctl: Command) -> None:
