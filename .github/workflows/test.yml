@@ -28,7 +28,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: pip install '.[dev,web]'
-      - run: python -m pytest -n auto --dist loadfile tests/unit tests/scenarios tests/contracts tests/cli tests/cluster
+      - run: python -m pytest -n auto --dist loadfile
   lowest-dependencies:
     runs-on: ubuntu-latest
     steps:
