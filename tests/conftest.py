@@ -33,7 +33,7 @@ from hypothesis import settings
 
 import kvctl
 from tests.support.leaked_processes import FailOnLeakedProcesses
-from tests.support.long_tests import LeaveOutLongTests
+from tests.support.long_tests import LeaveOutLongTests, mark_unsampled_cases
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
@@ -56,7 +56,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--long",
         action="store_true",
-        help="also run long searches, old releases, Cassandra and browsers",
+        help="also run long searches, repetitions, old releases, Cassandra and browsers",
     )
 
 
@@ -103,8 +103,11 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark every test in `QUICK_FOLDERS` as quick unless it is marked as slow."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Apply `sample`, and mark every test in `QUICK_FOLDERS` as quick unless it is slow."""
+    mark_unsampled_cases(
+        items, is_complete=not (config.option.file_or_dir or config.getoption("lf", False))
+    )
     quick = tuple(f"{folder}{os.sep}" for folder in QUICK_FOLDERS)
     for item in items:
         if item.get_closest_marker("slow") is None and str(item.path).startswith(quick):

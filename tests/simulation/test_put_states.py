@@ -9,6 +9,7 @@ from tests.simulation.cases import FULL_FRAMES, ISOLATED_COORDINATORS, RACES
 from tests.simulation.seeds import run_seed
 
 
+@pytest.mark.long
 def test_puts_visit_every_state_through_declared_transitions(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -117,6 +117,7 @@ def assert_forecasts_come_true(samples: list[Sample]) -> None:
         assert shown.left_s == pytest.approx(last.at_s - sample.at_s, rel=0.5, abs=1), sample
 
 
+@pytest.mark.sample("rebuild-", "join-partition")
 @pytest.mark.parametrize("fault", ["", *REASONS])
 @pytest.mark.parametrize("kind", ["rebuild", "join"])
 def test_streaming_progress_matches_the_disk(kind: str, fault: str, seed: int = 0) -> None:
@@ -145,6 +146,7 @@ def test_streaming_progress_matches_the_disk(kind: str, fault: str, seed: int = 
     assert_forecasts_come_true(samples)
 
 
+@pytest.mark.sample(every=4)
 @pytest.mark.parametrize("fault", ["", *REASONS])
 def test_repair_progress_matches_the_disk(fault: str, seed: int = 0) -> None:
     rng = random.Random(f"{fault} {seed}")

@@ -20,6 +20,7 @@ from tests.simulation.world.keys import Kind
 ROOT = Path(__file__).parents[2]
 
 
+@pytest.mark.sample("0-dc", "2-expiry", "5-transfers", "6-pruning")
 @pytest.mark.parametrize(("seed", "mode"), list(enumerate(MODES)))
 def test_seed_violates_no_invariant(seed: int, mode: str) -> None:
     summary = run_options(draw_options(seed, [mode]))
@@ -37,6 +38,7 @@ def test_search_finds_no_violation_and_injects_every_fault() -> None:
     assert fired == set(Fault)
 
 
+@pytest.mark.long
 def test_seed_replays_identically_under_another_hash_seed() -> None:
     options = draw_options(3, MODES.keys() - {"dc"})
     program = (

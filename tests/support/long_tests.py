@@ -1,9 +1,10 @@
 """The `--long` option, which adds the tests marked `long` to a run.
 
-Without it, those tests are deselected and the summary lists their files.
+Without it, those tests are deselected and the summary counts them. The `sample` marker makes all
+but a few cases of a parametrized test long.
 """
 
-from collections import Counter
+from collections import defaultdict
 
 import pytest
 from hypothesis import settings
@@ -21,29 +22,46 @@ def example_count(default: int, *, long: int) -> int:
     return long if settings.default in map(settings.get_profile, ("long", "search")) else default
 
 
+def mark_unsampled_cases(items: list[pytest.Item], *, is_complete: bool) -> None:
+    """Mark the cases that a `sample` marker does not select as long.
+
+    If `items` has every test, reject an ID that matches no case, because a renamed case would
+    otherwise drop out of the default run unnoticed.
+    """
+    tests = defaultdict(list)
+    for item in items:
+        if item.get_closest_marker("sample"):
+            tests[item.nodeid.partition("[")[0]].append(item)
+    for test, cases in tests.items():
+        marker = cases[0].get_closest_marker("sample")
+        ids = [case.callspec.id for case in cases]
+        kept = set(marker.args or ids[:: marker.kwargs["every"]])
+        if is_complete and (unknown := kept - set(ids)):
+            raise pytest.UsageError(f"{test} has no case {', '.join(sorted(unknown))}")
+        for case in cases:
+            if case.callspec.id not in kept:
+                case.add_marker("long")
+
+
 class LeaveOutLongTests:
     """A plugin that deselects long tests and reports them, with or without xdist."""
 
     def __init__(self) -> None:
-        self.counts: dict[str, int] = {}
+        self.count = 0
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, config, items) -> None:
         left_out = [item for item in items if item.get_closest_marker("long")]
         items[:] = [item for item in items if not item.get_closest_marker("long")]
         config.hook.pytest_deselected(items=left_out)
-        self.counts = dict(Counter(item.nodeid.partition("::")[0] for item in left_out))
+        self.count = len(left_out)
         if hasattr(config, "workeroutput"):
-            config.workeroutput[_OUTPUT_KEY] = self.counts
+            config.workeroutput[_OUTPUT_KEY] = self.count
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node) -> None:
-        self.counts.update(getattr(node, "workeroutput", {}).get(_OUTPUT_KEY, {}))
+        self.count = getattr(node, "workeroutput", {}).get(_OUTPUT_KEY, self.count)
 
     def pytest_terminal_summary(self, terminalreporter) -> None:
-        if not self.counts:
-            return
-        terminalreporter.section("left out: long searches, old releases, Cassandra and browsers")
-        for path, count in sorted(self.counts.items()):
-            terminalreporter.line(f"{count:5} {path}")
-        terminalreporter.line("Pass --long to run these tests too.")
+        if self.count:
+            terminalreporter.line(f"Long tests left out: {self.count}. Pass --long to run them.")

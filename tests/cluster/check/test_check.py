@@ -123,6 +123,7 @@ def test_cluster_that_fails_to_start_gives_an_unknown_verdict(tmp_path: Path) ->
     assert "the cluster failed to start, so nothing was checked" in err
 
 
+@pytest.mark.long
 def test_fixture_passes_a_correct_store_and_keeps_the_artifacts(
     kvctl_check: Callable[..., Verdict],
     three_nodes: Cluster,
@@ -170,6 +171,7 @@ def test_pause_fault_ends_even_if_one_of_its_nodes_was_killed(
     three_nodes.start("n1")
 
 
+@pytest.mark.long
 def test_linearizable_check_uses_the_prefix_of_the_cluster(
     kvctl_check: Callable[..., Verdict], tmp_path: Path
 ) -> None:

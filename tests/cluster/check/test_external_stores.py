@@ -43,6 +43,7 @@ def is_reachable(url: str) -> bool:
         return False
 
 
+@pytest.mark.long
 @ETCD
 def test_etcd_is_linearizable_while_members_are_killed(etcd: str, tmp_path: Path) -> None:
     plan = Plan(
@@ -92,6 +93,7 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
         yield url
 
 
+@pytest.mark.sample("etcd")
 def test_records_round_trip_through_an_external_store(
     url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -112,6 +114,7 @@ def test_records_round_trip_through_an_external_store(
     assert "siblings" in rejected.stderr
 
 
+@pytest.mark.sample("redis")
 def test_benchmark_runs_on_an_external_store_and_removes_its_keys(url: str) -> None:
     options = WorkloadOptions(workload="mixed", seconds=0.3, in_flight=8, keys=50)
     report = run_bench(WorkerConfig(options, target=url), clients=2)

@@ -68,6 +68,7 @@ def check_with_lossy_handoff(cluster: Cluster) -> Verdict:
     return check_cluster(cluster)
 
 
+@pytest.mark.long
 def test_dropped_hints_are_resent_unless_the_mutant_deletes_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -82,6 +83,7 @@ def test_dropped_hints_are_resent_unless_the_mutant_deletes_them(
     assert verdict.violations[0].guarantee is Guarantee.DURABILITY
 
 
+@pytest.mark.long
 def test_ignored_condition_violates_linearizability_whatever_else_is_demanded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -22,6 +22,7 @@ before they return, so a stale replica takes over.
 """
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not shutil.which("redis-server"), reason="Redis is not installed")
 def test_redis_cluster_loses_acknowledged_writes_on_failover_to_a_stale_replica(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

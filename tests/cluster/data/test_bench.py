@@ -16,6 +16,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.sample(every=5)
 @pytest.mark.parametrize("workload", ["incr", "mixed", "mixed --put blind"])
 def test_workload_has_no_errors_and_leaves_no_keys(
     cluster: Cluster, workload: str, monkeypatch: pytest.MonkeyPatch

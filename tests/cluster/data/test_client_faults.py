@@ -47,6 +47,7 @@ def test_a_delay_holds_back_the_request_and_the_reply(cluster):
     assert client.get("delayed").value == b"v"
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.parametrize("effect", ["drop", "reset"])
 @pytest.mark.parametrize(("link", "stored"), [("*>client", b"v"), ("client>*", None)])
 def test_a_write_without_a_reply_has_an_unknown_outcome(cluster, link, stored, effect):
@@ -134,6 +135,7 @@ def test_the_cli_reports_an_unknown_outcome_and_lists_the_fault(cluster, monkeyp
     assert run("get", "cli").stdout.strip() == b"v"
 
 
+@pytest.mark.long
 def test_a_fault_covers_a_new_node_and_survives_a_restart():
     with Cluster(nodes=1) as cluster:
         cluster.link("client<>*", reset=True)
@@ -144,6 +146,7 @@ def test_a_fault_covers_a_new_node_and_survives_a_restart():
                 cluster.client().get("k", via=node)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("link", ["*>client", "client>*"])
 def test_nodes_share_the_count_of_a_fault(cluster, link):
     client = cluster.client()

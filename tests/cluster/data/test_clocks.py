@@ -16,6 +16,7 @@ from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 Eventually = Callable[[Callable[[], object]], None]
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("wall_s", [0.0, 4e9], ids=["1970", "2096"])
 def test_client_with_a_frozen_clock_works_and_still_times_out(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch, wall_s: float

@@ -61,6 +61,7 @@ def advance_to_soon(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reader_types, "time", SimpleNamespace(time=lambda: SOON_MS / 1000 + 1))
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("format", ["jsonl", "csv"])
 def test_load_preserves_the_expiry_in_a_dump(
     client: Client, command: Command, monkeypatch: pytest.MonkeyPatch, format: str

@@ -81,6 +81,7 @@ def application(request):
     return request.param
 
 
+@pytest.mark.sample("HttpApplication")
 def test_a_delay_outlasts_a_short_timeout_but_loses_nothing(cluster, application):
     key, value = f"delayed-{application.__name__}", bytes(range(256)) * 1024
     with (
@@ -103,6 +104,7 @@ def test_a_request_is_affected_once(cluster, application):
         assert [fault.hits for fault in cluster.heal()] == [1]
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.parametrize("effect", ["drop", "reset"])
 def test_a_write_whose_reply_is_lost_was_applied(cluster, application, effect, eventually):
     key = f"{effect}-{application.__name__}"
@@ -127,6 +129,7 @@ def test_a_reset_of_both_directions_applies_nothing(cluster, application):
     assert cluster.client().get("never", r=3).value is None
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("gateway", ["gateway", "http_gateway"])
 def test_an_idle_connection_gets_a_tcp_reset(cluster, gateway):
     with socket.create_connection(("127.0.0.1", getattr(cluster, gateway)().port), LONG_S) as sock:
@@ -136,6 +139,7 @@ def test_an_idle_connection_gets_a_tcp_reset(cluster, gateway):
             sock.recv(1)
 
 
+@pytest.mark.sample(every=2)
 def test_a_connection_that_lost_data_is_reset_when_the_fault_expires(cluster, application):
     with closing(application(cluster, LONG_S)) as app:
         cluster.link("client>*", drop=True, for_="1s")
@@ -212,6 +216,7 @@ def test_port_0_keeps_a_running_gateway(cluster):
     assert before.port and cluster.gateway() == before
 
 
+@pytest.mark.sample(every=5)
 @pytest.mark.parametrize("effect", ["drop", "reset"])
 @pytest.mark.parametrize("link", ["*>client", "client>*"])
 def test_first_skips_the_handshake_and_spares_the_retry(

@@ -43,6 +43,7 @@ def test_a_hung_gateway_is_reported_and_restarted(
     assert run("gateway", "status").code == ExitCode.DONE
 
 
+@pytest.mark.long
 def test_a_gateway_that_cannot_reach_the_nodes_is_reported_unless_they_are_down(
     cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -163,6 +163,7 @@ def test_a_dead_gateway_is_reported_not_exported_and_restarted(
     assert call(port, "GET", "/health").status == 200
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not shutil.which("node"), reason="Node.js is not installed")
 def test_the_manuals_script_resolves_a_conflict_and_the_gateways_are_independent(
     tmp_path: Path,

@@ -14,6 +14,7 @@ from tests.cluster.data.test_http_gateway import call
 from tests.support.ports import free_ports
 
 
+@pytest.mark.long
 def test_idle_clients_and_gateways_find_the_nodes_that_replaced_all_others(eventually) -> None:
     with kvctl.Cluster(nodes=1) as cluster:
         redis_port, http_port = free_ports(2)

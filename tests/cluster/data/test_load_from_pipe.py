@@ -17,6 +17,7 @@ from tests.cluster.command_process import start_kvctl
 Eventually = Callable[[Callable[[], object]], None]
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize(
     ("prefix", "header", "row"),
     [("json:", "", '{"key":"json:%d","value":"x"}\n'), ("csv:", "key,value\n", "csv:%d,x\n")],

@@ -16,6 +16,7 @@ BATCHED, SINGLE = 1000, 50
 CONFIG = ClusterConfig(nodes=(NodeSpec("n1"),), quorum=QuorumConfig(1, 1, 1))
 
 
+@pytest.mark.sample("True")
 @pytest.mark.parametrize("restart", [False, True])
 def test_records_and_missed_writes_add_up(restart: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     with Cluster(config=CONFIG) as cluster:

@@ -33,6 +33,7 @@ def test_arguments(kvctl_cluster_factory, monkeypatch, pytestconfig):
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_options_reach_only_cassandra_clusters(tmp_path: Path) -> None:
     (tmp_path / "pytest.ini").write_text(INI)

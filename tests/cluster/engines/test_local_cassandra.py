@@ -406,6 +406,7 @@ def test_a_killed_ttl_timer_is_reported(cluster: LocalCluster, run: Command) -> 
     assert "kvctl down" in reason(run, "n2")
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize(("version", "cause"), [("21.0.2", "is Java 21"), ("17.0.1", "boom")])
 def test_a_failed_restart_is_reported_with_its_cause(
     cluster: LocalCluster,

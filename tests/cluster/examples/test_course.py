@@ -76,6 +76,7 @@ def run_tests(course, *options):
     return results
 
 
+@pytest.mark.long
 def test_every_lesson_fails_on_its_starter(course):
     assert [all(passed) for passed in run_tests(course, "--kvctl-runs=20").values()] == [False] * 7
 
@@ -106,6 +107,7 @@ def test_every_tempting_mistake_is_caught(course, mistakes):
     assert [mistake for mistake, passed in verdicts if all(passed)] == []
 
 
+@pytest.mark.long
 def test_pytest_options_replace_the_runs_and_the_seed(course):
     def report(*options):
         run_tests(course, "test_lesson7.py", "-x", "--kvctl-runs=3", *options)

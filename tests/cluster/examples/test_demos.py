@@ -52,6 +52,7 @@ def run_demo(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
     return json.loads(out), process.returncode
 
 
+@pytest.mark.sample("quorums")
 @pytest.mark.parametrize("name", DEMOS)
 def test_demo_passes_on_real_processes(name: str, tmp_path: Path) -> None:
     result, code = run_demo(tmp_path, "demo", name, "--timing", "fast")

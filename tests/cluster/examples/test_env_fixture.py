@@ -126,6 +126,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
     return project
 
 
+@pytest.mark.long
 def test_the_fixture_redirects_one_test(project: Project) -> None:
     project.write("tests/test_app.py", WITH_FIXTURE)
     _, output = project.pytest("--kvctl-nodes", "1")
@@ -134,6 +135,7 @@ def test_the_fixture_redirects_one_test(project: Project) -> None:
     assert "kvctl_env: events" in output
 
 
+@pytest.mark.long
 def test_the_setting_redirects_every_test_that_uses_a_cluster(project: Project) -> None:
     settings = "kvctl_env = true\nkvctl_nodes = 1\nkvctl_linearizable = ''"
     project.write("pyproject.toml", f"[tool.pytest]\n{settings}\n")

@@ -114,6 +114,7 @@ def project(tmp_path):
     return Project(tmp_path)
 
 
+@pytest.mark.sample("wider")
 @pytest.mark.parametrize("tests", [CHANGES_EVERYTHING, HAS_WIDER_FIXTURES], ids=["plain", "wider"])
 def test_a_test_does_not_affect_the_next(project, tests):
     project.write("tests/test_order.py", tests)
@@ -121,6 +122,7 @@ def test_a_test_does_not_affect_the_next(project, tests):
     assert code == 0, output
 
 
+@pytest.mark.long
 def test_the_ini_file_configures_the_clusters(project):
     project.write("pytest.ini", INI_FILE)
     checks = CHECKS_THE_SETTINGS.format(seconds=90, prefixes=("other:",))
@@ -129,6 +131,7 @@ def test_the_ini_file_configures_the_clusters(project):
     assert code == 0, output
 
 
+@pytest.mark.long
 def test_the_command_line_overrides_the_ini_file(project):
     project.write("pytest.ini", INI_FILE)
     checks = CHECKS_THE_SETTINGS.format(seconds=120, prefixes=("job:", "lock:"))
@@ -140,6 +143,7 @@ def test_the_command_line_overrides_the_ini_file(project):
     assert code == 0, output
 
 
+@pytest.mark.long
 def test_scripts_can_be_enabled(project):
     pytest.importorskip("lupa")
     project.write("tests/test_script.py", RUNS_A_SCRIPT)

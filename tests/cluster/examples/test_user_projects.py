@@ -186,6 +186,7 @@ def test_the_plugin_is_loaded_by_its_entry_point() -> None:
     assert plugin.value == "kvctl.pytest_plugin"
 
 
+@pytest.mark.long
 def test_project_with_common_package_names_runs_with_and_without_a_cluster(
     project_on_path: Project,
 ) -> None:
@@ -248,6 +249,7 @@ def test_failure_report_works_without_a_running_cluster() -> None:
     assert sections["own: events"] == "unavailable: the cluster has not been started"
 
 
+@pytest.mark.long
 def test_shared_cluster_is_healthy_and_empty_for_each_test(project: Project) -> None:
     project.write("tests/test_afresh.py", CHECKS_RESET_BETWEEN_TESTS)
     code, output = project.pytest()
@@ -274,6 +276,7 @@ def test_fails(kvctl_cluster_factory):
 """
 
 
+@pytest.mark.long
 def test_reset_clears_every_kind_of_key(project: Project) -> None:
     project.write("pytest.ini", "[pytest]\nkvctl_linearizable = lock: job:\n")
     project.write("tests/test_kinds.py", USES_EVERY_KIND_OF_KEY)

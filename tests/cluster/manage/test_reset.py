@@ -59,6 +59,7 @@ def test_reset_ends_every_fault(cluster):
     assert len(cluster.client().put("k", "v", w=3, mode="strict", via="n1").acked) == 3
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize(("skew", "is_reset"), [("7d", True), ("-7d", False)])
 def test_a_ttl_is_correct_as_soon_as_a_clock_fault_has_been_undone(cluster, skew, is_reset):
     client = cluster.client()

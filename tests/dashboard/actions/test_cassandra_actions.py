@@ -130,6 +130,7 @@ async def start(dashboard: Dashboard, keys: str, progress: str) -> None:
     await dashboard.until(lambda: progress in dashboard.text)
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("is_local", [True, False])
 def test_keys_can_be_written_read_and_deleted(cluster: FakeCassandra, is_local: bool) -> None:
     async def scenario(dashboard: Dashboard) -> None:
@@ -181,6 +182,7 @@ def test_merkle_reports_whether_two_nodes_differ(cluster: FakeCassandra) -> None
     run(scenario, cluster)
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.parametrize("name", LONG_ACTIONS)
 def test_a_long_action_does_not_block_other_actions(cluster: FakeCassandra, name: str) -> None:
     keys, progress, result, _ = LONG_ACTIONS[name]

@@ -51,6 +51,7 @@ def test_enter_opens_an_action_menu_that_accepts_letters_and_clicks() -> None:
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.parametrize(("key", "screens"), [("enter", 2), ("escape", 1), ("slash", 1)])
 def test_a_key_that_arrives_with_enter_reaches_the_page_below_the_menu(
     key: str, screens: int

@@ -98,6 +98,7 @@ def start_traffic(terminal: Terminal, cluster: Cluster) -> None:
     terminal.until(lambda _: traffic_keys(cluster))
 
 
+@pytest.mark.sample("SIGHUP")
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP"])
 def test_a_termination_signal_is_a_normal_quit(cluster: Cluster, name: str) -> None:
     with open_dashboard(cluster) as terminal:
@@ -139,6 +140,7 @@ def test_no_color_option_emits_no_color_sequences(recording: Path) -> None:
         assert COLOR.search(terminal.output) is None
 
 
+@pytest.mark.long
 def test_asciicast_export_reproduces_the_replay(recording: Path) -> None:
     cast = recording.with_suffix(".cast")
     command = [sys.executable, "-m", "kvctl", "dashboard", "--replay", str(recording)]

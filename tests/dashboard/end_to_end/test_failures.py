@@ -37,6 +37,7 @@ def start(release: Path) -> Terminal:
     return Terminal([str(release)], program=(sys.executable, "-c", PROGRAM))
 
 
+@pytest.mark.long
 def test_a_blocked_dashboard_does_not_say_live(tmp_path: Path) -> None:
     with start(tmp_path / "release") as terminal:
         terminal.until(lambda text: text.startswith("LIVE"))

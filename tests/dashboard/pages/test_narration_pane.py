@@ -10,6 +10,7 @@ from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up, partitioned
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("size", [(80, 24), (120, 35)], ids=str)
 def test_the_narration_stays_visible_while_long_output_scrolls(size: tuple[int, int]) -> None:
     narration = Narration()

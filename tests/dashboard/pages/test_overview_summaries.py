@@ -41,6 +41,7 @@ def written_at(conflict: KeyConflict, at_ms: int) -> KeyConflict:
     return replace(conflict, versions=versions)
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.parametrize("size", [(80, 24), (120, 35), (200, 50)], ids=str)
 def test_all_five_views_fit_during_a_fault_and_each_summary_opens_its_page(
     size: tuple[int, int],

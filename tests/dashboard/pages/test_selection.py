@@ -32,6 +32,7 @@ def test_a_killed_node_stays_selected_and_every_page_offers_to_start_it() -> Non
     run_dashboard(scenario, *busy_cluster(), *sample_events(), size=(80, 24))
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.parametrize("page", "128")
 def test_filtering_a_list_of_nodes_selects_the_highlighted_node(page: str) -> None:
     async def scenario(dashboard: Dashboard) -> None:
@@ -116,6 +117,7 @@ def test_the_merkle_page_follows_a_repair_until_the_user_picks_a_pair() -> None:
     run_dashboard(scenario, *all_up())
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("before", ["5", "51"])
 def test_the_selected_pair_stays_visible_when_a_partition_reorders_the_list(before: str) -> None:
     async def scenario(dashboard: Dashboard) -> None:

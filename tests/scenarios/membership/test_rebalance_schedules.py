@@ -207,6 +207,7 @@ def test_rebalance_survives_schedule(schedule: Schedule) -> None:
     schedule()
 
 
+@pytest.mark.sample(every=4)
 @pytest.mark.slow
 @pytest.mark.parametrize("mistake", CAUGHT_BY, ids=lambda mutant: mutant.__name__)
 def test_schedule_catches_mutant(mistake: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -236,6 +236,7 @@ def test_requests_in_batch_keep_their_own_deadlines(
     assert deadlines_ms == {ReplicaGets: latest_ms, ReplicaPuts: latest_ms}
 
 
+@pytest.mark.sample(every=5)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
 def test_batches_over_lossy_links_leave_no_replica_stale(seed: int) -> None:

@@ -34,6 +34,7 @@ def test_missing_key_is_confirmed_by_r_replicas(cluster):
     assert isinstance(reply, GetDone) and reply.content == b"" and len(reply.replied) >= 2
 
 
+@pytest.mark.sample(every=5)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_sequential_overwrites_through_random_nodes_create_no_siblings(seed):

@@ -43,6 +43,7 @@ def test_consensus_survives_directed_schedule(schedule: Schedule) -> None:
     schedule()
 
 
+@pytest.mark.sample(every=4)
 @pytest.mark.parametrize("mistake", CAUGHT_BY, ids=lambda mutant: mutant.__name__)
 def test_directed_schedule_catches_mutant(mistake: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mistake(monkeypatch)
@@ -50,6 +51,7 @@ def test_directed_schedule_catches_mutant(mistake: Mutant, monkeypatch: pytest.M
         CAUGHT_BY[mistake]()
 
 
+@pytest.mark.sample(every=4)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_seed_violates_no_invariant(seed: int) -> None:
     assert run_consensus_seed(seed).violation == ""

@@ -48,6 +48,7 @@ def run_script(text: str) -> CheckedRun:
     return run
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "case",
     [

@@ -126,6 +126,7 @@ def test_ramp_scales_from_three_nodes_to_five_and_back() -> None:
     assert simulation.changes == [(OUT, 4), (OUT, 5), (IN, 4), (IN, 3)]
 
 
+@pytest.mark.sample(every=5)
 @pytest.mark.slow
 @pytest.mark.parametrize("step", range(50))
 def test_constant_load_scales_in_at_most_one_direction(step: int) -> None:

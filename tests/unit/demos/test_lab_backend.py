@@ -37,6 +37,7 @@ def test_a_demo_with_disk_faults_is_rejected_in_the_lab() -> None:
     assert "omit --lab" in result.stderr
 
 
+@pytest.mark.sample(every=4)
 @pytest.mark.parametrize("name", DEMOS)
 def test_demo_passes_in_the_lab(name: str) -> None:
     scenario = load_bundled_scenario(name)

@@ -19,6 +19,7 @@ def holds(assertion: Assertion, run: Run) -> bool:
     return assertion.evaluate(run.cluster).holds
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize(
     ("claim", "settings"),
     [

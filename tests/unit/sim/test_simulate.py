@@ -19,6 +19,7 @@ from tests.support.buggy_programs import PROGRAMS, search
 from tests.support.simulated import simulate, write
 
 
+@pytest.mark.sample("lost-update", "double-charge")
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_bug_is_found_shrunk_and_replayed_and_its_fix_passes(name) -> None:
