@@ -92,6 +92,10 @@ class NodeStartError(KvctlError):
     exit_code = ExitCode.UNREACHABLE
 
 
+class RunningElsewhereError(NodeStartError):
+    """The cluster's processes are in another PID namespace, out of reach (exit code 5)."""
+
+
 class PortTakenError(NodeStartError):
     """A port that the cluster needs is in use by another process (exit code 5)."""
 
@@ -182,6 +186,14 @@ class OutputError(KvctlError):
 
 class NewerFormatError(HomeError):
     """The files were written by a newer kvctl release in an unsupported format (exit code 5)."""
+
+
+class Terminated(KeyboardInterrupt):
+    """SIGTERM or SIGHUP arrived. After the same cleanup as for Ctrl-C, kvctl dies of the signal."""
+
+    def __init__(self, number: int) -> None:
+        super().__init__()
+        self.number = number
 
 
 _STORE_ERROR_EXIT_CODES: tuple[tuple[type[StoreError], ExitCode], ...] = (

@@ -7,6 +7,7 @@ It offers the methods of `Cluster` and `Home`, but takes the cluster name first 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -15,7 +16,9 @@ from kvctl.cluster.home import Home
 from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.engine.caller import Caller
 from kvctl.engine.config_diff import setting_values
-from kvctl.paths import home_directory
+from kvctl.engine.up_options import UpOptions
+from kvctl.paths import cluster_directory, home_directory
+from kvctl.processes.foreground_marker import wait_for_removal
 
 _NODE_METHODS = ("start", "stop", "restart", "kill", "pause", "resume", "wipe")
 
@@ -77,8 +80,10 @@ class Supervisor:
         self, name: str, options: Any, *, ready: Callable[[Any], None], timeout_s: float = 30.0
     ) -> None:
         """Run a cluster until the process is interrupted, as `kvctl up --fg` does."""
+        options = replace(options or UpOptions(), foreground=True)
         run_in_foreground(
             up=lambda: ready(self.up(name, options, timeout_s=timeout_s)),
+            wait=lambda: wait_for_removal(cluster_directory(name, self.home)),
             is_up=lambda: bool(self.running_pids(name)),
             down=lambda: self.down(name),
         )

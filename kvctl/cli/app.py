@@ -6,6 +6,7 @@ Only the module of the requested command is imported.
 from __future__ import annotations
 
 import os
+import signal
 import sys
 from collections.abc import Sequence
 
@@ -21,7 +22,7 @@ from kvctl.cli.parameters import RawValues
 from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.cli.suggestions import hint_for_command, hint_for_subcommand
 from kvctl.engine.base import Engine
-from kvctl.errors import ExitCode
+from kvctl.errors import ExitCode, Terminated
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import ReaderGoneError, print_error_lines
 from kvctl.text.command_hints import wants_json
@@ -44,6 +45,10 @@ def main(arguments: Sequence[str] | None = None, *, engine: Engine | None = None
     given: RawValues = {}
     try:
         return int(_run(words, given, engine) or ExitCode.DONE)
+    except Terminated as stop:
+        # A supervisor expects death by the signal. PID 1 is immune, so it exits as a shell would.
+        signal.raise_signal(stop.number)
+        return 128 + stop.number
     except KeyboardInterrupt:
         return int(ExitCode.INTERRUPTED)
     except ReaderGoneError:

@@ -30,6 +30,7 @@ from kvctl.engine.caller import Caller
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import open_engine
 from kvctl.errors import ClusterUnreachableError, ExitCode
+from kvctl.paths import choose_cluster, cluster_names
 from kvctl.terminal.output import DIAGRAM_FORMATS, Output, OutputFormat
 from kvctl.terminal.progress import delayed_progress
 from kvctl.text.command_hints import kvctl_command
@@ -163,6 +164,7 @@ class Invocation:
         self._given = given or {}
         self._engine = engine
         self._owns_engine = engine is None
+        self._cluster = options.cluster
 
     @property
     def engine(self) -> Engine:
@@ -180,9 +182,23 @@ class Invocation:
             partial(delayed_progress, enabled=not self.options.quiet),
             extends_timeout=not self.options.timeout,
         )
-        options = EngineOptions(self.options.cluster, self.wait_timeout_s, caller)
+        options = EngineOptions(self._cluster, self.wait_timeout_s, caller)
         self._engine, self._owns_engine = open_engine(options, name), True
         return self._engine
+
+    def pin_cluster(self) -> str | None:
+        """Stay with the inferred cluster even if others are created or deleted, and return it.
+
+        Returns None if the user selected the cluster, or if none exists. This reopens `engine`.
+        """
+        if not self._owns_engine or self.options.cluster or os.environ.get("KVCTL_CLUSTER"):
+            return None
+        if not cluster_names():
+            return None
+        self._cluster = choose_cluster(self._cluster)
+        self.close()
+        self._engine = None
+        return self._cluster
 
     def close(self) -> None:
         """Close the engine, unless it was passed to the constructor."""

@@ -62,6 +62,7 @@ from kvctl.errors import (
     LockedError,
     NewerFormatError,
     PortTakenError,
+    RunningElsewhereError,
     WrongEngineError,
 )
 from kvctl.gateway.gateway_types import GatewayKind
@@ -77,6 +78,7 @@ from kvctl.processes.discovery import (
     running_nodes,
     terminate_processes,
 )
+from kvctl.processes.foreground_marker import remove_marker
 from kvctl.processes.ports import check_ports
 from kvctl.processes.supervisor import RESUME, RUNNING
 from kvctl.text.plural import pluralize
@@ -167,10 +169,21 @@ def _diagnose_cluster(
     interrupted = None if is_held(directory.lock_path) else read_holder(directory.lock_path)
     try:
         with hold_lock(directory.lock_path, wait_s=lock_wait_s):
-            return collect_findings(_cluster_diagnoses(directory, interrupted), fix)
+            return collect_findings(_diagnoses_from_here(directory, interrupted), fix)
     except LockedError as error:
         advice = "repeat this command when that one has finished"
         return collect_findings([Diagnosis("busy", directory.name, error.message, advice)], fix)
+
+
+def _diagnoses_from_here(
+    directory: ClusterDirectory, interrupted_holder: LockHolder | None
+) -> Iterator[Diagnosis]:
+    """Yield a cluster's problems, but stop at processes that are in another PID namespace."""
+    try:
+        yield from _cluster_diagnoses(directory, interrupted_holder)
+    except RunningElsewhereError as error:
+        advice = "run `kvctl doctor` where the cluster was started"
+        yield Diagnosis("running_elsewhere", directory.name, error.message, advice)
 
 
 def _cluster_diagnoses(
@@ -214,6 +227,7 @@ def _cluster_diagnoses(
             state = LockedState(directory, config)
         except RegistryError:
             return  # already reported; it stays unreadable without `fix`
+        state.reject_elsewhere()
         yield from _registry_diagnoses(state, Registry(directory.home).read(name))
         processes = state.processes()
         yield from _process_diagnoses(state, processes)
@@ -396,6 +410,7 @@ def _stop_all(state: LockedState) -> None:
     stop_nodes(state)
     state.record_cluster(replace(state.run, expiry=None))
     terminate_processes(find_background_processes(state.directory.path))
+    remove_marker(state.directory)
 
 
 def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:

@@ -166,7 +166,10 @@ class BuiltinEngine(Engine):
         return {node: process.pid for node, process in self._read_state().processes().items()}
 
     def running_nodes(self) -> Collection[str]:
-        return self.running_pids().keys()
+        from kvctl.cluster.processes.elsewhere import nodes_elsewhere
+
+        visible = self.running_pids()
+        return [*visible, *nodes_elsewhere(self.directory, visible)]
 
     def stopping_nodes(self) -> Collection[str]:
         from kvctl.processes.supervisor import STOPPED
@@ -224,12 +227,17 @@ class BuiltinEngine(Engine):
     def stop(self, *nodes: str, for_s: float | None = None, grace_s: float) -> tuple[str, ...]:
         from kvctl.cluster.lifecycle.nodes import stop_nodes
         from kvctl.cluster.lifecycle.scheduled_actions import apply_temporarily
+        from kvctl.processes.foreground_marker import is_attached
         from kvctl.processes.supervisor import START
 
         with self._lock() as state:
-            return apply_temporarily(
+            stopped = apply_temporarily(
                 state, lambda: stop_nodes(state, nodes, grace_s=grace_s)[0], START, for_s
             )
+            ends_foreground = not nodes and for_s is None and is_attached(state.directory)
+        if ends_foreground:
+            self.down(purge=False, grace_s=grace_s)
+        return stopped
 
     def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:
         from kvctl.cluster.lifecycle.nodes import restart_nodes

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from kvctl.cluster.lifecycle.sidecars import is_serving
+from kvctl.cluster.processes.elsewhere import reject_elsewhere
 from kvctl.errors import NodeStartError, PortTakenError
 from kvctl.gateway.gateway_types import GATEWAYS, GatewayKind
 from kvctl.gateway.settings import HOST
@@ -28,6 +29,7 @@ def cluster_environment(directory: ClusterDirectory) -> dict[str, str]:
         settings = kind.read_settings(directory)
         if settings is not None:
             if not is_serving(directory, settings, kind):
+                reject_elsewhere(directory)  # That namespace may have its own network too.
                 raise _not_running_error(directory.name, kind, settings.port)
             environment |= kind.environment(settings)
         elif (path := kind.settings_path(directory)).exists():

@@ -7,6 +7,7 @@ from pathlib import Path
 from kvctl.cluster.argument_types import check_argument_types
 from kvctl.cluster.doctor import diagnose_home
 from kvctl.cluster.monitoring.status import locate_processes
+from kvctl.cluster.processes.elsewhere import nodes_elsewhere
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.registry import inventory_of
 from kvctl.engine.reports import ClusterSummary, DoctorFinding
@@ -64,11 +65,12 @@ class Home:
                 run, problem = ClusterRun(), error.message
             except StoreError as error:
                 problem = error.message
+            visible = locate_processes(directory, run, names, search=lambda: found)
             summaries.append(
                 ClusterSummary(
                     name=directory.name,
                     nodes=len(names),
-                    running=len(locate_processes(directory, run, names, search=lambda: found)),
+                    running=len(visible) + len(nodes_elsewhere(directory, visible)),
                     ephemeral=run.ephemeral,
                     expires_ms=run.expiry.due_ms if run.expiry else 0,
                     directory=str(directory.path),

@@ -46,3 +46,8 @@ class UpOptions:
     """Cassandra's settings by name, as `kvctl config set` takes them."""
     schema: Path | None = None
     """A CQL file to apply once the Cassandra nodes are up."""
+    foreground: bool = False
+    """Whether the caller stays attached to the cluster, as `kvctl up --fg` does."""
+    config_settings: frozenset[str] | None = None
+    """The full names of the settings that the file of `config` spells out, or None for all. An
+    existing cluster keeps its values of the others."""

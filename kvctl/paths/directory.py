@@ -32,7 +32,7 @@ REMOVED_FOLDER = "removed"
 _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
     | {"autoscale.json", "gateway.json", "gateway.password", "http-gateway.json", "engine"}
-    | {NODES_FOLDER, REMOVED_FOLDER}
+    | {"foreground", NODES_FOLDER, REMOVED_FOLDER}
 )
 _KVCTL_ENTRY_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-", "gateway-faults")
 """The prefixes of the other files that kvctl creates in a cluster directory.
@@ -67,6 +67,8 @@ class ClusterDirectory:
         """The lock file for commands that modify the cluster."""
         self.faults_lock_path = path / "faults.lock"
         """The lock file for commands that inject or heal network faults."""
+        self.foreground_path = path / "foreground"
+        """The file whose deletion ends `kvctl up --fg`."""
 
     def node(self, name: str) -> Path:
         """Return a node's data directory."""

@@ -2,7 +2,9 @@
 
 * `detach`: starts a process that outlives the command.
 * `discovery`: finds, identifies, signals and waits for processes.
+* `presence`: detects the processes in other PID namespaces.
 * `supervisor`: stops, kills and pauses nodes, and runs the timers of `--for` and `--ttl`.
+* `foreground_marker`: tells `kvctl up --fg` that its cluster was stopped.
 * `ports`: chooses and checks ports.
 * `logs` and `log_tail`: read the nodes' logs and events across rotations.
 * `polling`: the loop that waits for a condition.

@@ -12,6 +12,7 @@ import psutil
 
 from kvctl.processes.discovery import process_arguments, track_child
 from kvctl.processes.polling import poll
+from kvctl.processes.presence import share_lock
 
 _EXEC_TIMEOUT_S = 2.0
 
@@ -24,7 +25,11 @@ def start_session(
     stdout: int | IO[bytes] = subprocess.DEVNULL,
     stderr: IO[bytes],
 ) -> subprocess.Popen[bytes]:
-    """Start a command that outlives this process and its terminal. Raises `OSError`."""
+    """Start a command that outlives this process and its terminal. Raises `OSError`.
+
+    The command inherits a lock on `stderr`, by which `presence` detects it.
+    """
+    share_lock(stderr.fileno())
     child = subprocess.Popen(
         command,
         stdin=stdin,

@@ -59,6 +59,7 @@ IMPURE_FOR_KVCTL = (
     "kvctl_node.runtime.transport.curve_sockets",  # connects to a node, from any process
     "kvctl_node.runtime.transport.poller",  # polls ZeroMQ sockets, in any process
     "kvctl_node.runtime.transport.unix_sockets",  # finds a node's Unix socket, in any process
+    "kvctl_node.storage.disk.directory_lock",  # names the lock that reveals a running node
     "kvctl_node.storage.migrations",  # upgrades the data format of stopped nodes
     "kvctl_node.storage.offline_identity",  # reads a stopped node's identity from disk
 )

@@ -32,6 +32,7 @@ ClusterNotFoundError    no_such_cluster 5
 CopiedClusterError      copied_cluster  5
 ClusterUnreachableError unreachable     5
 NodeStartError          node_start      5
+RunningElsewhereError   running_elsewhere 5
 PortTakenError          port_taken      5
 LockedError             locked          124
 WaitTimeoutError        timeout         124

@@ -21,7 +21,13 @@ from typing import TypeVar
 
 import msgspec
 
-from kvctl.cassandra.local.processes import TIMER, node_processes, python_command, spawn
+from kvctl.cassandra.local.processes import (
+    TIMER,
+    node_processes,
+    python_command,
+    reject_elsewhere,
+    spawn,
+)
 from kvctl.engine.caller import Caller
 from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory, write_private_file
@@ -197,6 +203,7 @@ def lock_cluster(directory: CassandraDirectory, caller: Caller) -> Iterator[Loca
     """Hold the cluster's lock, and yield its current configuration and state."""
     directory.load()  # fail first, so that a missing cluster gets no lock file
     with caller.lock(directory.lock_path):
+        reject_elsewhere(directory)
         yield LocalCluster(directory, caller)
 
 

@@ -36,7 +36,7 @@ from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_config import requires_password
 from kvctl.cassandra.local.node_log import mark_killed
 from kvctl.cassandra.local.nodetool import nodetool_command
-from kvctl.cassandra.local.processes import node_processes
+from kvctl.cassandra.local.processes import node_processes, nodes_elsewhere
 from kvctl.cassandra.local.readiness import wait_for_any_node, wait_until_serving
 from kvctl.cassandra.local.repair import compare_nodes, repair_nodes, wait_until_equal
 from kvctl.cassandra.local.schema_file import restore_schema
@@ -55,6 +55,7 @@ from kvctl.engine.wait_syntax import validate_condition
 from kvctl.errors import ClusterNotFoundError, ClusterUnreachableError, UndecidedError
 from kvctl.paths import choose_cluster, cluster_directory
 from kvctl.processes.discovery import GRACE_S
+from kvctl.processes.foreground_marker import is_attached
 from kvctl.processes.logs import NodeLogTails
 from kvctl.processes.supervisor import RESUME, START, kill_nodes, set_paused, undo_later
 from kvctl.schemas.cluster import DownDocument
@@ -206,7 +207,7 @@ class LocalCassandraEngine(CassandraEngine):
         return NodeLogTails(self.directory, LOG_FILE, nodes)
 
     def running_nodes(self) -> Collection[str]:
-        running = node_processes(self.directory)
+        running = {*node_processes(self.directory), *nodes_elsewhere(self.directory)}
         return [name for name in self.config.names if name in running]
 
     def environment(self) -> Mapping[str, str]:
@@ -276,7 +277,10 @@ class LocalCassandraEngine(CassandraEngine):
     def stop(self, *nodes: str, for_s: float | None = None, grace_s: float) -> tuple[str, ...]:
         with self._lock() as cluster:
             stopped, _ = lifecycle.stop_nodes(cluster, select_nodes(cluster.config, nodes), grace_s)
-            return undo_later(cluster, stopped, START, for_s)
+            undo_later(cluster, stopped, START, for_s)
+        if not nodes and for_s is None and is_attached(cluster.directory):
+            self.down(purge=False, grace_s=grace_s)
+        return stopped
 
     def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:
         with self._lock() as cluster:

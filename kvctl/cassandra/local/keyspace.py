@@ -10,11 +10,10 @@ from typing import Any, NamedTuple
 
 from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
 from kvctl.cassandra.local.node_log import is_serving
-from kvctl.cassandra.local.processes import node_processes
+from kvctl.cassandra.local.processes import active_nodes
 from kvctl.cassandra.local.requirements import check_driver
 from kvctl.cassandra.local.tokens import Replication, configured_replication, replica_sets
 from kvctl.errors import ClusterUnreachableError
-from kvctl.processes.discovery import running_nodes
 from kvctl.stores.url import StoreUrl, parse_url
 
 KEYSPACE = "kvctl"
@@ -26,7 +25,7 @@ _SAMPLE_RECORDS = 20
 
 def serving_nodes(cluster: LocalCluster) -> list[str]:
     """Return the nodes that accept clients. Raises `ClusterUnreachableError` if there are none."""
-    running = running_nodes(node_processes(cluster.directory))
+    running = active_nodes(cluster.directory)
     names = [name for name in cluster.config.names if name in running and is_serving(cluster, name)]
     if not names:
         state = "has no node that accepts clients" if running else "is not running"

@@ -13,7 +13,14 @@ from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalClu
 from kvctl.cassandra.local.membership import CANCELED
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import larger_heap_command, ran_out_of_memory
-from kvctl.cassandra.local.processes import PROXY, find_processes, node_processes, with_role
+from kvctl.cassandra.local.processes import (
+    PROXY,
+    find_processes,
+    node_processes,
+    nodes_elsewhere,
+    reject_elsewhere,
+    with_role,
+)
 from kvctl.cassandra.local.timer_failures import timer_failures
 from kvctl.engine.inventory import Diagnosis
 from kvctl.engine.reports import ClusterSummary
@@ -25,7 +32,7 @@ from kvctl_node.protocol.link_fault import LinkFault
 def summarize(path: Path) -> ClusterSummary:
     """Return a cluster's row in `kvctl ls`."""
     directory = CassandraDirectory(path)
-    running = len(node_processes(directory))
+    running = len(node_processes(directory)) + len(nodes_elsewhere(directory))
     summary = partial(ClusterSummary, name=directory.name, running=running, directory=str(path))
     try:
         cluster = LocalCluster(directory)
@@ -58,6 +65,7 @@ def diagnose(path: Path) -> Iterator[Diagnosis]:
         advice = f"fix the file, or run `kvctl -c {name} down --purge` to delete the cluster"
         yield Diagnosis("unreadable_config", name, error.message, advice)
         return
+    reject_elsewhere(directory)
     running = node_processes(directory)
     if running and not with_role(directory, PROXY):
         message = "the network proxy is not running, so the nodes cannot reach each other"

@@ -14,7 +14,14 @@ from kvctl.cassandra.local.cluster_directory import (
     write_document,
 )
 from kvctl.cassandra.local.node_log import is_serving, last_lines
-from kvctl.cassandra.local.processes import PROXY, Launch, python_command, spawn, with_role
+from kvctl.cassandra.local.processes import (
+    PROXY,
+    Launch,
+    python_command,
+    reject_elsewhere,
+    spawn,
+    with_role,
+)
 from kvctl.cassandra.local.proxy import NetworkPlan, ProxyStatus
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault
@@ -180,6 +187,7 @@ class ProxiedNetwork:
     def _edit(self) -> Iterator[NetworkPlan]:
         """Yield the plan to modify, then save it and wait for a running proxy to apply it."""
         with self._cluster.caller.lock(self._directory.faults_lock_path):
+            reject_elsewhere(self._directory)
             plan = self._plan()
             plan.revision += 1
             plan.faults = plan.active_faults()

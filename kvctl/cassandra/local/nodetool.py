@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 
 from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
 from kvctl.cassandra.local.jvm import FAST_START, Jvm
-from kvctl.cassandra.local.processes import NODETOOL, java_tags, node_processes
+from kvctl.cassandra.local.processes import NODETOOL, java_tags, node_processes, reject_elsewhere
 from kvctl.errors import ClusterUnreachableError, KvctlError, WaitTimeoutError
 from kvctl.paths import write_private_file
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
@@ -24,6 +24,8 @@ _SILENT_LOGBACK = b'<configuration><root level="OFF"/></configuration>\n'
 def require_running(cluster: LocalCluster, *names: str) -> None:
     """Raise `ClusterUnreachableError` if a node is paused or has no process."""
     processes = node_processes(cluster.directory)
+    if processes.keys().isdisjoint(names):
+        reject_elsewhere(cluster.directory)
     for name in names:
         _require_process(name, processes.get(cluster.config.node(name).name))
 

@@ -11,6 +11,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,9 +26,18 @@ from kvctl.processes.discovery import (
     command_lines,
     kill_processes,
     process_arguments,
+    running_nodes,
     start_time_s,
 )
 from kvctl.processes.polling import poll
+from kvctl.processes.presence import (
+    REJECT_AFTER_S,
+    REPORT_AFTER_S,
+    find_hidden,
+    is_open_in,
+    reject_hidden,
+)
+from kvctl_node.config.node_layout import LOG_FILE, NODES_FOLDER
 
 PROXY = "+proxy"
 NODETOOL = "+nodetool"
@@ -100,6 +110,24 @@ def find_processes(directory: ClusterDirectory | None = None) -> list[ClusterPro
 def node_processes(directory: ClusterDirectory) -> dict[str, ProcessIdentity]:
     """Return the process of each node that has one, including paused nodes."""
     return {found.role: found.identity for found in find_processes(directory) if found.is_node}
+
+
+def nodes_elsewhere(directory: ClusterDirectory, after_s: float = REPORT_AFTER_S) -> list[str]:
+    """Return the nodes that run in another PID namespace. See `kvctl.processes.presence`."""
+    visible = node_processes(directory)
+    paths = sorted(directory.path.glob(f"{NODES_FOLDER}/*/{LOG_FILE}"))
+    logs = {path.parent.name: path for path in paths if path.parent.name not in visible}
+    return find_hidden(logs, partial(is_open_in, DIRECTORY_TAG), after_s)
+
+
+def active_nodes(directory: ClusterDirectory) -> list[str]:
+    """Return the nodes that are running in any namespace, unless they are known to be paused."""
+    return [*running_nodes(node_processes(directory)), *nodes_elsewhere(directory)]
+
+
+def reject_elsewhere(directory: ClusterDirectory) -> None:
+    """Raise `RunningElsewhereError` if any node runs in another PID namespace."""
+    reject_hidden(directory.name, nodes_elsewhere(directory, REJECT_AFTER_S))
 
 
 def with_role(directory: ClusterDirectory, role: str) -> list[ProcessIdentity]:

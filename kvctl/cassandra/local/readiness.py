@@ -15,9 +15,9 @@ from kvctl.cassandra.local.node_log import (
     larger_heap_command,
     peer_verdicts,
 )
-from kvctl.cassandra.local.processes import node_processes
+from kvctl.cassandra.local.processes import active_nodes
 from kvctl.errors import NodeStartError, WaitTimeoutError
-from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state, running_nodes
+from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.polling import poll
 
 _POLL_INTERVAL_S = 0.25
@@ -64,7 +64,7 @@ def wait_until_ready(
 def wait_for_any_node(cluster: LocalCluster, timeout_s: float) -> None:
     """Wait until at least one node accepts clients. Raises `WaitTimeoutError`."""
     for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
-        running = running_nodes(node_processes(cluster.directory))
+        running = active_nodes(cluster.directory)
         if any(is_serving(cluster, name) for name in running):
             return
     raise WaitTimeoutError(
@@ -87,7 +87,7 @@ def unready_reason(cluster: LocalCluster, names: Collection[str]) -> str | None:
     for name in names:
         if not (is_serving(cluster, name) and _accepts(cluster.config.node(name).client_port)):
             return f"{name} is not accepting clients"
-    running = set(running_nodes(node_processes(cluster.directory))) & set(cluster.config.names)
+    running = set(active_nodes(cluster.directory)) & set(cluster.config.names)
     serving = sorted(name for name in running if is_serving(cluster, name))
     cut = {link for fault in ProxiedNetwork(cluster).faults() if fault.cuts for link in fault.links}
     for observer in serving:

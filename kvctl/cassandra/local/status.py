@@ -9,7 +9,7 @@ from kvctl.cassandra.local.cluster_directory import HOST, JoinMode, LocalCluster
 from kvctl.cassandra.local.keyspace import KEYSPACE
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import cause_of_death, is_serving
-from kvctl.cassandra.local.processes import PROXY, node_processes, with_role
+from kvctl.cassandra.local.processes import PROXY, node_processes, nodes_elsewhere, with_role
 from kvctl.cassandra.local.replication import known_keyspaces
 from kvctl.cassandra.local.timer_failures import timer_failures
 from kvctl.cassandra.local.tokens import configured_replication, replica_sets, shares
@@ -25,6 +25,7 @@ from kvctl.engine.reports import (
     NodeStatus,
 )
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
+from kvctl.processes.presence import ELSEWHERE
 from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import majority
 
@@ -41,9 +42,13 @@ def local_status(
     reported = {node.id: node for node in status.nodes}
     has_proxy = bool(with_role(cluster.directory, PROXY))
     failures = {failure.node: failure for failure in timer_failures(cluster)}
+    elsewhere = nodes_elsewhere(cluster.directory)
     nodes = []
     for spec in config.nodes:
         node = reported.get(spec.name) or _unreachable_node(spec, share=0.0)
+        if spec.name in elsewhere:
+            nodes.append(replace(node, reason="; ".join(filter(None, (node.reason, ELSEWHERE)))))
+            continue
         node = _with_process(cluster, node, processes.get(spec.name))
         if node.pid and not has_proxy:
             node = replace(node, reason="the network proxy is not running; run `kvctl up`")

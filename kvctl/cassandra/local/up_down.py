@@ -31,7 +31,13 @@ from kvctl.cassandra.local.install import (
 )
 from kvctl.cassandra.local.jvm import Jvm
 from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.processes import MEMBERSHIP, find_processes, node_processes, with_role
+from kvctl.cassandra.local.processes import (
+    MEMBERSHIP,
+    find_processes,
+    node_processes,
+    reject_elsewhere,
+    with_role,
+)
 from kvctl.cassandra.local.requirements import check_driver, check_memory
 from kvctl.cassandra.local.schema_file import apply_file
 from kvctl.cassandra.local.settings import merge_settings
@@ -46,6 +52,7 @@ from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError, HomeError, NewerFormatError, NodeStartError
 from kvctl.paths import make_private_directory, write_private_file
 from kvctl.processes.discovery import kill_processes
+from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.processes.ports import check_ports, find_ports, is_free
 from kvctl.processes.supervisor import DOWN, schedule_action, set_paused
 from kvctl.schemas.cluster import DownDocument
@@ -93,6 +100,7 @@ def bring_up(
             make_private_directory(path)
     started_s = time.monotonic()
     with caller.lock(directory.lock_path):
+        reject_elsewhere(directory)
         is_new = new is not None and not directory.exists()
         if new is not None and is_new:
             _create(directory, new[0], ephemeral=bool(options.ephemeral), server=new[1])
@@ -100,6 +108,8 @@ def bring_up(
         check_contradictions(cluster.config, options, ephemeral=cluster.state.ephemeral)
         _check_same_version(cluster, options.cassandra_version)
         apply_up_settings(cluster, options.settings)
+        if options.foreground:
+            create_marker(directory)
         started = _start_members(cluster, timeout_s, wait=wait or statements is not None)
         if options.ttl_s is not None:
             cluster.state.expiry = schedule_action(cluster, DOWN, options.ttl_s)
@@ -252,6 +262,7 @@ def take_down(
     directory.check_format()
     kill_processes(with_role(directory, MEMBERSHIP))  # it may hold the lock; `up` restarts it
     with caller.lock(directory.lock_path):
+        reject_elsewhere(directory)
         cluster = _load_if_usable(directory, caller)
         purge = purge or (cluster is not None and cluster.state.ephemeral)
         if cluster is not None and not purge:
@@ -260,6 +271,7 @@ def take_down(
         # This process is one of the cluster's if it is the timer of `--ttl`.
         rest = [found for found in find_processes(directory) if found.identity.pid != os.getpid()]
         kill_processes([found.identity for found in rest])
+        remove_marker(directory)
         if purge:
             directory.remove()
     others = sorted(found.role for found in rest if found.is_node)

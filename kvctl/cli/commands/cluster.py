@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 from typing import Annotated, Literal
@@ -33,11 +34,18 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import inventory_of
 from kvctl.engine.reports import DoctorFinding, UpReport
 from kvctl.engine.up_options import UpOptions
-from kvctl.errors import ClusterNotFoundError, ExitCode, NodeStartError, WaitTimeoutError
+from kvctl.errors import (
+    ClusterNotFoundError,
+    ExitCode,
+    NodeStartError,
+    RunningElsewhereError,
+    WaitTimeoutError,
+)
 from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.settings import GatewaySettings, read_settings
 from kvctl.paths import cluster_directory, cluster_names
 from kvctl.processes.discovery import GRACE_S
+from kvctl.processes.foreground_marker import wait_for_removal
 from kvctl.schemas.cluster import UpDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.durations import format_duration
@@ -181,7 +189,10 @@ def up(
     redis: Annotated[
         bool, "Also start the Redis gateway (see `kvctl gateway redis`).", Capability.GATEWAY
     ] = False,
-    fg: Annotated[bool, "Run in the foreground; Ctrl-C stops the cluster."] = False,
+    fg: Annotated[
+        bool,
+        "Run in the foreground until Ctrl-C, SIGTERM, `down`, `stop --all` or --ttl.",
+    ] = False,
     no_wait: Annotated[bool, "Return without waiting for the nodes to be ready."] = False,
 ) -> None:
     """Start a cluster, creating it if it does not exist.
@@ -201,7 +212,9 @@ def up(
       kvctl up -c shop --config shop.toml      settings from a configuration file
     """
     check_mutually_exclusive(fg=fg, no_wait=no_wait)
-    options = _to_up_options(run, requested)
+    options = replace(_to_up_options(run, requested), foreground=fg)
+    if fg:
+        run.pin_cluster()
     engine = run.engine if engine_name is None else run.open_engine(engine_name)
     if redis:
         engine.require(Capability.GATEWAY, "`kvctl up --redis`")
@@ -226,6 +239,7 @@ def up(
     if fg:
         run_in_foreground(
             up=start,
+            wait=lambda: wait_for_removal(cluster_directory(engine.name)),
             is_up=lambda: bool(engine.running_nodes()),
             down=lambda: engine.down(purge=False, grace_s=GRACE_S),
         )
@@ -239,6 +253,8 @@ def _report_running_nodes(run: Invocation) -> Iterator[None]:
     try:
         with report_nodes_on_interrupt(run):
             yield
+    except RunningElsewhereError:
+        raise  # `kvctl down` cannot stop those nodes.
     except (NodeStartError, WaitTimeoutError) as error:
         with suppress(ClusterNotFoundError):  # The cluster may not have been created.
             if running := len(run.engine.running_nodes() or ()):

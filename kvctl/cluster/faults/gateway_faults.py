@@ -12,6 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from kvctl.cluster.processes.elsewhere import sidecars_elsewhere
 from kvctl.gateway.gateway_types import GATEWAYS, GatewayKind
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import find_background_processes, kill_processes
@@ -85,7 +86,10 @@ class GatewayFaults:
             kind
             for kind in GATEWAYS
             if kind.read_settings(directory)
-            and find_background_processes(directory.path, kind.flag)
+            and (
+                find_background_processes(directory.path, kind.flag)
+                or kind.sidecar in sidecars_elsewhere(directory)
+            )
         ]
         for _ in poll(_APPLY_TIMEOUT_S, every_s=0.01):
             waiting = [

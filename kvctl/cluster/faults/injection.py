@@ -31,6 +31,7 @@ from kvctl.cluster.monitoring.admin_client import (
     Response,
 )
 from kvctl.cluster.monitoring.status import locate_processes
+from kvctl.cluster.processes.elsewhere import nodes_elsewhere
 from kvctl.cluster.processes.version_skew import describe_releases, releases_before
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
@@ -309,7 +310,9 @@ class Network:
         arguments: Mapping[str, Arguments],
     ) -> dict[str, Response]:
         """Send a command to the named nodes that have a process and are not paused."""
-        running = running_nodes(locate_processes(self._directory, self._run, arguments))
+        visible = locate_processes(self._directory, self._run, config.names)
+        reachable = {*running_nodes(visible), *nodes_elsewhere(self._directory, visible)}
+        running = [name for name in arguments if name in reachable]
         if not running:
             return {}
         # A slow disk stalls its node in each turn: the current one, the one that authenticates the

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
+from kvctl.cluster.processes.elsewhere import sidecars_elsewhere
 from kvctl.cluster.processes.spawn import background_log_path, spawn_background, start_autoscaling
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.cluster.state.locked_state import LockedState
@@ -79,7 +80,8 @@ def autoscale_document(directory: ClusterDirectory, config: ClusterConfig) -> Au
     return AutoscaleDocument(
         **asdict(config.autoscale),
         **latest,
-        running=bool(find_background_processes(directory.path, "--autoscale")),
+        running=bool(find_background_processes(directory.path, "--autoscale"))
+        or "autoscale" in sidecars_elsewhere(directory),
         age_ms=time.time_ns() // 1_000_000 - at_ms if at_ms else None,
     )
 
@@ -108,8 +110,9 @@ def gateway_document(
 ) -> GatewayDocument:
     """Describe a gateway, which counts as running only if it listens on the configured port."""
     settings, processes = kind.read_settings(directory), find_gateway(directory.path, kind)
+    is_elsewhere = not processes and kind.sidecar in sidecars_elsewhere(directory)
     return GatewayDocument(
-        running=settings is not None and is_serving(directory, settings, kind),
+        running=settings is not None and (is_elsewhere or is_serving(directory, settings, kind)),
         port=settings.port if settings else None,
         password=settings is not None and kind.requires_secret(settings),
         pid=processes[0].pid if processes else None,

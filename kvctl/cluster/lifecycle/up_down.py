@@ -18,6 +18,7 @@ from kvctl.cluster.lifecycle.sidecars import SIDECAR_LABELS, missing_sidecars, s
 from kvctl.cluster.membership.finalize import finalize_change, resume_change
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.monitoring.status import write_rejection_warnings
+from kvctl.cluster.processes.elsewhere import reject_elsewhere
 from kvctl.cluster.processes.orphans import stop_leftover_processes, stop_orphans
 from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.create import create_cluster, open_existing, start_all
@@ -29,6 +30,7 @@ from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError, CopiedClusterError, HomeError, NewerFormatError
 from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl.processes.discovery import GRACE_S, kill_processes
+from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.schemas.cluster import DownDocument
 from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
@@ -45,6 +47,8 @@ def bring_up(
     started_s = time.monotonic()
     requested_transport()  # Reject a bad value before anything is created.
     with _open_or_create(directory, options, caller) as (state, is_new, announcements):
+        if options.foreground:
+            create_marker(directory)
         resumed = nodes.resume_nodes(state, ())
         if any(node.given_up for node in state.run.nodes.values()):
             finalize_change(LockedLocalDeployment(state))  # so that no removed node starts
@@ -183,8 +187,11 @@ def take_down(
         config = _load_if_usable(directory)
         stopped: tuple[str, ...] = ()
         killed: tuple[str, ...] = ()
-        if config is not None:
+        if config is None:
+            reject_elsewhere(directory)
+        else:
             state = LockedState(directory, config)
+            state.reject_elsewhere()
             purge = purge or state.run.ephemeral
             if purge:  # the data is about to be deleted, so skip the graceful shutdown
                 running = state.processes()
@@ -195,6 +202,7 @@ def take_down(
                 state.record_cluster(msgspec.structs.replace(state.run, expiry=None))
         leftover, forced = stop_leftover_processes(directory, grace_s=grace_s)
         remove_stale_sockets()
+        remove_marker(directory)
         if purge:
             directory.remove()
             Registry(directory.home).delete(directory.name)

@@ -2,7 +2,8 @@
 
 The check asks three questions about each node, in order:
 
-1. Does the node have a process, either the recorded one or one found by its command line?
+1. Does the node have a process, either the recorded one or one found by its command line? If
+   not, does a process in another PID namespace hold its lock?
 2. Is that process running or paused?
 3. Does it respond on its socket with the nonce that it was started with?
 
@@ -17,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots
+from kvctl.cluster.processes.elsewhere import nodes_elsewhere
 from kvctl.cluster.processes.spawn import read_exit_reason
 from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.process_registry import ClusterRun
@@ -40,6 +42,7 @@ from kvctl.processes.discovery import (
     find_nodes,
     process_state,
 )
+from kvctl.processes.presence import ELSEWHERE
 from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.status import NodeSnapshot
@@ -51,6 +54,7 @@ _HEALTH_WARNINGS = {
     "rebuilding": "some ranges are being rebuilt from peers and do not count toward read quorums",
 }
 """Messages for the degraded states that a serving node can report (`kvctl_node.core.admin`)."""
+_OTHER_VERSION = "still running kvctl {}; run `kvctl restart --all` to switch versions"
 _NO_WRITES = "rejecting writes because its disk is full or it cannot flush"
 
 
@@ -90,11 +94,13 @@ def run_health_check(
     processes = locate_processes(directory, run, config.names)
     states = {name: process_state(processes.get(name)) for name in config.names}
     running = [name for name, state in states.items() if state is ProcessState.RUNNING]
+    elsewhere = [name for name in nodes_elsewhere(directory, processes) if name in states]
+    states |= dict.fromkeys(elsewhere, ProcessState.RUNNING)
     snapshots: Snapshots = {}
     transports: dict[str, str] = {}
-    if running:
+    if running or elsewhere:
         with AdminConnections(config, directory.keys) as connections:
-            snapshots = connections.query_status(running, timeout_s=timeout_s)
+            snapshots = connections.query_status(running + elsewhere, timeout_s=timeout_s)
             transports = connections.transports
     outdated = other_releases({name: processes[name] for name in running})
     initial = initial_topology(config)
@@ -111,14 +117,11 @@ def run_health_check(
         if process is not None and snapshot is not None and snapshot.nonce != process.nonce:
             snapshot = None  # a different process responded
         health, reason = _node_health(directory, name, run, state, snapshot)
+        notes = [reason, ELSEWHERE if name in elsewhere else ""]
         if snapshot is not None and name in streaming:
-            reason = "; ".join(filter(None, (reason, str(streaming[name]))))
+            notes.append(str(streaming[name]))
         if name in outdated:
-            version = outdated[name].version
-            version_note = (
-                f"still running kvctl {version}; run `kvctl restart --all` to switch versions"
-            )
-            reason = "; ".join(filter(None, (reason, version_note)))
+            notes.append(_OTHER_VERSION.format(outdated[name].version))
         return NodeStatus(
             id=name,
             node=name,
@@ -132,7 +135,7 @@ def run_health_check(
             keys=snapshot.keys if snapshot else None,
             hints=snapshot.hints if snapshot else None,
             conflicts=snapshot.conflicts if snapshot else None,
-            reason=reason,
+            reason="; ".join(filter(None, notes)),
             transport=transports.get(name, "") if snapshot else "",
             snapshot=snapshot,
         )

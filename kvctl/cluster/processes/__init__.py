@@ -5,6 +5,7 @@
 * `readiness`: waits until started nodes are serving.
 * `version_skew`: detects nodes that still run another kvctl release.
 * `orphans`: handles processes whose cluster directory was deleted or moved.
+* `elsewhere`: detects the nodes and sidecars in other PID namespaces.
 * `foreground`: runs a cluster for the duration of a command.
 * `temporary_home`: removes a home directory when the process that created it exits.
 """

@@ -1,49 +1,53 @@
 """`kvctl up --fg`, which runs a cluster for the duration of the command.
 
 The nodes are detached processes as usual. The command waits instead of returning, and stops the
-nodes on Ctrl-C, on SIGTERM or if it fails. It exits if another command stops the cluster. After a
-failure, it stops the cluster only if it created or started it.
+nodes on Ctrl-C, SIGTERM or SIGHUP. It exits if another command stops the cluster (see
+`kvctl.processes.foreground_marker`), but not if nodes crash or restart. After a failure, it stops
+the cluster only if it created or started it.
 """
 
 from __future__ import annotations
 
 import signal
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from types import FrameType
 
-from kvctl.errors import ClusterNotFoundError
+from kvctl.errors import ClusterNotFoundError, ContradictionError, LockedError, Terminated
 from kvctl_node.errors import StoreError
-
-_POLL_INTERVAL_S = 0.5
 
 
 def run_in_foreground(
-    *, up: Callable[[], None], is_up: Callable[[], bool], down: Callable[[], object]
+    *,
+    up: Callable[[], None],
+    wait: Callable[[], None],
+    is_up: Callable[[], bool],
+    down: Callable[[], object],
 ) -> None:
-    """Call `up`, wait while the cluster is running, then call `down`. Use the main thread only.
+    """Call `up`, and then `wait`, which returns when another command has stopped the cluster.
 
-    Returns only if another command stops the cluster. Raises `KeyboardInterrupt` when interrupted
-    (exit code 130), and any error from `up`.
+    Calls `down` before raising `KeyboardInterrupt` for a signal, or an error from `up`. Signals are
+    handled only in the main thread.
     """
-    before, is_unchanged = _running_state(is_up), False
+    before, should_stop = _running_state(is_up), True
     with interrupt_on_termination():
         try:
             up()
-            while is_up():
-                time.sleep(_POLL_INTERVAL_S)
+            wait()
+            should_stop = False  # The cluster may already have been started again.
         except ClusterNotFoundError:
-            return  # another command purged the cluster
-        except StoreError:
-            is_unchanged = _running_state(is_up) == before
+            should_stop = False  # Another command purged the cluster.
+        except StoreError as error:
+            should_stop = False
+            if not isinstance(error, ContradictionError | LockedError):  # These change nothing.
+                should_stop = _running_state(is_up) != before
             raise
         finally:
             # Ignore signals, so that a second Ctrl-C cannot leave some nodes running.
             numbers = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
             with _handle_signals(signal.SIG_IGN, *numbers), suppress(ClusterNotFoundError):
-                if not is_unchanged:
+                if should_stop:
                     down()
 
 
@@ -56,12 +60,17 @@ def _running_state(is_up: Callable[[], bool]) -> bool | None:
 
 
 def interrupt_on_termination() -> AbstractContextManager[None]:
-    """Return a context manager in which SIGTERM and SIGHUP raise `KeyboardInterrupt`."""
-    return _handle_signals(_interrupt, signal.SIGTERM, signal.SIGHUP)
+    """Return a context manager in which SIGTERM and SIGHUP raise `Terminated`.
+
+    A signal that is ignored, as under `nohup`, stays ignored.
+    """
+    numbers = signal.SIGTERM, signal.SIGHUP
+    handled = (number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN)
+    return _handle_signals(_terminate, *handled)
 
 
-def _interrupt(number: int, frame: FrameType | None) -> None:
-    raise KeyboardInterrupt
+def _terminate(number: int, frame: FrameType | None) -> None:
+    raise Terminated(number)
 
 
 @contextmanager

@@ -130,6 +130,7 @@ def open_existing(
     config = directory.load_copy()
     check_disk_space(directory, config.names)
     state = LockedState(directory, with_origin(directory, config), caller)
+    state.reject_elsewhere()
     announcements = (adopt_copy(state),) if directory.is_copy(state.config) else ()
     options = keep_stored_quorums(state.config, options, caller.warn)
     check_contradictions(state.config, options, ephemeral=state.run.ephemeral)

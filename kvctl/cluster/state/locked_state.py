@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots
 from kvctl.cluster.monitoring.status import locate_processes
+from kvctl.cluster.processes.elsewhere import reject_elsewhere
 from kvctl.cluster.processes.spawn import restart_background_processes, spawn_background
 from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry
 from kvctl.engine.caller import Caller
@@ -86,6 +87,11 @@ class LockedState:
         """Return the live processes of the named nodes (default: all)."""
         named = self.config.names if names is None else names
         return locate_processes(self.directory, self.run, named, search=self._live_cluster_nodes)
+
+    def reject_elsewhere(self) -> None:
+        """Raise `RunningElsewhereError` if the cluster has processes that kvctl cannot see."""
+        recorded = locate_processes(self.directory, self.run, self.config.names, search=list)
+        reject_elsewhere(self.directory, recorded)
 
     @cached_property
     def host_nodes(self) -> list[NodeProcess]:
@@ -179,8 +185,10 @@ class LockedState:
 def lock_cluster(directory: ClusterDirectory, caller: Caller) -> Iterator[LockedState]:
     """Lock an existing cluster and yield its state.
 
-    Raises `ClusterNotFoundError` or `LockedError`.
+    Raises `ClusterNotFoundError`, `LockedError` or `RunningElsewhereError`.
     """
     directory.load()  # fail first, so that a missing cluster gets no lock file
     with caller.lock(directory.lock_path):
-        yield LockedState(directory, directory.load(), caller)
+        state = LockedState(directory, directory.load(), caller)
+        state.reject_elsewhere()
+        yield state

@@ -13,6 +13,7 @@ from pathlib import Path
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.monitoring.status import locate_processes
+from kvctl.cluster.processes.elsewhere import is_elsewhere
 from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.process_registry import Registry, RegistryError
 from kvctl.dashboard.feeds.live import ProcessInfo
@@ -48,7 +49,7 @@ class ProcessLookup:
             return ProcessInfo(ProcessStatus.RUNNING)  # all that is known is that it is silent
         found = locate_processes(self._directory, run, [node], search=self._search)
         state = process_state(found.get(node))
-        if state is ProcessState.GONE:
+        if state is ProcessState.GONE and not is_elsewhere(self._directory, node):
             should_run = run.node(node).wanted == RUNNING
             return ProcessInfo(ProcessStatus.DEAD if should_run else ProcessStatus.STOPPED)
         status = ProcessStatus.PAUSED if state is ProcessState.PAUSED else ProcessStatus.RUNNING

@@ -2,18 +2,21 @@
 
 Two nodes on one directory would overwrite each other's commit log. The lock is flock(2) on the file
 `lock`. The kernel releases it however the process exits, so there is never a stale lock to clean
-up. The PID in the file is informational only.
+up. The PID in the file tells kvctl whether the holder is in its own PID namespace.
 """
 
 from __future__ import annotations
 
 import fcntl
 import os
+import time
+from contextlib import suppress
 from pathlib import Path
 
 from kvctl_node.errors import DataDirectoryError
 
 LOCK_FILE = "lock"
+_RETRY_DELAYS_S = (0.001, 0.01, 0.05, 0.2)
 
 
 def lock_directory(directory: Path) -> int:
@@ -29,7 +32,7 @@ def lock_directory(directory: Path) -> int:
             f"cannot lock data directory {directory}: {error.strerror}"
         ) from error
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        _lock_patiently(descriptor)
     except BlockingIOError as error:
         holder = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
         os.close(descriptor)
@@ -46,3 +49,13 @@ def lock_directory(directory: Path) -> int:
     os.ftruncate(descriptor, 0)
     os.pwrite(descriptor, f"{os.getpid()}\n".encode("ascii"), 0)
     return descriptor
+
+
+def _lock_patiently(descriptor: int) -> None:
+    """Lock a file, retrying briefly because `kvctl status` tests the lock by taking it."""
+    for delay_s in _RETRY_DELAYS_S:
+        with suppress(BlockingIOError):
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return
+        time.sleep(delay_s)
+    fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cluster.processes.foreground import interrupt_on_termination, run_in_foreground
-from kvctl.errors import ClusterNotFoundError
+from kvctl.errors import ClusterNotFoundError, ContradictionError
 from kvctl_node.errors import StoreError
 
 
@@ -33,5 +33,23 @@ def test_failed_command_stops_the_cluster_only_if_it_started_it(
 ) -> None:
     down, is_up = Mock(), Mock(side_effect=[before, after])
     with pytest.raises(StoreError):
-        run_in_foreground(up=Mock(side_effect=StoreError("no.")), is_up=is_up, down=down)
+        run_in_foreground(
+            up=Mock(side_effect=StoreError("no.")), wait=Mock(), is_up=is_up, down=down
+        )
     assert down.called == is_stopped
+
+
+def test_rejected_options_do_not_stop_a_cluster_that_was_restarting() -> None:
+    up, down = Mock(side_effect=ContradictionError("no.")), Mock()
+    with pytest.raises(ContradictionError):
+        run_in_foreground(up=up, wait=Mock(), is_up=Mock(side_effect=[False, True]), down=down)
+    assert not down.called
+
+
+def test_sighup_stays_ignored_under_nohup() -> None:
+    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        with interrupt_on_termination():
+            assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    finally:
+        signal.signal(signal.SIGHUP, before)

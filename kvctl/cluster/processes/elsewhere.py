@@ -1,0 +1,62 @@
+"""The built-in engine's processes in other PID namespaces. See `kvctl.processes.presence`."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from pathlib import Path
+
+from kvctl.cluster.processes.spawn import background_log_path
+from kvctl.gateway.gateway_types import GATEWAYS
+from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import DEFERRED_MODULE
+from kvctl.processes.presence import (
+    REJECT_AFTER_S,
+    REPORT_AFTER_S,
+    find_hidden,
+    has_open,
+    is_open_in,
+    reject_hidden,
+)
+from kvctl_node.config.node_layout import NODES_FOLDER
+from kvctl_node.storage.disk.directory_lock import LOCK_FILE
+
+_SIDECARS = (*(kind.sidecar for kind in GATEWAYS), "autoscale")
+
+
+def nodes_elsewhere(
+    directory: ClusterDirectory, visible: Container[str], after_s: float = REPORT_AFTER_S
+) -> list[str]:
+    """Return the nodes that run in another namespace. Those in `visible` need no check."""
+    paths = sorted(directory.path.glob(f"{NODES_FOLDER}/*/{LOCK_FILE}"))
+    locks = {path.parent.name: path for path in paths if path.parent.name not in visible}
+    return find_hidden(locks, _names_visible_holder, after_s)
+
+
+def is_elsewhere(directory: ClusterDirectory, node: str) -> bool:
+    """Return True if one node runs in another namespace."""
+    lock = directory.node(node) / LOCK_FILE
+    return bool(find_hidden({node: lock}, _names_visible_holder, REPORT_AFTER_S))
+
+
+def _names_visible_holder(lock: Path) -> bool:
+    try:
+        return has_open(int(lock.read_bytes()), lock)
+    except (OSError, ValueError):
+        return False  # The holder has not written its pid yet.
+
+
+def sidecars_elsewhere(directory: ClusterDirectory, after_s: float = REPORT_AFTER_S) -> list[str]:
+    """Return the sidecars that run in another namespace."""
+    logs = {name: background_log_path(directory, name) for name in _SIDECARS}
+    return find_hidden(logs, _has_visible_writer, after_s)
+
+
+def _has_visible_writer(log: Path) -> bool:
+    """Check the sidecars first, and then any child of one, such as a script worker."""
+    return is_open_in(DEFERRED_MODULE, log) or is_open_in("kvctl", log)
+
+
+def reject_elsewhere(directory: ClusterDirectory, visible: Container[str] = ()) -> None:
+    """Raise `RunningElsewhereError` if a node or a sidecar runs in another namespace."""
+    reject_hidden(directory.name, nodes_elsewhere(directory, visible, REJECT_AFTER_S))
+    reject_hidden(directory.name, sidecars_elsewhere(directory, REJECT_AFTER_S))
