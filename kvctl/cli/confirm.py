@@ -7,6 +7,7 @@ import sys
 from contextlib import suppress
 
 from kvctl.cli.context import Invocation
+from kvctl.paths import DEFAULT_CLUSTER
 
 
 def can_confirm(run: Invocation) -> bool:
@@ -28,3 +29,19 @@ def confirm(run: Invocation, consequence: str) -> bool:
         return True
     run.out.note("canceled; no changes were made")
     return False
+
+
+def confirm_inferred_cluster(run: Invocation, action: str) -> bool:
+    """Return True if a command may erase data, in a cluster that the user may not have meant.
+
+    Once `default` is deleted, a repeated command selects the only remaining cluster. Scripts rely
+    on that selection, so without a terminal this only warns. `action` precedes "cluster NAME".
+    """
+    name = run.pin_cluster()
+    if name in (None, DEFAULT_CLUSTER):
+        return True
+    consequence = f"about to {action} cluster {name!r}, which was selected as the only cluster"
+    if can_confirm(run):
+        return confirm(run, consequence)
+    run.out.warn(consequence, hint=f"add `-c {name}` or set KVCTL_CLUSTER to select it explicitly")
+    return True

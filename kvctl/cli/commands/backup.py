@@ -6,6 +6,7 @@ import time
 from pathlib import Path
 from typing import Annotated
 
+from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, check_directory_path, complete_from
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
@@ -121,6 +122,8 @@ def restore(
         raise InvalidRequestError("a backup cannot be read from standard input", hint=hint)
     check_directory_path(directory, hint)
     summary, reporter = read_manifest(directory), LoadReporter(run)
+    if replace and not confirm_inferred_cluster(run, "replace all data in"):
+        return ExitCode.NO
     with (
         run.connect_builtin(at) as client,
         Progress("restore", enabled=not run.out.quiet) as progress,

@@ -14,6 +14,7 @@ from msgspec.structs import asdict
 
 from kvctl.api import Cluster
 from kvctl.cli.commands.lifecycle import report_nodes_on_interrupt
+from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.error_handler import hint_with_cluster
 from kvctl.cli.options import (
@@ -43,7 +44,7 @@ from kvctl.errors import (
 )
 from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.settings import GatewaySettings, read_settings
-from kvctl.paths import cluster_directory, cluster_names
+from kvctl.paths import DEFAULT_CLUSTER, cluster_directory, cluster_names
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.foreground_marker import wait_for_removal
 from kvctl.schemas.cluster import UpDocument
@@ -292,7 +293,7 @@ def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
 @command("down", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
 def down(
     run: Invocation, *, purge: Annotated[bool, "Delete the cluster and all of its data."] = False
-) -> None:
+) -> ExitCode:
     """Stop a cluster; add --purge to delete its data.
 
     Each node finishes its current work before it exits. A node that does not exit within the
@@ -302,6 +303,8 @@ def down(
       kvctl down              stop all nodes and keep their data
       kvctl down --purge      stop all nodes and delete the cluster
     """
+    if (purge or _is_inferred_and_ephemeral(run)) and not confirm_inferred_cluster(run, "delete"):
+        return ExitCode.NO
     report = run.engine.down(purge=purge, grace_s=run.options.timeout or 10.0)
     if report.killed:
         run.out.warn(
@@ -315,6 +318,14 @@ def down(
         run.out.note(f"stopped cluster {report.cluster!r}; run `kvctl up` to start it again")
     else:
         run.out.note(f"cluster {report.cluster!r} was not running")
+    return ExitCode.DONE
+
+
+def _is_inferred_and_ephemeral(run: Invocation) -> bool:
+    name = run.pin_cluster()
+    return name not in (None, DEFAULT_CLUSTER) and any(
+        cluster.ephemeral for cluster in Home().clusters() if cluster.name == name
+    )
 
 
 @command("ls")

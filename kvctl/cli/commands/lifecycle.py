@@ -10,12 +10,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated
 
+from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
-from kvctl.errors import ClusterNotFoundError
+from kvctl.errors import ClusterNotFoundError, ExitCode
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import summarize_list
@@ -144,7 +145,7 @@ def wipe(
     force: Annotated[
         bool, "Wipe a Cassandra node even if it holds the last replica of some data."
     ] = False,
-) -> None:
+) -> ExitCode:
     """Erase all data on the selected nodes and restart them.
 
     Simulates replacing a failed disk: the node keeps its name and its position in the ring.
@@ -154,6 +155,9 @@ def wipe(
     Examples:
       kvctl wipe n3
     """
+    check_selection(nodes, everyone)
+    if not confirm_inferred_cluster(run, "wipe nodes of"):
+        return ExitCode.NO
     with report_nodes_on_interrupt(run):
         engine = _engine_for_selection(run, nodes, everyone)
         affected = engine.wipe(*nodes, wait=not no_wait, force=force)
@@ -164,6 +168,7 @@ def wipe(
             "replicas"
         )
         run.out.note_if_table("hint: run `kvctl wait converged` to wait for the rebuild")
+    return ExitCode.DONE
 
 
 def check_selection(nodes: tuple[str, ...], select_all: bool) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Annotated
 
+from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import (
     Context,
@@ -23,6 +24,7 @@ from kvctl.cli.parameters import Between, Ttl
 from kvctl.cli.render.siblings import maybe_trace, show_put
 from kvctl.cli.suggestions import hint_for_pattern, usage_hint
 from kvctl.engine.capabilities import Capability
+from kvctl.errors import ExitCode
 from kvctl.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError, TooLargeError
 
@@ -146,7 +148,7 @@ def delete(
     via: Via = None,
     at: DcOptions,
     trace: Trace = None,
-) -> None:
+) -> ExitCode:
     """Delete a key, or all keys with a prefix.
 
     A delete is a write, so it needs a write quorum, and a delete that is concurrent with a put
@@ -174,8 +176,10 @@ def delete(
                 options = ["--prefix", os.fsdecode(key), os.fsdecode(key_prefix)]
                 hint = f"run `{run.suggest('del', options=options)}` to match keys by prefix"
             raise InvalidRequestError("KEY and --prefix cannot be used together", hint=hint)
+        if not dry_run and not confirm_inferred_cluster(run, "delete keys from"):
+            return ExitCode.NO
         _delete_prefix(run, key_prefix, at, {"w": w, "mode": mode, "via": via}, dry_run=dry_run)
-        return
+        return ExitCode.DONE
     if key is None:
         raise InvalidRequestError("missing argument KEY", hint=usage_hint("del"))
     if dry_run:
@@ -192,6 +196,7 @@ def delete(
             if_value=if_value,
         )
     _show_delete(run, result, context)
+    return ExitCode.DONE
 
 
 def _delete_prefix(

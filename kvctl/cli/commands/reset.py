@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.recovery import recover
 from kvctl.engine.up_options import UpOptions
+from kvctl.errors import ExitCode
 from kvctl.schemas.faults import ResetDocument
 
 
 @command("reset", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
-def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = False) -> None:
+def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = False) -> ExitCode:
     """Heal all faults and start all nodes; --purge erases the data.
 
     Returns once the nodes are ready, can reach each other and use the correct time. Members,
@@ -25,6 +27,8 @@ def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = F
       kvctl reset             recover from an experiment, and keep the data
       kvctl reset --purge     give the next test an empty cluster
     """
+    if purge and not confirm_inferred_cluster(run, "erase all data in"):
+        return ExitCode.NO
     engine = run.engine
     nodes = engine.config.names  # Fail here if the cluster does not exist.
     if purge:
@@ -38,3 +42,4 @@ def reset(run: Invocation, *, purge: Annotated[bool, "Also erase all data."] = F
         run.out.json_line(ResetDocument(engine.name, nodes, purge))
     data = "erased" if purge else "kept"
     run.out.note_if_table(f"cluster {engine.name!r} is ready, with no faults; its data was {data}")
+    return ExitCode.DONE

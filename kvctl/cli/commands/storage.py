@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import known_nodes
 from kvctl.cli.parameters import Names
@@ -83,6 +84,8 @@ def salvage(
     Examples:
       kvctl salvage n1
     """
+    if not confirm_inferred_cluster(run, "discard unreadable records in"):
+        return ExitCode.NO
     return _show(run, run.builtin().salvage(node, timeout_s=run.wait_timeout_s), _SALVAGE_COLUMNS)
 
 

@@ -155,8 +155,9 @@ def test_node_commands_forward_their_arguments(
     ],
 )
 def test_node_commands_print_a_sentence_on_a_terminal_and_names_in_a_pipe(
-    name: str, verb: str, supervised: MockMethod, kvctl: Command
+    name: str, verb: str, supervised: MockMethod, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setenv("KVCTL_CLUSTER", "shop")
     supervised(name, ("n1", "n2"))
     assert kvctl(name, "n1,n2", terminal=True).text == f"{verb} n1, n2\n"
     assert kvctl(name, "n1,n2", "-q", terminal=True) == (0, b"", "")
