@@ -125,6 +125,10 @@ def extract_options(
     return read_options(command, list(words), flagged, given, interspersed=interspersed)
 
 
+OptionParser = Callable[[str, list[str], Iterable[Parameter], RawValues], list[str]]
+"""A function like `extract_options`."""
+
+
 class Invocation:
     """The context of a running command: its global options, output and engine."""
 
@@ -344,6 +348,8 @@ class Command:
         """An option that makes the command use something other than the selected cluster."""
         self.diagrams: Sequence[OutputFormat] = ()
         """The diagram formats that the help and shell completion list for this command."""
+        self.parser: OptionParser | None = None
+        """A replacement for the usual parsing, in which options can follow arguments."""
         text, _, self.examples = (inspect.getdoc(function) or "").partition("\n\nExamples:\n")
         self.summary, _, self.description = text.partition("\n\n")
 
@@ -383,7 +389,7 @@ class Command:
 
         Raises `InvalidRequestError` if an option is unknown or lacks a value.
         """
-        return extract_options(self.path, words, self.parameters, given)
+        return (self.parser or extract_options)(self.path, words, self.parameters, given)
 
     def parse_values(self, words: list[str], given: RawValues) -> dict[str, Any]:
         """Bind the positional arguments, and return the converted value of every parameter.
@@ -491,6 +497,7 @@ def command(
     unless: str | None = None,
     ignore_broken_pipe: bool = False,
     diagrams: bool | Sequence[OutputFormat] = False,
+    parser: OptionParser | None = None,
 ) -> Callable[[CommandFunction[Parameters]], CommandFunction[Parameters]]:
     """Return a decorator that registers a function as a command.
 
@@ -502,13 +509,13 @@ def command(
 
     Set `ignore_broken_pipe` to keep the command running after stdout is closed. Use it for commands
     that make changes or whose exit code is their result. `diagrams` lists the diagram formats that
-    the command can print, or is True for all of them.
+    the command can print, or is True for all of them. `parser` replaces `extract_options`.
     """
 
     def register(function: CommandFunction[Parameters]) -> CommandFunction[Parameters]:
         definition = Command(name, function)
         definition.needs, definition.unless = needs, unless
-        definition.ignore_broken_pipe = ignore_broken_pipe
+        definition.ignore_broken_pipe, definition.parser = ignore_broken_pipe, parser
         definition.diagrams = DIAGRAM_FORMATS if diagrams is True else diagrams or ()
         _registered.append(definition)
         return function

@@ -3,20 +3,60 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import sys
+from collections.abc import Iterable
 from typing import Annotated
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation, command, extract_options
+from kvctl.cli.parameters import Parameter, RawValues
 from kvctl.engine.capabilities import Capability
 from kvctl.gateway.gateway_types import HTTP_VARIABLES
+from kvctl.paths import cluster_names
+from kvctl.terminal.output import Output
 from kvctl_node.errors import InvalidRequestError
 
+_CLUSTER_OPTION = re.compile(r"(?:-q*c|--cluster=)(.+)|-q*c|--cluster")
+_SEPARATOR_HINT = "put -- before the program, as in `kvctl -c NAME exec -- PROGRAM ARGS`"
 
-@command("exec", needs=Capability.EXEC)
+
+def _split_program(
+    name: str, words: list[str], options: Iterable[Parameter], given: RawValues
+) -> list[str]:
+    """Parse the options before the program, and return the program and its arguments.
+
+    Releases up to 0.8.0 also parsed what follows the program, unless `--` came first. Scripts may
+    therefore select their cluster there, or put `--` before the program's first option.
+    """
+    rest = extract_options(name, words, options, given, interspersed=False)
+    if not rest or "--" in words[: -len(rest)]:
+        return rest
+    program, *pending = rest
+    kept: list[str] = []
+    while pending and pending[0] != "--":
+        option = _CLUSTER_OPTION.fullmatch(pending[0])
+        cluster = option and (option[1] or "".join(pending[1:2]))
+        if option and cluster and cluster in cluster_names():
+            given.setdefault("cluster", []).append(cluster)
+            _warn(f"-c {cluster} selects the cluster, and is not passed to {program!r}")
+            del pending[: 1 if option[1] else 2]
+        else:
+            kept.append(pending.pop(0))
+    if "".join(pending[1:2]).startswith("-") and not any(word.startswith("-") for word in kept):
+        _warn(f"the first -- ends kvctl's options, and is not passed to {program!r}")
+        del pending[0]
+    return [program, *kept, *pending]
+
+
+def _warn(message: str) -> None:
+    Output(None).warn(message, hint=_SEPARATOR_HINT)
+
+
+@command("exec", needs=Capability.EXEC, parser=_split_program)
 def execute(
     run: Invocation,
-    words: Annotated[list[str], "CMD...", "Command to run and its arguments, given after --."],
+    words: Annotated[list[str], "CMD...", "Command to run and its arguments."],
 ) -> None:
     """Run a command with the cluster's environment variables set.
 
@@ -25,6 +65,10 @@ def execute(
     token, KVCTL_HTTP_TOKEN. If a gateway is enabled but not running, kvctl exits with code 5. Your
     command replaces the kvctl process, so it receives signals directly and determines the exit
     code.
+
+    Everything after the command's name is passed to it, with two exceptions that print a warning:
+    `-c NAME` if that cluster exists, and a `--` before its first option. Put `--` before the name
+    to pass these too.
 
     Examples:
       kvctl exec -- python app.py          kvctl.connect() finds the cluster
