@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, product
@@ -15,10 +16,14 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import Explain, known_nodes
 from kvctl.cli.render.explain import explain_gossip, group_suspicions
 from kvctl.cli.render.faults import format_effect, format_links
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP, ClusterStatus
+from kvctl.engine.wait_syntax import parse_seen, validate_condition
+from kvctl.errors import ClusterNotFoundError, WrongEngineError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.logs import read_events
+from kvctl.processes.polling import poll
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, WaitDocument
 from kvctl.terminal.output import Table
 from kvctl.text.durations import format_duration
@@ -28,6 +33,7 @@ from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import MemberBelief
 
+_CREATION_POLL_S = 0.05
 _CONDITIONS = ("ready", "converged", "hints=0", "noticed")
 _STATE_BY_EVENT = {"member_suspected": "suspected", "member_down": "down"}
 _PROCESS_MESSAGES = {
@@ -124,7 +130,8 @@ def wait(
     """Wait until the cluster meets a condition.
 
     If the condition is not met within --timeout (default: 30s), the command reports what it is
-    still waiting for and exits with code 124.
+    still waiting for and exits with code 124. With an explicit --timeout, it also waits for the
+    cluster to be created, and exits with code 5 if it is not.
 
     Examples:
       kvctl wait ready                     all nodes are up and can reach each other
@@ -134,12 +141,43 @@ def wait(
       kvctl wait noticed                   all nodes have detected unreachable peers
     """
     text = " ".join(condition)
-    run.note_if_stopped()
-    seconds = run.engine.wait(text, timeout_s=run.wait_timeout_s)
+    seconds = _wait_for_cluster(run, text) if run.options.timeout else 0.0
+    if not seconds:
+        run.note_if_stopped()
+    left_s = max(round(run.wait_timeout_s - seconds, 1), 0.1) if seconds else run.wait_timeout_s
+    seconds += run.engine.wait(text, timeout_s=left_s)
     if run.out.is_json:
         run.out.json_line(WaitDocument(text, round(seconds, 3)))
     else:
         run.out.note_if_table(f"condition {text!r} met after {format_duration(seconds)}")
+
+
+def _wait_for_cluster(run: Invocation, condition: str) -> float:
+    """Wait for a concurrent `kvctl up` to create the cluster, and return the seconds waited.
+
+    Returns 0 if the cluster exists. Raises `ClusterNotFoundError` if it does not appear in time.
+    """
+    name = run.engine.name  # An ambiguous selection fails here, as it does for `up`.
+    if _exists(run.engine):
+        return 0.0
+    validate_condition(condition, (parse_seen(condition) or ("",))[:1])  # Any node may appear.
+    run.out.note(f"waiting for cluster {name!r} to be created")
+    started_s = time.monotonic()
+    for _ in poll(run.wait_timeout_s, every_s=_CREATION_POLL_S):
+        if _exists(run.open_engine()):  # The cluster determines the engine.
+            return time.monotonic() - started_s
+    raise ClusterNotFoundError(
+        f"cluster {name!r} was not created within {format_duration(run.wait_timeout_s)}",
+        hint="run `kvctl up` to create it, or `kvctl ls` to list clusters",
+    )
+
+
+def _exists(engine: Engine) -> bool:
+    try:
+        engine.running_nodes()
+    except (ClusterNotFoundError, WrongEngineError):  # Another engine's cluster has just appeared.
+        return False
+    return True
 
 
 # ------------------------------------------------------------------ suspicion
