@@ -67,7 +67,7 @@ _CCM = (
 )
 _ETCDCTL = (
     Equivalent(["member", "member list", "endpoint", "endpoint status"], "`status`"),
-    Equivalent(["endpoint health"], "`status --check`"),
+    Equivalent(["endpoint health"], "`status --check-quorum`"),
     Equivalent(["member add"], "`node add`"),
     Equivalent(["member remove"], "`node rm`"),
     Equivalent(["snapshot save"], "`backup`"),

@@ -5,19 +5,23 @@ from __future__ import annotations
 import time
 from typing import Annotated
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
+from kvctl.analysis.quorum_health import missing_quorums
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import Keyspace
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
+from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.reports import UP, ClusterStatus, describe_unavailable
-from kvctl.errors import ExitCode
+from kvctl.engine.reports import JOINING, LEAVING, UP, ClusterStatus, describe_unavailable
+from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.cluster import StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.text.node_names import summarize_list
+from kvctl_node.errors import UnavailableError
 
 STATUS_TIMEOUT_S = 1.0
 WATCH_INTERVAL_S = 1.0
@@ -35,6 +39,9 @@ def status(
     *,
     watch: Annotated[bool, "Refresh every second until you press Ctrl-C."] = False,
     check: Annotated[bool, "Exit with code 1 unless every node is up."] = False,
+    check_quorum: Annotated[
+        bool, "Exit with code 1 unless reads and writes of every key can reach their quorums."
+    ] = False,
     keyspace: Keyspace = None,
 ) -> ExitCode:
     """Show the state and health of each node.
@@ -44,24 +51,47 @@ def status(
     node.
 
     Injected faults and full disks are reported below the table, but the affected nodes still count
-    as up. `kvctl doctor` exits with code 1 if a disk is full. On Cassandra, a warning names
-    each keyspace that has no quorum for some of its keys.
+    as up. --check-quorum takes both into account, and tolerates the loss of nodes that no quorum
+    needs. On Cassandra, a warning names each keyspace that has no quorum for some of its keys.
 
     Examples:
       kvctl status                                    one row per node
       kvctl status --check && deploy                  deploy only if all nodes are up
+      kvctl status --check-quorum                     health check for a supervisor
       kvctl status -o json | jq -r '.nodes[].state'   node states for a script
     """
-    run.out.ignore_broken_pipe = check and not watch  # The exit code is the result.
+    run.out.ignore_broken_pipe = (
+        check or check_quorum
+    ) and not watch  # The exit code is the result.
     run.engine.inspect_keyspace(keyspace)
     while True:
         status = run.engine.status(timeout_s=run.options.timeout or STATUS_TIMEOUT_S)
         if watch:
             run.out.clear_screen()
         _show(run, status)
+        lacks_quorum = check_quorum and not _has_quorums(run, status)
         if not watch:
-            return ExitCode.NO if check and not status.healthy else ExitCode.DONE
+            return ExitCode.NO if lacks_quorum or (check and not status.healthy) else ExitCode.DONE
         time.sleep(WATCH_INTERVAL_S)
+
+
+def _has_quorums(run: Invocation, status: ClusterStatus) -> bool:
+    """Return True if every token range has its quorums, and otherwise print what is missing."""
+    if not any(node.state in (UP, JOINING, LEAVING) for node in status.nodes):
+        run.out.warn("no quorum: no node is responding")
+        return False
+    if status.unavailable is not UNSET:  # `_show` has named the Cassandra keyspaces.
+        return not status.unavailable
+    try:
+        ring = run.engine.ring(timeout_s=run.request_timeout_s)
+    except (ClusterUnreachableError, UnavailableError) as error:
+        problems = [f"cannot fetch the ring: {error.message}"]
+    else:
+        assert isinstance(ring, PartitionedRing)
+        problems = missing_quorums(status, run.engine.config, ring.partition_map)
+    for problem in problems:
+        run.out.warn(problem)
+    return not problems
 
 
 def _show(run: Invocation, status: ClusterStatus) -> None:

@@ -96,7 +96,7 @@ def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
         ("gte k", "unknown command 'gte'", "did you mean `get`?"),
         ("frobnicate", "unknown command 'frobnicate'", NO_SUGGESTION),
         ("member list", "unknown command 'member'", "did you mean `status`?"),
-        ("endpoint health", "unknown command 'endpoint'", "did you mean `status --check`?"),
+        ("endpoint health", "unknown command 'endpoint'", "did you mean `status --check-quorum`?"),
         ("n1 kill", "unknown command 'n1'", "did you mean `kill n1`?"),
         ("node remove n1", "unknown command 'node remove'", "did you mean `node rm`?"),
         ("config shwo", "unknown command 'config shwo'", "did you mean `show`?"),

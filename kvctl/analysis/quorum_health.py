@@ -1,0 +1,46 @@
+"""The health check behind `kvctl status --check-quorum`.
+
+Test requests would cover only their own token ranges, and would leave data behind. The check
+instead applies `request_model` to the state that the nodes report.
+"""
+
+from __future__ import annotations
+
+from itertools import permutations
+
+from kvctl.analysis.availability import cluster_outlook, format_share
+from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
+from kvctl.analysis.impairments import Impairments
+from kvctl.analysis.request_model import RequestModel
+from kvctl.engine.reports import ClusterStatus
+from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.config.data_centers import majority
+from kvctl_node.ring.partition_map import PartitionMap
+
+
+def missing_quorums(status: ClusterStatus, config: ClusterConfig, ring: PartitionMap) -> list[str]:
+    """Return a sentence for each kind of request that cannot reach its quorum for some keys."""
+    snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
+    lost = frozenset(
+        (node, peer)
+        for node, peer in permutations(snapshots, 2)
+        if not (peer in snapshots[node].peers and snapshots[node].peers[peer].reachable)
+    )
+    impairments = Impairments.from_reports(
+        snapshots, status.in_force, lost, config.timing.replica_timeout_ms
+    )
+    failing = {}
+    if "" not in config.linearizable:
+        quorum = with_data_centers(status.quorum, config.centers, config.level)
+        outlook = cluster_outlook(RequestModel(ring, quorum, impairments))
+        failing = {"read quorum": outlook.no_read, "write quorum": outlook.no_write}
+    if config.linearizable:  # Paxos needs a majority of the primary replicas, whatever R and W are.
+        n = status.quorum.n
+        paxos = QuorumConfig(n, majority(n), majority(n), "strict")
+        outlook = cluster_outlook(RequestModel(ring, paxos, impairments))
+        failing["majority for linearizable keys"] = max(outlook.no_read, outlook.no_write)
+    return [
+        f"no {needed} in {format_share(count, ring.partitions)} of the token ranges"
+        for needed, count in failing.items()
+        if count
+    ]
