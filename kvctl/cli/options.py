@@ -16,9 +16,9 @@ from kvctl.cli.parameters import Between, Completer, Seconds, Ttl
 from kvctl.engine.capabilities import Capability
 from kvctl.paths import choose_cluster, cluster_directory, cluster_names
 from kvctl.terminal.streams import open_stdin
-from kvctl_node.config import NODES_MAX, ClusterConfig
+from kvctl_node.config import NODES_MAX
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
-from kvctl_node.config.loader import load_config, read_config
+from kvctl_node.config.loader import ConfigFile, load_config, load_config_file, read_config
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 STDIN_PATH = Path("-")
@@ -187,12 +187,12 @@ def check_directory_path(directory: Path, hint: str) -> None:
         raise InvalidRequestError(f"{existing} is a file, not a directory", hint=hint)
 
 
-def read_config_file(file: Path, warn: Callable[[str], None] | None = None) -> ClusterConfig:
+def read_config_file(file: Path, warn: Callable[[str], None] | None = None) -> ConfigFile:
     """Read a configuration from a file, a pipe, or standard input if `file` is `-`.
 
     Raises `ConfigError`, or `InvalidRequestError` if standard input is closed or a terminal.
     """
     if file != STDIN_PATH:
-        return load_config(file, warn=warn)
+        return load_config_file(file, warn=warn)
     stdin = open_stdin("no configuration on standard input", "pipe one in, or specify a file")
     return read_config(stdin, "stdin", warn=warn)

@@ -1,7 +1,8 @@
 """Field-by-field comparison of a configuration file with an existing cluster.
 
-Every field is compared, including those of sections and nodes, so no change is silently ignored.
-There are three kinds of change:
+Every field that the file spells out is compared, including those of sections and nodes, so no
+change is silently ignored. An omitted field keeps the cluster's value. There are three kinds of
+change:
 
 * **Applied at startup** (`APPLIED_AT_START`): settings that may differ between nodes and that
   existing data does not depend on. They are saved only while no node is running.
@@ -14,7 +15,7 @@ A port of 0 or an empty cluster name in the file lets kvctl choose the value.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from typing import Any, NamedTuple, get_type_hints
 
 import msgspec
@@ -136,24 +137,31 @@ def reject_identity_fields(name: str, file: ClusterConfig) -> None:
             )
 
 
-def immutable_changes(config: ClusterConfig, requested: ClusterConfig) -> list[ConfigDifference]:
-    """Return the file's changes that cannot be applied, in configuration order."""
-    return [
-        change for change in _differences(config, requested) if change.field not in APPLIED_AT_START
-    ]
+def immutable_changes(
+    config: ClusterConfig, requested: ClusterConfig, written: Container[str] | None = None
+) -> list[ConfigDifference]:
+    """Return the file's changes that cannot be applied, in configuration order.
+
+    `written` holds the settings that the file spells out, or is None to compare all settings.
+    """
+    changes = _differences(config, requested, written)
+    return [change for change in changes if change.field not in APPLIED_AT_START]
 
 
 def apply_at_start(
-    config: ClusterConfig, requested: ClusterConfig, *, running: bool
+    config: ClusterConfig,
+    requested: ClusterConfig,
+    written: Container[str] | None = None,
+    *,
+    running: bool,
 ) -> tuple[ClusterConfig, tuple[str, ...]]:
     """Apply the file's startup settings, and return the configuration and a message per change.
 
     These settings cannot change while the cluster is `running`. In that case, raises
     `ContradictionError`, which names the first change.
     """
-    changes = [
-        change for change in _differences(config, requested) if change.field in APPLIED_AT_START
-    ]
+    differences = _differences(config, requested, written)
+    changes = [change for change in differences if change.field in APPLIED_AT_START]
     if changes and running:
         raise (
             changes[0]._replace(hint=_STOP_FIRST_HINT).to_error(config.name, why=" and is running")
@@ -214,20 +222,24 @@ def with_capacities(config: ClusterConfig, capacities: Mapping[str, float]) -> C
     return msgspec.structs.replace(config, nodes=specs)
 
 
-def _differences(config: ClusterConfig, requested: ClusterConfig) -> Iterator[ConfigDifference]:
+def _differences(
+    config: ClusterConfig, requested: ClusterConfig, written: Container[str] | None
+) -> Iterator[ConfigDifference]:
     """Yield every field that differs.
 
     The node list comes first, because the remaining node fields are matched by node name.
     """
-    if config.names != requested.names:
+    if {*config.names} != {*requested.names}:
         yield ConfigDifference(
             "nodes", ",".join(config.names), ",".join(requested.names), RESIZE_HINT
         )
     current_values, requested_values = setting_values(config), setting_values(requested)
     for field in {**current_values, **requested_values}:
+        if written is not None and field not in written:
+            continue
         actual, value = current_values.get(field), requested_values.get(field)
         name = field.rpartition(".")[2]
-        is_generated = field in _GENERATED_FIELDS
+        is_generated = field in _GENERATED_FIELDS or field == "members_changed"
         is_unset = not value and (is_generated or name == "name" or name.endswith("_port"))
         if value != actual and not is_unset:
             hint = _HINTS.get(field) or _HINTS.get(name, IMMUTABLE_HINT)
@@ -237,6 +249,11 @@ def _differences(config: ClusterConfig, requested: ClusterConfig) -> Iterator[Co
 def setting_values(config: ClusterConfig) -> dict[str, Any]:
     """Return the value of every setting by its full name."""
     return dict(_flatten(msgspec.to_builtins(config)))
+
+
+def setting_names(document: Mapping[str, Any]) -> frozenset[str]:
+    """Return the full names of the settings in a decoded configuration file."""
+    return frozenset(name for name, _ in _flatten(document))
 
 
 def _flatten(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:

@@ -188,6 +188,7 @@ def keep_stored_quorums(
         size, in_file = getattr(stored, name), getattr(requested, name)
         if (
             getattr(options, name) is None
+            and (options.config_settings is None or f"quorum.{name}" in options.config_settings)
             and in_file == 2
             and in_file != size == majority(stored.n)
         ):
@@ -208,7 +209,8 @@ def check_contradictions(config: ClusterConfig, options: UpOptions, *, ephemeral
                 hint=f"omit {option.split()[0]} to keep the current value, or {hint}",
             )
     if options.config is not None:
-        for change in immutable_changes(config, overlay(options.config, options)):
+        requested = overlay(options.config, options)
+        for change in immutable_changes(config, requested, options.config_settings):
             raise change.to_error(config.name)
 
 

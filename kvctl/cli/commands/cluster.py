@@ -32,6 +32,7 @@ from kvctl.cli.render.prefixes import linearizable_note
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.config_diff import setting_names
 from kvctl.engine.registry import inventory_of
 from kvctl.engine.reports import DoctorFinding, UpReport
 from kvctl.engine.up_options import UpOptions
@@ -161,18 +162,20 @@ def _to_up_options(run: Invocation, options: ClusterOptions) -> UpOptions:
     Raises `InvalidRequestError` for an invalid value, or `ConfigError` for an invalid file.
     """
     has_dcs = "=" in options.replicas
+    file = read_config_file(options.config, run.out.warn) if options.config else None
     return UpOptions(
         **asdict(options)
         | {
             "replicas": _REPLICAS.parse([options.replicas])
             if options.replicas and not has_dcs
             else None,
-            "config": read_config_file(options.config, run.out.warn) if options.config else None,
+            "config": file.config if file else None,
             "ephemeral": options.ephemeral or None,
             "linearizable": tuple(options.linearizable),
             "settings": split_settings(options.settings),
         },
         dc_replicas=_DC_REPLICAS.parse([options.replicas]) if has_dcs else {},
+        config_settings=setting_names(file.written()) if file else None,
     )
 
 

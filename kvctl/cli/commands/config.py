@@ -89,7 +89,7 @@ def check(
     if file != STDIN_PATH and (file.is_dir() or not file.exists()):
         raise InvalidRequestError(f"file not found: {file}")
     try:
-        config = read_config_file(file, run.out.warn)
+        config = read_config_file(file, run.out.warn).config
     except ConfigError as error:
         raise CheckFailedError(error.message, hint=error.hint) from error
     for warning in overlap_warnings(config):

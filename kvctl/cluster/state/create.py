@@ -137,7 +137,10 @@ def open_existing(
     if options.config is None:
         return state, announcements
     config, changes = apply_at_start(
-        state.config, overlay(options.config, options), running=bool(state.processes())
+        state.config,
+        overlay(options.config, options),
+        options.config_settings,
+        running=bool(state.processes()),
     )
     if changes:
         state.save(config)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import IO
+from typing import IO, Any, NamedTuple
 
 import msgspec
 
@@ -65,8 +65,27 @@ def parse_config(
     return config
 
 
+class ConfigFile(NamedTuple):
+    """A valid configuration, and the text that it was read from."""
+
+    config: ClusterConfig
+    text: bytes
+    is_toml: bool
+
+    def written(self) -> dict[str, Any]:
+        """Return the settings that the text spells out, without the defaults."""
+        if self.is_toml:
+            return read_toml(self.text, dict)
+        return read_json(self.text, msgspec.json.Decoder(dict))
+
+
 def load_config(path: Path, *, warn: Callable[[str], None] | None = None) -> ClusterConfig:
     """Read a TOML or JSON configuration file. Raises `ConfigError`."""
+    return load_config_file(path, warn=warn).config
+
+
+def load_config_file(path: Path, *, warn: Callable[[str], None] | None = None) -> ConfigFile:
+    """Like `load_config`, but keep the text."""
     try:
         with path.open("rb") as file:
             return read_config(file, str(path), warn=warn)
@@ -76,7 +95,7 @@ def load_config(path: Path, *, warn: Callable[[str], None] | None = None) -> Clu
 
 def read_config(
     stream: IO[bytes], source: str, *, warn: Callable[[str], None] | None = None
-) -> ClusterConfig:
+) -> ConfigFile:
     """Read a configuration from a file or a pipe. Raises `ConfigError` or `OSError`.
 
     It is JSON if `source` ends in `.json` or the text starts with a brace, which TOML never does.
@@ -87,7 +106,8 @@ def read_config(
     is_json = source.lower().endswith(".json")
     with suppress(*DECODE_ERRORS):  # `parse_config` reports it.
         is_json = is_json or normalize_text(text).lstrip().startswith(b"{")
-    return parse_config(text, toml=not is_json, source=source, warn=warn)
+    config = parse_config(text, toml=not is_json, source=source, warn=warn)
+    return ConfigFile(config, text, not is_json)
 
 
 def encode_config(config: ClusterConfig) -> bytes:

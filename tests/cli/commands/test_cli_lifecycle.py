@@ -78,7 +78,10 @@ def test_up_forwards_its_options_and_reports_the_result(
     assert "one node: R=1, W=1." in outcome.stderr
     assert "warning: n1 takes no writes." in outcome.stderr
     kvctl("up", "--dc", "a=3,b=2", "--replicas", "a=3,b=1", "--capacity", "n1=2.5")
-    from_config = UpOptions(replicas=1, config=CONFIG, ephemeral=True, ttl_s=600.0)
+    written = frozenset({"quorum.n", "quorum.r", "quorum.w"})
+    from_config = UpOptions(
+        replicas=1, config=CONFIG, config_settings=written, ephemeral=True, ttl_s=600.0
+    )
     multi_dc = UpOptions(dc={"a": 3, "b": 2}, dc_replicas={"a": 3, "b": 1}, capacity={"n1": 2.5})
     assert mock.mock_calls == [call(from_config, wait=False), call(multi_dc, wait=True)]
 
@@ -97,7 +100,7 @@ def test_up_without_options_leaves_a_running_cluster_unchanged(
 
 
 def test_foreground_up_exits_with_code_130_when_interrupted(
-    supervised: MockMethod, kvctl: Command
+    supervised: MockMethod, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     supervised("up", up_report(created=True, started=("n1",), seconds=1.0))
     wait = Mock(side_effect=KeyboardInterrupt)
