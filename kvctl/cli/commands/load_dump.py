@@ -41,6 +41,7 @@ from kvctl.transfer.reader_types import InputEntry, InputReport, ReadOptions
 from kvctl.transfer.token_sort import in_ring_order
 from kvctl_node.errors import InvalidRequestError
 
+_FILE_NAME = r"\.{0,2}/[^*]*|[^*]*\.(jsonl?|ndjson|[ct]sv|tab|txt|[gx]z|bz2|zst|zip|out|dump|bak)"
 _InFlight = Annotated[
     int | None,
     "Maximum number of requests in flight (default: 256 or 20 per node, whichever is larger).",
@@ -228,7 +229,7 @@ def _explain_empty_dump(run: Invocation, prefix: bytes) -> None:
     text = os.fsdecode(prefix)
     run.out.note(f"exported 0 records: no key has the prefix '{text}'")
     run.warn_if_pattern("dump", prefix)
-    if re.fullmatch(r"\.{0,2}/[^*]*|[^*]*\.(jsonl?|ndjson|csv|txt|gz|out|dump|bak)", text):
+    if re.fullmatch(_FILE_NAME, text, re.IGNORECASE):
         run.out.warn(
             f"no file was written: '{text}' is a key prefix, not a file name",
             hint=f"run `{run.suggest('dump')} > {shell_join(text)}` to export to that file",
