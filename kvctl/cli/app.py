@@ -74,7 +74,7 @@ def _run(words: list[str], given: RawValues, engine: Engine | None) -> ExitCode 
     elif isinstance(command, Command):
         return command.run(rest, given, engine)
     else:
-        print_error_lines(_help(command))
+        print_error_lines(_help(command) if command else _first_screen())
         return ExitCode.USAGE
     return ExitCode.DONE
 
@@ -83,6 +83,12 @@ def _help(command: Command | str) -> str:
     from kvctl.cli.help_text import group_help, help_text  # noqa: PLC0415 - imports all of Typer
 
     return help_text(command) if isinstance(command, Command) else group_help(command)
+
+
+def _first_screen() -> str:
+    from kvctl.cli.help_text import FIRST_SCREEN  # noqa: PLC0415 - imports all of Typer
+
+    return FIRST_SCREEN
 
 
 def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str, list[str]]:

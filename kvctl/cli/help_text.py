@@ -19,6 +19,30 @@ kvctl up                    start five nodes
 kvctl put greeting hello    write a key
 kvctl dashboard             watch the cluster and inject faults
 kvctl down --purge          stop the cluster and delete its data"""
+FIRST_SCREEN = """\
+Run, inspect and break a Dynamo-style key-value store on your own machine.
+
+Getting started:
+  kvctl up                    start five nodes
+  kvctl put greeting hello    write a key
+  kvctl get greeting          read it back
+  kvctl status                show the state of each node
+  kvctl down --purge          stop the cluster and delete its data
+
+Faults:
+  kvctl dashboard             watch the cluster and inject faults
+  kvctl kill n2               crash a node
+  kvctl partition n1,n2       cut two nodes off from the others
+  kvctl reset                 heal all faults and start all nodes
+
+Learning:
+  kvctl demo                  list the guided failure demos
+  kvctl lab                   step through a simulated cluster
+  kvctl help                  read the manual
+
+Run `kvctl --help` for all commands, or `kvctl COMMAND --help` for details.
+"""
+"""What `kvctl` prints without a command. It fits a terminal of 80 by 24."""
 _ROOT_TEXTS = {
     "More help": (
         "Run `kvctl COMMAND --help` for details on a command, or `kvctl help` for the\n"

@@ -86,16 +86,16 @@ Inspection and testing
     metrics*    metrics      Print node metrics in OpenMetrics format.
     check       check        Test a store's consistency guarantees under injected faults.
     bench       bench        Measure throughput and latency, verifying every read.
-    lab         lab.cli/open Step through a simulated cluster one message at a time.
 Demos
     demo        demos.cli    Run a guided failure demo, or list the demos.
+    lab         lab.cli/open Step through a simulated cluster one message at a time.
     run         demos.cli    Run a scenario file.
 Help
     help*       help         Read a manual page, or list all pages.
+    schema*     schema       Print the JSON Schema of a command's -o json output.
     version*    help         Print the kvctl, data format and protocol versions.
 Shell
     completion* completion/  Set up shell completion for bash, zsh or fish.
-    schema*     schema       Print the JSON Schema of a command's -o json output.
 """
 """The name, module (in `kvctl.cli.commands`) and summary of each command.
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.cli.app import check_options
 from kvctl.cli.context import GlobalOptions, all_commands, group_parameters
 from kvctl.cli.equivalents import equivalents
 from kvctl.cli.registry import ALIASES, COMMANDS
@@ -78,11 +79,24 @@ def test_help_lists_every_command_with_its_summary(kvctl: Command) -> None:
     assert "run.lab" in kvctl("lab", "--help").text, "the default command's examples"
 
 
-@pytest.mark.parametrize("line", [(), ("config",), ("-o", "json", "node")])
+@pytest.mark.parametrize("line", [("config",), ("-o", "json", "node")])
 def test_missing_command_prints_help_as_an_error(line: tuple[str, ...], kvctl: Command) -> None:
     outcome = kvctl(*line)
     assert (outcome.code, outcome.stdout) == (2, b"")
     assert outcome.stderr.startswith("Usage: kvctl")
+
+
+def test_kvctl_alone_prints_one_screen_of_valid_commands(kvctl: Command) -> None:
+    outcome = kvctl()
+    lines = outcome.stderr.splitlines()
+    assert (outcome.code, outcome.stdout) == (2, b"")
+    assert len(lines) < 23
+    assert max(map(len, lines)) < 80
+    shown = [line.strip().split("  ")[0].split()[1:] for line in lines if line.startswith("  ")]
+    assert {"up", "dashboard", "demo", "lab"} <= {words[0] for words in shown}
+    for words in shown:
+        check_options(words)
+    assert "`kvctl --help`" in lines[-1]
 
 
 def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
