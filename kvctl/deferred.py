@@ -20,6 +20,7 @@ waits: the installed files may belong to another release by the time that it run
 from __future__ import annotations
 
 import argparse
+import math
 import sys
 from pathlib import Path
 
@@ -27,6 +28,7 @@ from kvctl.autoscaler.daemon import run_autoscaler
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.lifecycle.up_down import run_scheduled_action
 from kvctl.cluster.membership.manager import Members
+from kvctl.cluster.state.process_registry import Registry
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.caller import Caller
 from kvctl.gateway.redis.server import run_gateway
@@ -74,4 +76,6 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
+    # Giving up would drop the action, and no user is waiting for this process.
+    Registry.lock_wait_s = math.inf
     sys.exit(main())

@@ -101,7 +101,7 @@ class PortTakenError(NodeStartError):
 
 
 class LockedError(KvctlError):
-    """The command timed out waiting for another command's lock on the cluster (exit code 124)."""
+    """The command timed out waiting for a lock that another process holds (exit code 124)."""
 
     exit_code = ExitCode.TIMED_OUT
 

@@ -1,9 +1,10 @@
-"""The advisory lock that lets only one command at a time modify a cluster.
+"""The advisory locks that let only one command at a time modify a cluster or use the registry.
 
-The lock is an `flock` on a file in the cluster directory. The kernel releases it however the holder
-exits, so there are no stale locks. The file's content (pid, command and start time) is only
-informational. If the content is present while the lock is free, the last holder died in the middle
-of its work, which `doctor` reports.
+A lock is an `flock` on a file. The kernel releases it however the holder exits, so there are no
+stale locks. A suspended holder keeps it, so a waiter polls until a deadline, and then names the
+holder. The file's content (pid, command and start time) is only informational. If the content is
+present while the lock is free, the last holder died in the middle of its work, which `doctor`
+reports.
 
 `down --purge` deletes the directory, including the lock file. A waiter would then hold a lock on a
 deleted file, which excludes no other process. After acquiring the lock, the waiter therefore
@@ -26,7 +27,7 @@ from kvctl.errors import ClusterNotFoundError, HomeError, LockedError
 from kvctl.text.escaping import shell_join as quoted_command
 from kvctl_node.config.parsing import DECODE_ERRORS
 
-_POLL_S = 0.02
+_POLL_FIRST_S, _POLL_MAX_S = 0.001, 0.02
 _COMMAND_CHARS_MAX = 200
 
 
@@ -50,31 +51,39 @@ def command_line() -> str:
 
 @contextmanager
 def hold_lock(
-    path: Path, *, wait_s: float, command: str = "", notify: Callable[[str], None] | None = None
+    path: Path,
+    *,
+    wait_s: float,
+    command: str = "",
+    notify: Callable[[str], None] | None = None,
+    subject: str = "",
 ) -> Iterator[None]:
     """Hold the lock at `path`, waiting up to `wait_s` seconds for the current holder.
 
-    `command` is shown to other waiters, and defaults to the command line. If the lock is busy,
+    `command` is shown to other waiters, and defaults to the command line. `subject` is what the
+    lock protects, and defaults to the cluster whose directory contains it. If the lock is busy,
     `notify` is called once with a message that names the holder. Raises `LockedError` on timeout,
     and `ClusterNotFoundError` if the directory does not exist or is deleted during the wait.
     """
-    descriptor = _acquire(path, time.monotonic() + wait_s, notify)
+    subject = subject or f"cluster {path.parent.name!r}"
+    descriptor = _acquire(path, subject, time.monotonic() + wait_s, notify)
     try:
         _write_holder(descriptor, command or command_line())
         yield
     finally:
         os.ftruncate(descriptor, 0)
+        fcntl.flock(descriptor, fcntl.LOCK_UN)  # A child forked meanwhile shares the descriptor.
         os.close(descriptor)
 
 
-def lock_file(descriptor: int, path: Path, *, blocking: bool = False) -> None:
+def lock_file(descriptor: int, path: Path) -> None:
     """Lock an open file until it is closed.
 
-    Raises `BlockingIOError` if another process holds the lock and `blocking` is false, and
-    `HomeError` if the file cannot be locked at all.
+    Raises `BlockingIOError` if another process holds the lock, and `HomeError` if the file cannot
+    be locked at all.
     """
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if blocking else fcntl.LOCK_NB))
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         raise
     except OSError as error:
@@ -85,8 +94,10 @@ def lock_file(descriptor: int, path: Path, *, blocking: bool = False) -> None:
         ) from error
 
 
-def _acquire(path: Path, deadline_s: float, notify: Callable[[str], None] | None) -> int:
-    has_notified = False
+def _acquire(
+    path: Path, subject: str, deadline_s: float, notify: Callable[[str], None] | None
+) -> int:
+    pause_s = _POLL_FIRST_S
     while True:
         descriptor = _open(path)
         try:
@@ -100,19 +111,43 @@ def _acquire(path: Path, deadline_s: float, notify: Callable[[str], None] | None
             raise
         except BlockingIOError as error:
             os.close(descriptor)
-            holder = read_holder(path)
-            holder_name = str(holder) if holder else "another process"
             if time.monotonic() >= deadline_s:
-                raise LockedError(
-                    f"cluster {path.parent.name!r} is locked by {holder_name}",
-                    hint="wait for that process to finish, then try again",
-                ) from error
-            if notify and not has_notified:
-                notify(
-                    f"waiting for {holder_name} to release the lock on cluster {path.parent.name!r}"
-                )
-                has_notified = True
-        time.sleep(_POLL_S)
+                raise _locked_error(path, subject) from error
+            if notify:
+                holder = read_holder(path) or "another process"
+                notify(f"waiting for {holder} to release the lock on {subject}")
+                notify = None
+        time.sleep(pause_s)
+        pause_s = min(2 * pause_s, _POLL_MAX_S)
+
+
+def _locked_error(path: Path, subject: str) -> LockedError:
+    holder = read_holder(path)
+    if suspended := _find_suspended_holder(path, holder):
+        return LockedError(
+            f"{subject} is locked by {suspended}, which is suspended",
+            hint=f"resume that process with `fg` or `kill -CONT {suspended.pid}`",
+        )
+    return LockedError(
+        f"{subject} is locked by {holder or 'another process'}",
+        hint="wait for that process to finish, then try again",
+    )
+
+
+def _find_suspended_holder(path: Path, recorded: LockHolder | None) -> LockHolder | None:
+    """Return the holder if it is suspended, even if that happened before it wrote its record."""
+    import psutil  # noqa: PLC0415 - only after a timeout
+
+    for pid in [recorded.pid] if recorded else psutil.pids():
+        with suppress(psutil.Error):  # The process has exited, or belongs to another user.
+            process = psutil.Process(pid)
+            if process.status() not in (psutil.STATUS_STOPPED, psutil.STATUS_TRACING_STOP):
+                continue
+            if recorded:
+                return recorded
+            if os.path.realpath(path) in (file.path for file in process.open_files()):
+                return LockHolder(pid, quoted_command(*process.cmdline())[:_COMMAND_CHARS_MAX], 0)
+    return None
 
 
 def _open(path: Path) -> int:

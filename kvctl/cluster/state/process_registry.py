@@ -24,9 +24,11 @@ import logging
 import os
 import signal
 import sqlite3
+import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
+from types import FrameType
 
 import msgspec
 from sqlitedict import SqliteDict
@@ -34,7 +36,7 @@ from sqlitedict import SqliteDict
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.errors import HomeError
 from kvctl.paths import make_private_directory
-from kvctl.paths.lock import lock_file
+from kvctl.paths.lock import hold_lock
 from kvctl.processes.discovery import ProcessIdentity
 from kvctl.processes.supervisor import STOPPED, ScheduledAction
 from kvctl_node import VERSION
@@ -140,7 +142,14 @@ class ClusterRun(msgspec.Struct, frozen=True):
 
 
 class Registry:
-    """The run state of all clusters of one home directory."""
+    """The run state of all clusters of one home directory.
+
+    Every access raises `LockedError` if another process keeps the registry locked. That is not a
+    `RegistryError`, because the file is intact and must not be rebuilt.
+    """
+
+    lock_wait_s = 10.0
+    """How long this process waits for the lock, which is normally held for milliseconds."""
 
     def __init__(self, home: Path) -> None:
         self._home = home
@@ -186,7 +195,7 @@ class Registry:
     @contextmanager
     def _open(self) -> Iterator[SqliteDict]:
         make_private_directory(self._home)
-        with _exclusive_lock(self.path.with_suffix(".lock")):
+        with self._lock():
             try:
                 _check_database(self.path)
                 with SqliteDict(
@@ -202,6 +211,19 @@ class Registry:
                     yield table
             except (sqlite3.Error, OSError, *DECODE_ERRORS) as error:
                 raise self._unusable_error(error) from error
+
+    @contextmanager
+    def _lock(self) -> Iterator[None]:
+        path, subject = self.path.with_suffix(".lock"), f"the registry {self.path}"
+        try:
+            os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
+        except OSError as error:
+            raise RegistryError(
+                f"cannot open lock file {path}: {error.strerror}",
+                hint="make the directory writable, or set KVCTL_HOME to another directory",
+            ) from error
+        with _defer_suspension(), hold_lock(path, wait_s=self.lock_wait_s, subject=subject):
+            yield
 
     def _unusable_error(self, error: Exception) -> RegistryError:
         hint = "run `kvctl doctor --fix` to rebuild the registry from the cluster directories"
@@ -230,23 +252,23 @@ def _check_database(path: Path) -> None:
 
 
 @contextmanager
-def _exclusive_lock(path: Path) -> Iterator[None]:
-    """Hold a lock on `path`. Raises `RegistryError` or `HomeError` if it cannot be locked.
+def _defer_suspension() -> Iterator[None]:
+    """Postpone Ctrl-Z, because a suspended holder would block the commands of every cluster.
 
-    Ctrl-Z is deferred meanwhile, because a suspended holder would block the commands of every
-    cluster.
+    A signal mask is not enough, since any other thread would receive the signal. Only the main
+    thread can install a handler, so an access from another thread can still be suspended.
     """
+    previous = signal.getsignal(signal.SIGTSTP)
+    if previous is None or threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    frames: list[FrameType | None] = []
+    signal.signal(signal.SIGTSTP, lambda _, frame: frames.append(frame))
     try:
-        descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
-    except OSError as error:
-        raise RegistryError(
-            f"cannot open lock file {path}: {error.strerror}",
-            hint="make the directory writable, or set KVCTL_HOME to another directory",
-        ) from error
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTSTP})
-    try:
-        lock_file(descriptor, path, blocking=True)
         yield
     finally:
-        os.close(descriptor)
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        signal.signal(signal.SIGTSTP, previous)
+        if frames and callable(previous):
+            previous(signal.SIGTSTP, frames[0])
+        elif frames:
+            signal.raise_signal(signal.SIGTSTP)

@@ -17,7 +17,7 @@ from kvctl.cluster.processes.elsewhere import is_elsewhere
 from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.process_registry import Registry, RegistryError
 from kvctl.dashboard.feeds.live import ProcessInfo
-from kvctl.errors import HomeError
+from kvctl.errors import HomeError, LockedError
 from kvctl.paths import ClusterDirectory, cluster_directory, home_directory
 from kvctl.processes.discovery import NodeProcess, ProcessState, find_nodes, process_state
 from kvctl.processes.supervisor import RUNNING
@@ -45,7 +45,7 @@ class ProcessLookup:
     def _process(self, node: str) -> ProcessInfo:
         try:
             run = self._registry.read(self._directory.name)
-        except RegistryError:
+        except (RegistryError, LockedError):
             return ProcessInfo(ProcessStatus.RUNNING)  # all that is known is that it is silent
         found = locate_processes(self._directory, run, [node], search=self._search)
         state = process_state(found.get(node))

@@ -46,6 +46,17 @@ def test_lock_is_released_and_cleared_after_an_error(tmp_path: Path) -> None:
         pass
 
 
+def test_lock_is_released_although_a_forked_child_shares_its_descriptor(tmp_path: Path) -> None:
+    path = tmp_path / "lock"
+    with hold_lock(path, wait_s=0):
+        [held] = [file.fd for file in psutil.Process().open_files() if file.path == str(path)]
+        inherited = os.dup(held)
+    try:
+        assert not is_held(path)
+    finally:
+        os.close(inherited)
+
+
 @pytest.mark.parametrize("is_purged", [False, True])
 def test_waiter_gets_the_lock_or_learns_that_the_cluster_was_purged(
     tmp_path: Path, is_purged: bool
