@@ -29,7 +29,7 @@ from kvctl.client.request import Pending
 from kvctl.client.request_loop import SWEEP_INTERVAL_S, RequestLoop, closed_client_error
 from kvctl.client.zmq_transport import ZmqTransport
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import InvalidRequestError, OpenFilesError
 
 T = TypeVar("T")
 PendingT = TypeVar("PendingT", bound=Pending)
@@ -160,7 +160,7 @@ class AsyncRequestLoop(RequestLoop):
         attachment = self._attachment = LoopAttachment(slots, self._run_turn)
         try:
             self._poll.mirror_to(attachment)
-        except OSError:
+        except (OSError, OpenFilesError):
             self._detach()
             raise
         self._set_timer(attachment, SWEEP_INTERVAL_S)

@@ -90,7 +90,8 @@ def connect(
             is ambiguous.
         `ConfigError`: The cluster's name, configuration or client key is invalid or unreadable.
         `InvalidRequestError`: `timeout_s`, `dc` or `level` is invalid.
-        `OpenFilesError`: The limit on open files is too low to connect to every node.
+        `OpenFilesError`: The hard limit on open files is too low for all clients of this process
+            to connect to every node. The soft limit is raised as needed.
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
     if (create := simulated_connect.get()) is None:
@@ -144,12 +145,11 @@ class BaseClient:
     def _system_environment(self, keys_dir: Path) -> Environment:
         # Imported here because the simulator also runs on platforms that have no sockets.
         from kvctl.client.zmq_transport import system_environment  # noqa: PLC0415
-        from kvctl_node.runtime.fd_limits import client_fd_budget, ensure_fd_limit  # noqa: PLC0415
 
-        nodes = len(self._config.nodes)
-        needed_fds = client_fd_budget(nodes) + self._loop_class.extra_fds_per_node * nodes
-        ensure_fd_limit(needed_fds, f"a client for {nodes} nodes")
-        return system_environment(self._config, keys_dir, is_exempt=self._is_exempt)
+        extra = self._loop_class.extra_fds_per_node
+        return system_environment(
+            self._config, keys_dir, is_exempt=self._is_exempt, extra_fds_per_node=extra
+        )
 
     @property
     def usual_in_flight(self) -> int:
@@ -302,7 +302,8 @@ class Client(BaseClient, KeyValueClient):
 
     The type of an exception tells you the outcome of a write. After `IndeterminateError`, the write
     may have been applied, or may be applied later. After `UnavailableError`,
-    `ClusterUnreachableError` or `InvalidRequestError`, it was not applied and never will be.
+    `ClusterUnreachableError`, `OpenFilesError` or `InvalidRequestError`, it was not applied and
+    never will be.
 
     A client is not thread-safe, so create one per thread. It reconnects automatically in a forked
     child process. Sending a request raises `InvalidRequestError` if the client is closed or another

@@ -26,7 +26,7 @@ from enum import IntEnum
 
 from kvctl.client.environment import Channel, Disconnect, Transport
 from kvctl.client.request import Pending
-from kvctl_node.errors import ConfigError
+from kvctl_node.errors import ConfigError, OpenFilesError
 from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX, PutsDone, ReplyMessage
 from kvctl_node.protocol.codec import decode_replies, encode_frame
 
@@ -78,6 +78,8 @@ class Connection:
         self.probed_at = 0.0
         self.failure = ""
         """Human-readable reason why the connection is broken."""
+        self.open_error: OpenFilesError | None = None
+        """The error of the last attempt to open a channel, if no file descriptor was free."""
         self.unsent: list[Pending] = []
         """Requests that the channel has not accepted yet."""
         self.in_flight = 0
@@ -110,13 +112,17 @@ class Connection:
         return self.in_flight + len(self.unsent)
 
     def open(self, now: float) -> bool:
-        """Start connecting. Return False if the node's public key is unavailable."""
+        """Start connecting. Return False if the node's key or a file descriptor is missing."""
         assert self.channel is None
-        group = self._group
+        group, self.open_error = self._group, None
         try:
             channel = group.transport.open(self.name, self.endpoint)
         except ConfigError:
             self.close(now, "has no readable public key on this machine")
+            return False
+        except OpenFilesError as error:
+            self.open_error = error.with_traceback(None)
+            self.close(now, "needs a connection, but too many files are open")
             return False
         self.channel, self.is_send_blocked = channel, True
         self._set_state(ConnectionState.CONNECTING, now)

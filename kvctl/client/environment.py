@@ -49,7 +49,7 @@ class Transport(Protocol):
     """The source of one client's channels."""
 
     def open(self, node: str, endpoint: str) -> Channel:
-        """Start connecting to a node. Raises `ConfigError` if its public key is unavailable."""
+        """Start connecting to a node. Raises `ConfigError` for its key, or `OpenFilesError`."""
 
     def wait(self, timeout_ms: int) -> Iterable[int]:
         """Block until a descriptor may be ready or the timeout passes, and return those ready."""

@@ -15,6 +15,7 @@ from collections.abc import Callable
 
 import zmq
 
+from kvctl_node.runtime.fd_limits import ensure_spare_fds
 from kvctl_node.runtime.transport.poller import SocketPoll
 
 
@@ -85,7 +86,9 @@ class MirroredPoll(SocketPoll):
         return bool(self._needs_recheck)
 
     def mirror_to(self, attachment: LoopAttachment | None) -> None:
-        """Register all sockets with `attachment` from now on."""
+        """Register all sockets with `attachment` from now on. Raises `OpenFilesError`."""
+        if attachment is not None:
+            ensure_spare_fds(len(self._sockets), "this process")
         self._attachment = attachment
         if attachment is not None:
             for descriptor in self._sockets:

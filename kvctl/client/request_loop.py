@@ -45,7 +45,6 @@ from kvctl.client.request import (
     PendingProbe,
     is_retryable,
     lost_response_error,
-    no_response_error,
     rejection_error,
 )
 from kvctl.client.routing import (
@@ -502,8 +501,7 @@ class RequestLoop:
         """
         worth_waiting = pending.writes and pending.unanswered_by
         if not worth_waiting or pending.refusal is not None:
-            details = self.router.describe_candidates(pending)
-            self._fail(pending, no_response_error(pending, False, details), now)
+            self._fail(pending, self.router.unanswered_error(pending, sent=False), now)
 
     def _on_connection_lost(self, connection: Connection, failure: str, now: float) -> None:
         """Close a broken connection and reroute its requests.
@@ -588,8 +586,7 @@ class RequestLoop:
         if sent and connection is not None:
             connection.mark_silent()
             connection.add_backlog(pending)
-        error = no_response_error(pending, sent, self.router.describe_candidates(pending))
-        self._fail(pending, error, now)
+        self._fail(pending, self.router.unanswered_error(pending, sent=sent), now)
 
     def _on_attempt_timeout(self, pending: Pending, now: float) -> None:
         """Retry a request whose attempt has timed out, on another node if there is one."""

@@ -32,10 +32,11 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from kvctl.client.connection import Connection, ConnectionState
-from kvctl.client.request import Pending
+from kvctl.client.request import Pending, no_response_error
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import ConsistencyLevel, unknown_dc_error
+from kvctl_node.errors import OpenFilesError, StoreError
 from kvctl_node.protocol.client_messages import ClientPut
 
 if TYPE_CHECKING:
@@ -184,12 +185,16 @@ class Router:
             for count, connection in counts:
                 connection.congested = count >= threshold
 
-    def describe_candidates(self, pending: Pending) -> str:
-        """Describe the connection state of each eligible node, for an error message."""
+    def unanswered_error(self, pending: Pending, *, sent: bool) -> StoreError:
+        """Return the error for a request without a response, with each eligible node's state."""
         ordered = sorted(self._candidates(pending), key=attrgetter("name"))
-        if ordered:
-            return summarize_list(map(_describe, ordered))
-        return f"{pending.via} is not a cluster member" if pending.via else "no node is eligible"
+        if not (sent or pending.unanswered_by or pending.refusal):
+            for connection in ordered:
+                if error := connection.open_error:
+                    return OpenFilesError(error.message, hint=error.hint)
+        none = f"{pending.via} is not a cluster member" if pending.via else "no node is eligible"
+        details = summarize_list(map(_describe, ordered)) if ordered else none
+        return no_response_error(pending, sent, details)
 
     def _candidates(self, pending: Pending) -> list[Connection]:
         """Return the eligible connections: replicas first, then other nodes in random order."""

@@ -21,6 +21,7 @@ from typing import Any
 
 import zmq
 
+from kvctl.client.fd_budget import FdReservation
 from kvctl_node.protocol.client_messages import EXEMPT_ID_PREFIX
 from kvctl_node.runtime.curve_keys import (
     CLIENT_KEY_NAME,
@@ -43,12 +44,16 @@ _monitor_numbers = count()
 class NodeSockets:
     """Owner of the sockets to one cluster's nodes. Use it from one thread at a time."""
 
-    def __init__(self, keys_dir: Path, *, is_exempt: bool = False) -> None:
+    def __init__(
+        self, keys_dir: Path, *, is_exempt: bool = False, fds: FdReservation | None = None
+    ) -> None:
         """Load the client key from `keys_dir`, which also has the nodes' public keys.
 
-        With `is_exempt`, faults on client links do not apply to these sockets.
-        Raises `ConfigError` if the client key cannot be loaded.
+        With `is_exempt`, faults on client links do not apply to these sockets. `fds` has the
+        descriptors that are reserved for them. Raises `ConfigError` if the client key cannot be
+        loaded.
         """
+        self._fds = fds or FdReservation(nodes=0)
         self.keys_dir = keys_dir
         self.transports: dict[str, str] = {}
         """The transport of the latest connection to each node: `unix` or `tcp`."""
@@ -61,6 +66,7 @@ class NodeSockets:
     def reset_after_fork(self) -> None:
         """Create a new context in a forked child. Only the parent can close the old sockets."""
         self._close_all.detach()
+        self._fds.reset()
         self._create_context()
 
     def _create_context(self) -> None:
@@ -80,15 +86,20 @@ class NodeSockets:
         reconnect_ms: int = -1,
         socket_class: type[zmq.Socket[Any]] = zmq.Socket,
     ) -> Socket:
-        """Create an unconnected socket for a node. Raises `ConfigError` if its key is missing.
+        """Create an unconnected socket for a node.
 
         Nothing is queued while the node is disconnected. `reconnect_ms` is the delay before ZeroMQ
-        reconnects automatically, or -1 to disable reconnection.
+        reconnects automatically, or -1 to disable reconnection. Raises `ConfigError` if the node's
+        key is missing, and `OpenFilesError`.
         """
-        self._public_key(node)
         socket = socket_class.__new__(socket_class)
-        self._monitors[socket] = None
-        socket_class.__init__(socket, self._context, kind)
+
+        def create_socket() -> None:
+            self._public_key(node)
+            self._monitors[socket] = None
+            socket_class.__init__(socket, self._context, kind)
+
+        self._fds.open(create_socket)
         socket.setsockopt(zmq.LINGER, 0)
         socket.setsockopt(zmq.IMMEDIATE, 1)
         socket.setsockopt(zmq.RECONNECT_IVL, reconnect_ms)
@@ -124,10 +135,12 @@ class NodeSockets:
         """Close one socket and discard its unsent messages."""
         _close(socket, self._monitors[socket])
         del self._monitors[socket]
+        self._fds.connections -= 1
 
     def close_all(self) -> None:
         """Close every socket and terminate the context. Idempotent."""
         self._close_all()
+        self._fds.release()
 
     def _public_key(self, node: str) -> CurveKey:
         public_key = self._public_keys.get(node)

@@ -15,6 +15,7 @@ import zmq
 
 from kvctl.client.clock import monotonic, wall
 from kvctl.client.environment import Disconnect, Environment
+from kvctl.client.fd_budget import FdReservation
 from kvctl.client.sockets import NodeSockets
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec
@@ -34,14 +35,15 @@ _EVENT = struct.Struct("=HI")
 
 
 def system_environment(
-    config: ClusterConfig, keys_dir: Path, *, is_exempt: bool = False
+    config: ClusterConfig, keys_dir: Path, *, is_exempt: bool = False, extra_fds_per_node: int = 0
 ) -> Environment:
     """Return the environment of a client of real nodes.
 
     With `is_exempt`, faults on client links do not apply. Raises `ConfigError` if the client key
-    cannot be loaded.
+    cannot be loaded, and `OpenFilesError`.
     """
-    transport = ZmqTransport(NodeSockets(keys_dir, is_exempt=is_exempt), config.cluster_id)
+    fds = FdReservation(len(config.nodes), extra_fds_per_node)
+    transport = ZmqTransport(NodeSockets(keys_dir, is_exempt=is_exempt, fds=fds), config.cluster_id)
     return Environment(transport, monotonic, wall, SystemRandom())
 
 

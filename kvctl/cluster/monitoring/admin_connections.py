@@ -28,7 +28,6 @@ from kvctl_node.protocol.client_messages import (
     StatusDone,
 )
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.fd_limits import client_fd_budget, ensure_fd_limit
 
 _RETRY_INTERVAL_S = 0.05
 """The interval between attempts to reach a node that is not listening yet."""
@@ -67,7 +66,6 @@ class AdminConnections:
         """
         from kvctl.client.zmq_transport import ZmqTransport, system_environment  # noqa: PLC0415 - not in a browser
 
-        ensure_fd_limit(client_fd_budget(len(config.nodes)), "this command")
         environment = system_environment(config, keys, is_exempt=True)
         assert isinstance(environment.transport, ZmqTransport)
         self.transports = environment.transport.transports

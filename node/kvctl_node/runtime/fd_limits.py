@@ -8,6 +8,7 @@ hard limit is too low, the process fails at startup and reports the number that 
 from __future__ import annotations
 
 import os
+from itertools import filterfalse, islice
 from typing import NamedTuple
 
 from kvctl_node.config import ClusterConfig
@@ -16,6 +17,7 @@ from kvctl_node.errors import OpenFilesError
 _PREFERRED_SOFT_LIMIT = 1 << 16
 """The soft limit is raised to this value at most, unless the process needs more."""
 _MACOS_OPEN_MAX = 10_240
+_PRACTICALLY_UNLIMITED = 1 << 24
 _CLIENTS = 64
 """Minimum number of client connections that a node reserves descriptors for."""
 _TIERS = 5
@@ -83,16 +85,38 @@ def ensure_fd_limit(needed: int, subject: str) -> None:
     raise_soft_limit(needed)
 
 
-def has_spare_fds(count: int) -> bool:
-    """Return whether about `count` more files can be opened. Descriptors are used in order."""
+def ensure_spare_fds(count: int, subject: str) -> None:
+    """Increase this process's soft limit unless `count` more files can be opened.
+
+    Raises `OpenFilesError` if the hard limit is also too low.
+    """
     limit = os.sysconf("SC_OPEN_MAX")
-    if limit <= count:
-        return limit < 0  # -1 means no limit.
-    try:
-        os.fstat(limit - count)
-    except OSError:
+    if not 0 <= limit <= _PRACTICALLY_UNLIMITED:
+        return
+    # Descriptors are used in order, so a search from the top is short unless few are free.
+    free = sum(1 for _ in islice(filterfalse(_is_open, reversed(range(limit))), count))
+    ensure_fd_limit(limit - free + count, subject)
+
+
+def has_spare_fds(count: int, *, checks_all: bool = False) -> bool:
+    """Return whether the `count` highest descriptors are free.
+
+    Descriptors are used in order, so only the lowest of them is checked by default. Pass
+    `checks_all` after a shortage, which may have left gaps.
+    """
+    limit = os.sysconf("SC_OPEN_MAX")
+    if not 0 <= limit <= _PRACTICALLY_UNLIMITED:  # -1 means no limit.
         return True
-    return False
+    checked = range(limit - count, limit)[: count if checks_all else 1]
+    return limit > count and not any(map(_is_open, checked))
+
+
+def _is_open(descriptor: int) -> bool:
+    try:
+        os.fstat(descriptor)
+    except OSError:
+        return False
+    return True
 
 
 def reserve_connection_fds(requested: int, own: int) -> int:

@@ -1,0 +1,86 @@
+"""Tests for clients in a process with a low limit on open files, each in a subprocess."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl_node.protocol.client_messages import ClientPut
+from tests.unit.client.scripted_node import ScriptedCluster
+from tests.unit.client.test_fork_safety import run
+
+pytestmark = pytest.mark.slow
+
+LIMITED = """
+import asyncio, contextlib, resource
+from concurrent.futures import ThreadPoolExecutor
+from kvctl import AsyncClient, OpenFilesError
+resource.setrlimit(resource.RLIMIT_NOFILE, (128, {hard}))
+
+def use_every_node(client):
+    return all([client.put("k", b"v", via=name) for name in config.names])
+
+def use_up_descriptors():
+    files = []
+    with contextlib.suppress(OSError):
+        while True:
+            files.append(os.dup(0))
+    return files
+"""
+
+
+def test_soft_limit_is_raised_for_a_client_per_thread(cluster: ScriptedCluster) -> None:
+    program = """
+clients = [Client(config, keys) for _ in range(16)]
+with ThreadPoolExecutor(16) as pool:
+    print(sum(pool.map(use_every_node, clients)))
+"""
+    assert run(cluster, LIMITED.format(hard=1024) + program) == "16\n"
+
+
+def test_client_beyond_the_hard_limit_is_rejected_until_another_is_closed(
+    cluster: ScriptedCluster,
+) -> None:
+    program = """
+clients = []
+try:
+    while len(clients) < 100:
+        clients.append(Client(config, keys))
+except OpenFilesError as error:
+    print(error.message.replace(str(len(clients) + 1), "N", 1))
+assert len(clients) >= 3
+with ThreadPoolExecutor(len(clients)) as pool:
+    assert all(pool.map(use_every_node, clients))
+clients[0].close()
+assert use_every_node(Client(config, keys))
+"""
+    assert run(cluster, LIMITED.format(hard=128) + program).startswith("a process with N clients")
+
+
+def test_soft_limit_is_raised_if_the_application_takes_the_reserved_descriptors(
+    cluster: ScriptedCluster,
+) -> None:
+    program = """
+client = Client(config, keys)
+use_up_descriptors()
+print(use_every_node(client))
+"""
+    assert run(cluster, LIMITED.format(hard=1024) + program) == "True\n"
+
+
+def test_put_that_finds_no_free_descriptor_is_never_sent(cluster: ScriptedCluster) -> None:
+    program = """
+client, other = Client(config, keys), AsyncClient(config, keys)
+event_loop = asyncio.new_event_loop()
+files = use_up_descriptors()
+for _ in range(6):  # libzmq aborts with only a few free descriptors.
+    for put in (client.put, lambda *args: event_loop.run_until_complete(other.put(*args))):
+        with contextlib.suppress(OpenFilesError):
+            print(put("rejected", b"v"))
+    os.close(files.pop())
+for file in files:
+    os.close(file)
+print(use_every_node(client))
+event_loop.close()
+"""
+    assert run(cluster, LIMITED.format(hard=128) + program) == "True\n"
+    assert {put.key for put in cluster.received(ClientPut)} == {b"k"}
