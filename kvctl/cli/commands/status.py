@@ -13,6 +13,7 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import Keyspace
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
+from kvctl.cli.render.transports import tcp_notes
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
@@ -20,7 +21,6 @@ from kvctl.engine.reports import JOINING, LEAVING, UP, ClusterStatus, describe_u
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.cluster import StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
-from kvctl.text.node_names import summarize_list
 from kvctl_node.errors import UnavailableError
 
 STATUS_TIMEOUT_S = 1.0
@@ -127,8 +127,8 @@ def _show(run: Invocation, status: ClusterStatus) -> None:
     for node in status.nodes:
         if node.reason:
             run.out.note_if_table(f"{node.id}: {node.reason}")
-    if over_tcp := [node.id for node in status.nodes if node.transport == "tcp"]:
-        run.out.note_if_table(f"using TCP instead of a Unix socket for {summarize_list(over_tcp)}")
+    for note in tcp_notes(status.nodes):
+        run.out.note_if_table(note)
     for name in status.missing:
         run.out.note(_DEAD_SIDECAR_NOTES[name])
     for message in failing.values():

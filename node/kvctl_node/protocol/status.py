@@ -164,6 +164,8 @@ class TransportSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=Tr
     delayed_frames: int = 0
     """Number of frames that a fault is currently delaying."""
     delayed_bytes: int = 0
+    tcp_reason: str = ""
+    """Why the node offers no Unix socket, or an empty string if it offers one."""
 
 
 class StreamingStatus(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):

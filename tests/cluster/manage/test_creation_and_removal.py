@@ -68,8 +68,10 @@ def test_down_stops_all_processes_and_purge_removes_all_files(shop: Cluster) -> 
         shop.status()
 
 
-def test_status_reports_the_transport_and_purge_removes_the_sockets(
-    shop: Cluster, monkeypatch: pytest.MonkeyPatch
+def test_deleted_socket_is_bound_again_and_purge_removes_the_sockets(
+    shop: Cluster,
+    monkeypatch: pytest.MonkeyPatch,
+    eventually: Callable[[Callable[[], object]], None],
 ) -> None:
     monkeypatch.delenv("KVCTL_TRANSPORT", raising=False)
     shop.up(UpOptions(nodes=1))
@@ -80,7 +82,8 @@ def test_status_reports_the_transport_and_purge_removes_the_sockets(
     )
     assert shop.status().node("n1").transport == "unix"
     client.unlink()
-    assert shop.status().node("n1").transport == "tcp"
+    assert shop.status().healthy
+    eventually(lambda: shop.status().node("n1").transport == "unix")
     assert peer.is_socket()
     shop.down(purge=True)
     assert not peer.exists()

@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 import psutil
+import pytest
 
 from kvctl.api import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
@@ -88,3 +89,16 @@ def test_low_fd_limit_rejects_start_and_bench_but_not_stop(
     process = run_with_fd_limit(three_nodes.home, 60, *in_cluster, "bench", "--clients", "64")
     assert process.returncode == 5
     assert "error: this benchmark (64 clients) needs up to" in process.stderr
+
+
+def test_status_explains_that_a_low_fd_limit_forces_tcp(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("KVCTL_TRANSPORT", raising=False)
+    try:
+        assert run_with_fd_limit(tmp_path, 1024, "up", "-n", "1").returncode == 0
+        notes = run_with_fd_limit(tmp_path, 1024, "status", "-o", "table").stderr
+    finally:
+        Cluster(name="few", home=tmp_path).down(purge=True)
+    assert "using TCP instead of a Unix socket for n1: the limit of 1024 open files" in notes
+    assert "(`ulimit -n`) to 4096" in notes

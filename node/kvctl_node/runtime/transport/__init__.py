@@ -5,7 +5,7 @@
 * `client_links`: applies injected faults to the requests and replies of clients.
 * `curve_sockets`: creates, binds and connects authenticated sockets with bounded queues.
 * `unix_sockets`: finds the Unix socket that substitutes for a TCP endpoint. The client uses it too.
-* `unix_listeners`: creates and removes the node's own Unix sockets.
+* `unix_listeners`: creates, restores and removes the node's own Unix sockets.
 * `authenticator`: checks the key of each incoming connection.
 * `frame_io`: reads and builds frames within size limits, and counts traffic and drops.
 * `poller`: waits on many sockets with one system call. The client uses it too.

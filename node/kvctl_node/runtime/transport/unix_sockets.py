@@ -80,7 +80,7 @@ def socket_directory() -> Path:
 def remove_stale_sockets() -> None:
     """Remove the sockets that killed nodes have left behind, in any of this user's clusters.
 
-    At worst, a node that replaces its socket at the same instant loses it, and is reached over TCP.
+    At worst, a node that replaces its socket at the same instant loses it, and binds it again.
     """
     directory = socket_directory()
     with suppress(OSError):  # Another process may be removing the same files.

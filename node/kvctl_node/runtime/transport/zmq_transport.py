@@ -111,8 +111,9 @@ class ZmqTransport:
             self._bind_all(config.node(name))
             self.links = PeerLinks(self._context, self._poll, config, name, self._own_key, keys_dir)
             self._authenticator.on_accepted = self.links.retry_now
+            self._unix_listeners.watch(self._clients)
         except (StoreError, zmq.ZMQError):
-            self._unix_listeners.unlink()
+            self._unix_listeners.close()
             self._context.destroy(linger=0)
             raise
 
@@ -277,11 +278,13 @@ class ZmqTransport:
         return plan.immediate
 
     def on_tick(self, now: Instant) -> None:
-        """Check the supply of file descriptors, and send the delayed frames that are due.
+        """Maintain the Unix sockets, and send the delayed frames that are due.
 
         The frames come from earlier turns, which have already been committed.
         """
-        self._unix_listeners.check_spare_fds()
+        if self._unix_listeners.on_tick(now.monotonic_s):
+            for descriptor in self._inbox_descriptors:
+                self._poll.recheck(descriptor)
         if not self.has_delayed_frames:
             return
         for frame in self._delays.take_due(now.monotonic_s):
@@ -350,11 +353,12 @@ class ZmqTransport:
             cut_peers=tuple(self.faults.cut_peers()),
             delayed_frames=sum(map(len, self._queues)),
             delayed_bytes=sum(queue.bytes for queue in self._queues),
+            tcp_reason=self._unix_listeners.problem,
         )
 
     def close(self) -> None:
         """Close all sockets. Queued frames get up to `LINGER_MS` to be delivered."""
-        self._unix_listeners.unlink()
+        self._unix_listeners.close()
         self.links.close()
         for socket in (self._peers, self._clients, self._events):
             socket.close()

@@ -8,6 +8,7 @@ import resource
 import shutil
 import socket
 import tempfile
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -18,6 +19,7 @@ import zmq
 import kvctl
 from kvctl.client.sockets import NodeSockets
 from kvctl_node.errors import ConfigError
+from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientDescribe
 from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
@@ -82,6 +84,11 @@ def serving_transport(cluster: Cluster, served: EchoServer, keys: Path | None = 
         sockets.close_all()
 
 
+def tick(node: EchoServer, *, after_s: float) -> None:
+    now = SystemClock().now()
+    node.transport.on_tick(Instant(now.monotonic_s + after_s, now.wall_ms))
+
+
 def link_scheme(node: EchoServer, peer: str) -> str:
     return node.transport.links.by_peer[peer].socket.getsockopt_string(zmq.LAST_ENDPOINT)[:3]
 
@@ -103,15 +110,22 @@ def test_clients_and_peers_use_unix_sockets_which_close_removes(tmp_path: Path) 
     [Path.unlink, leave_stale_socket, lambda path: shutil.rmtree(path.parent)],
     ids=["deleted", "stale", "no directory"],
 )
-def test_running_node_without_a_socket_keeps_its_connections_and_is_reached_over_tcp(
+def test_node_that_loses_its_socket_keeps_its_connections_and_binds_it_again(
     cluster: Cluster, damage: Callable[[Path], None]
 ) -> None:
     n1 = cluster.serve("n1")
+    tick(n1, after_s=60)  # The node's own ticks are now too early to restore anything.
     earlier = cluster.connect(f"ipc://{path_of(cluster)}", cluster.key("client"))
     assert_served(earlier, n1, 1)
     damage(path_of(cluster))
     assert_served(earlier, n1, 2)
     assert serving_transport(cluster, n1) == "tcp"
+    tick(n1, after_s=120)
+    assert serving_transport(cluster, n1) == "unix"
+    assert_served(earlier, n1, 3)
+    assert_served(cluster.client(), n1, 4)  # over TCP, which still uses CURVE
+    cluster.connect(f"ipc://{path_of(cluster)}", cluster.key("n2"))
+    wait_until(lambda: n1.transport.snapshot().handshakes_refused == 1, n1.turn)
 
 
 @pytest.mark.slow
@@ -266,15 +280,29 @@ def free_descriptors(count: int) -> Iterator[None]:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
 
-def test_node_that_is_short_of_descriptors_offers_only_tcp(cluster: Cluster) -> None:
+def test_node_offers_only_tcp_while_it_is_short_of_descriptors(cluster: Cluster) -> None:
     n1 = cluster.serve("n1")
-    n1.transport.on_tick(SystemClock().now())
+    tick(n1, after_s=60)
     assert serving_transport(cluster, n1) == "unix"
     with free_descriptors(100):
         n1.transport.on_tick(SystemClock().now())
         cluster.serve("n2")
     assert list(socket_directory().iterdir()) == []
     assert serving_transport(cluster, n1) == "tcp"
+    assert "`ulimit -n`" in n1.transport.snapshot().tcp_reason
+    tick(n1, after_s=120)
+    assert serving_transport(cluster, n1) == "unix"
+    assert n1.transport.snapshot().tcp_reason == ""
+
+
+def test_stalled_node_removes_its_sockets_before_connections_use_up_its_descriptors(
+    cluster: Cluster,
+) -> None:
+    cluster.serve("n1")  # Its event loop never runs.
+    path = path_of(cluster)
+    with free_descriptors(100), socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(str(path))
+        wait_until(lambda: not path.exists(), lambda: time.sleep(0.001))
 
 
 @pytest.mark.parametrize("count", range(4))
