@@ -7,7 +7,9 @@ Scripts installed by earlier releases use the same protocol, so they do not need
 from __future__ import annotations
 
 import os
+import subprocess
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -22,22 +24,30 @@ from kvctl.cli.context import (
 )
 from kvctl.cli.parameters import Parameter, RawValues
 from kvctl.cli.registry import COMMANDS
-from kvctl.errors import ExitCode
+from kvctl.errors import ExitCode, OutputError
 from kvctl_node.errors import InvalidRequestError
 
 Shell = Literal["bash", "zsh", "fish"]
 ShellArgument = Annotated[Shell | None, "SHELL", "Shell name: bash, zsh or fish (default: $SHELL)."]
 
 _BASH = r"""_kvctl_completion() {
-    # What was typed, cut at blanks only: bash cuts --cluster=shop and timing.x= at the equals sign.
-    local IFS=$'\n' line=${COMP_LINE:0:COMP_POINT}
+    # Split the line only at blanks, because bash also splits --cluster=shop at the equals sign.
+    local IFS=$'\n' line=${COMP_LINE:0:COMP_POINT} program=$1 reply
     local word=${line##*[[:space:]]} before=''
-    COMPREPLY=( $( env KVCTL_TYPED="$line" _KVCTL_COMPLETE=complete_bash "$1" ) )
-    if [[ ${COMPREPLY[0]-} == *= ]] && type compopt > /dev/null 2>&1; then
-        compopt -o nospace  # the value follows at once
+    if alias -- "$1" > /dev/null 2>&1 && [[ ${BASH_ALIASES[$1]-} ]]; then
+        line=${BASH_ALIASES[$1]}${line#*"$1"}
+        program=${line%%[[:space:]]*}
+    fi
+    program=$(type -P -- "${program/#\~/$HOME}") || program=kvctl
+    if ! reply=$(KVCTL_TYPED="$line" _KVCTL_COMPLETE=complete_bash "$program" 2> /dev/null); then
+        compopt +o default 2> /dev/null  # A file name would be wrong here.
+    fi
+    COMPREPLY=( $reply )
+    if [[ ${COMPREPLY[0]-} == *= ]]; then
+        compopt -o nospace 2> /dev/null  # The value follows directly.
     fi
     if [[ $word == *=* && $COMP_WORDBREAKS == *=* ]]; then
-        before=${word%"${word##*=}"}  # bash has this already, and wants what comes after it
+        before=${word%"${word##*=}"}  # bash replaces only the text after the equals sign.
         COMPREPLY=( "${COMPREPLY[@]#"$before"}" )
     fi
 }
@@ -47,10 +57,17 @@ complete -o default -F _kvctl_completion kvctl
 _ZSH = """#compdef kvctl
 
 _kvctl_completion() {
-  eval $(env KVCTL_TYPED="${words[1,$CURRENT]}" _KVCTL_COMPLETE=complete_zsh kvctl)
+  local program=${~words[1]}
+  whence -p -- $program > /dev/null || program=kvctl
+  eval "$(KVCTL_TYPED="${words[1,$CURRENT]}" _KVCTL_COMPLETE=complete_zsh \\
+    command $program 2> /dev/null)"
 }
 
-compdef _kvctl_completion kvctl
+if [[ ${funcstack[1]-} == _kvctl ]]; then  # zsh loads this file at the first Tab.
+  _kvctl_completion "$@"
+else
+  compdef _kvctl_completion kvctl
+fi
 """
 _FISH_QUERY = "env _KVCTL_COMPLETE=complete_fish KVCTL_TYPED=(commandline -cp) kvctl"
 _FISH = f'complete --command=kvctl -f -a "({_FISH_QUERY})" -n "{_FISH_QUERY} > /dev/null"\n'
@@ -58,7 +75,7 @@ _ZSH_ESCAPES = str.maketrans({'"': '""', "'": "''", "$": "\\$", "`": "\\`", ":":
 _SCRIPTS = {
     "bash": (_BASH, ".bash_completions/kvctl.sh", ".bashrc", "source ~/.bash_completions/kvctl.sh"),
     "zsh": (_ZSH, ".zfunc/_kvctl", ".zshrc", "fpath+=~/.zfunc; autoload -Uz compinit; compinit"),
-    "fish": (_FISH, ".config/fish/completions/kvctl.fish", "", ""),
+    "fish": (_FISH, "fish/completions/kvctl.fish", "", ""),
 }
 """For each shell: its script, install path, startup file, and the line that loads the script."""
 
@@ -79,7 +96,9 @@ def install(run: Invocation, shell: ShellArgument = None) -> None:
     """Install shell completion for the current user.
 
     Writes the completion script and, for bash and zsh, edits the shell's startup file to load the
-    script. Open a new shell to activate completion.
+    script. Open a new shell to activate completion. Commands, options, clusters, nodes and settings
+    are completed, but keys are not. For a bash alias such as `k`, also run
+    `complete -o default -F _kvctl_completion k`.
 
     Examples:
       kvctl completion install
@@ -94,15 +113,45 @@ def install(run: Invocation, shell: ShellArgument = None) -> None:
             "cannot install shell completion: the current user has no home directory",
             hint=f"run `kvctl completion show {shell_name}` to print the script instead",
         ) from error
+    if shell_name == "fish":
+        home = Path(os.environ.get("XDG_CONFIG_HOME") or home / ".config")
     path = home / relative_path
-    path.parent.mkdir(parents=True, exist_ok=True)
+    # zsh refuses to load a script that the group can modify, whatever the umask.
+    path.parent.mkdir(0o755, parents=True, exist_ok=True)
+    path.touch(0o644)
     path.write_text(script)
     if startup:
-        with (home / startup).open("a+") as file:
-            file.seek(0)
-            if line not in file.read():
-                file.write(f"\n{line}\n")
+        _add_line((_zdotdir(home) if shell_name == "zsh" else home) / startup, line)
     run.out.note(f"installed {shell_name} completion in {path}; open a new shell to activate it")
+
+
+def _zdotdir(home: Path) -> Path:
+    """Return the directory of `.zshrc`. zsh is asked, because `.zshenv` need not export it."""
+    command = ["zsh", "-c", r'printf "\0%s\0" "${ZDOTDIR-}"']
+    directory = os.environ.get("ZDOTDIR")
+    with suppress(OSError, subprocess.TimeoutExpired, IndexError):
+        result = subprocess.run(command, input=b"", capture_output=True, timeout=5, check=False)
+        directory = os.fsdecode(result.stdout.split(b"\0")[-2])
+    return Path(directory or home)
+
+
+def _add_line(path: Path, line: str) -> None:
+    """Append a line to a startup file in any encoding, unless it is there and not commented out."""
+    try:
+        content = path.read_bytes() if path.exists() else b""
+        if not any(line.encode() in old for old in content.splitlines() if not _is_comment(old)):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            with path.open("ab") as file:
+                file.write(f"\n{line}\n".encode())
+    except OSError as error:
+        raise OutputError(
+            f"cannot edit {path}: {error.strerror}",
+            hint=f"add `{line}` to your shell's configuration",
+        ) from error
+
+
+def _is_comment(line: bytes) -> bool:
+    return line.lstrip().startswith(b"#")
 
 
 def _detect_shell(shell: str | None) -> str:
@@ -119,29 +168,31 @@ def _detect_shell(shell: str | None) -> str:
 def offer(run: Invocation) -> ExitCode:
     """Print completion candidates for the shell's completion script.
 
-    A failure produces no candidates, because an error message would appear in the middle of the
-    line being typed. The error is reported when you run the command.
+    Without candidates, the shell offers file names, except in place of a key or a value. A failure
+    is not reported, because the message would appear in the middle of the line being typed.
     """
     shell = os.environ.get(COMPLETION_VARIABLE, "").removeprefix("complete_")
-    try:
+    matches, offers_files = {}, True
+    with suppress(Exception):  # The command itself reports the problem when it runs.
         *words, partial = _typed_words()
-        matches = {
-            word: description
-            for word, description in completion_candidates(words[1:], partial)
-            if word.startswith(partial)
-        }
-    except Exception:  # noqa: BLE001 - the command itself reports it when it runs
-        return ExitCode.NO
+        if not words[-1].endswith(("<", ">")) and not {"<", ">"} & {*partial}:
+            candidates = completion_candidates(words[1:], partial)
+            matches = {word: text for word, text in candidates or () if word.startswith(partial)}
+            offers_files = candidates is not None
     if shell == "zsh":
         pairs = ([f'"{text.translate(_ZSH_ESCAPES)}"' for text in pair] for pair in matches.items())
         description = "\n".join(map(":".join, pairs))
-        run.out.line(f"_arguments '*: :(({description}))'" if matches else "_files")
-    elif os.environ.get("_TYPER_COMPLETE_FISH_ACTION") != "is-args":
+        fallback = "_files" if offers_files else "false"
+        run.out.line(f"_arguments '*: :(({description}))'" if matches else fallback)
+        return ExitCode.DONE
+    if os.environ.get("_TYPER_COMPLETE_FISH_ACTION") != "is-args":
         suffix = "\t{}" if shell == "fish" else ""
         run.out.content(
             "".join(f"{word}{suffix.format(matches[word])}\n" for word in matches).encode()
         )
-    return ExitCode.NO if shell == "fish" and not matches else ExitCode.DONE
+    if shell == "fish":  # The script's condition must fail for fish to offer files.
+        return ExitCode.NO if offers_files and not matches else ExitCode.DONE
+    return ExitCode.DONE if offers_files else ExitCode.NO
 
 
 def _typed_words() -> list[str]:
@@ -153,8 +204,11 @@ def _typed_words() -> list[str]:
     return [*line.split(), ""] if line[-1:].isspace() else line.split()
 
 
-def completion_candidates(words: list[str], partial: str) -> Iterable[tuple[str, str]]:
-    """Return (candidate, description) pairs for the word that follows `words`."""
+def completion_candidates(words: list[str], partial: str) -> Iterable[tuple[str, str]] | None:
+    """Return (candidate, description) pairs for the word that follows `words`.
+
+    Return None if that word is data, such as a key, for which even a file name would be wrong.
+    """
     given: RawValues = {}
     pending_option = words[-1:] if words and words[-1].startswith("-") else []
     try:
@@ -170,7 +224,8 @@ def completion_candidates(words: list[str], partial: str) -> Iterable[tuple[str,
         if pending_option and pending_option[0] in param.flags:
             return _value_candidates(param, cluster, partial)
         if has_value and option in param.flags:
-            return ((f"{option}={value}", "") for value, _ in _value_candidates(param, cluster, ""))
+            values = _value_candidates(param, cluster, "")
+            return values and ((f"{option}={value}", "") for value, _ in values)
     if partial.startswith("-"):
         return ((flag, param.help) for param in parameters for flag in param.flags)
     if found == "":
@@ -188,8 +243,10 @@ def completion_candidates(words: list[str], partial: str) -> Iterable[tuple[str,
 
 def _value_candidates(
     param: Parameter, cluster: str | None, partial: str
-) -> Iterable[tuple[str, str]]:
+) -> Iterable[tuple[str, str]] | None:
     """Return a parameter's completions. In a comma-separated list, complete the last item."""
+    if param.kind in (bytes, list[bytes]) and not param.completer:
+        return None
     prefix = partial[: partial.rfind(",") + 1]
     candidates = param.completer(cluster) if param.completer else param.choices
     return ((f"{prefix}{word}", "") for word in candidates)

@@ -15,6 +15,7 @@ import pytest
 from kvctl.cli import options
 from kvctl.cli.context import all_commands
 from tests.cli.cli_run import Command, CommandResult
+from tests.dashboard.end_to_end.terminal import Terminal
 
 pytestmark = pytest.mark.usefixtures("shop")
 
@@ -113,6 +114,8 @@ def test_each_shell_has_a_script_and_installing_is_idempotent(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
+    for name in ("ZDOTDIR", "XDG_CONFIG_HOME"):
+        monkeypatch.delenv(name, raising=False)
     for shell, file in {
         "bash": ".bash_completions/kvctl.sh",
         "zsh": ".zfunc/_kvctl",
@@ -129,12 +132,87 @@ def test_each_shell_has_a_script_and_installing_is_idempotent(
 
 
 @pytest.mark.parametrize(
+    "content", [b"# caf\xe9\n\0", b"# source ~/.bash_completions/kvctl.sh", b"no final newline"]
+)
+def test_install_appends_to_any_startup_file(
+    content: bytes, kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    startup = tmp_path / ".bashrc"
+    startup.write_bytes(content)
+    assert kvctl("completion", "install", "bash").code == 0
+    assert startup.read_bytes() == content + b"\nsource ~/.bash_completions/kvctl.sh\n"
+
+
+def test_install_prints_the_line_that_it_cannot_add(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (tmp_path / ".bashrc").mkdir()  # fails even for root, like a read-only file
+    outcome = kvctl("completion", "install", "bash")
+    assert outcome.code == 74
+    assert "add `source ~/.bash_completions/kvctl.sh`" in outcome.stderr
+
+
+STARTUP_FILES = {
+    "bash": {".bashrc": "PS1='% '; alias k='kvctl config'; complete -F _kvctl_completion k"},
+    "zsh": {
+        ".zshenv": "ZDOTDIR=~/zsh; unsetopt global_rcs",
+        "zsh/.zshrc": "PS1='%% '; alias k='kvctl config'",
+    },
+    "fish": {
+        "xdg/fish/config.fish": "function fish_prompt; printf '%% '; end; alias k='kvctl config'\n"
+        "set fish_autosuggestion_enabled 0",
+        ".local/share/fish/generated_completions/none": "",  # or fish parses every man page
+    },
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shell", STARTUP_FILES)
+def test_tab_completes_in_the_real_shell(
+    shell: str, kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    if shutil.which(shell) is None:
+        pytest.skip(f"needs {shell}")
+    home = tmp_path / "user"
+    program = f'#!/bin/sh\nexec "{sys.executable}" -m kvctl "$@"\n'
+    for name, text in {**STARTUP_FILES[shell], "bin/kvctl": program, "users.csv": ""}.items():
+        (home / name).parent.mkdir(parents=True, exist_ok=True)
+        (home / name).write_text(text)
+    (home / "bin/kvctl").chmod(0o700)
+    monkeypatch.setenv("PATH", str(home / "bin"), prepend=":")
+    monkeypatch.setenv("HOME", str(home))
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(home / "xdg"))
+    for name in ("ZDOTDIR", "XDG_DATA_HOME"):
+        monkeypatch.delenv(name, raising=False)
+    assert kvctl("completion", "install", shell).code == 0
+    login = (  # zsh and fish need a controlling terminal.
+        "import fcntl, os, sys, termios\n"
+        "fcntl.ioctl(0, termios.TIOCSCTTY); os.execvp(sys.argv[1], sys.argv[1:])"
+    )
+    with Terminal([shell, "-i"], program=[sys.executable, "-c", login], folder=home) as terminal:
+        terminal.until(lambda text: text.rstrip().endswith("%"))
+        for typed, completed in {
+            "kvctl dashb": "kvctl dashboard ",  # the very first Tab
+            "k sh": "k show ",
+            "kvctl get use": "kvctl get use",
+            "kvctl get k > use": "kvctl get k > users.csv ",
+        }.items():
+            terminal.press(f"{typed}\t=END")
+            terminal.until(lambda text: "=END" in text)
+            assert terminal.text.rstrip().splitlines()[-1] == f"% {completed}=END"
+            terminal.press("\x15")  # Ctrl-U
+            terminal.until(lambda text: "=END" not in text)
+
+
+@pytest.mark.parametrize(
     ("shell", "typed", "printed", "code"),
     [
         ("zsh", "kvctl config s", """_arguments '*: :(("show":"Show the""", 0),
-        ("zsh", "kvctl get k", "_files\n", 0),
+        ("zsh", "kvctl load k", "_files\n", 0),
         ("fish", "kvctl config s", "show\tShow the cluster's configuration", 0),
-        ("fish", "kvctl get k", "", 1),
+        ("fish", "kvctl load k", "", 1),
     ],
 )
 def test_completions_use_each_shells_format(
