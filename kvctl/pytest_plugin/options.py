@@ -23,10 +23,7 @@ _BOOLEANS = {
 def _parse_duration(text: str) -> float:
     from kvctl.text.durations import parse_duration  # noqa: PLC0415 - only if the option is set
 
-    try:
-        return parse_duration(text, option="kvctl_start_timeout")
-    except kvctl.InvalidRequestError as error:
-        raise pytest.UsageError("; ".join(filter(None, (error.message, error.hint)))) from error
+    return parse_duration(text, option="kvctl_start_timeout")
 
 
 def _parse_count(text: str) -> int:
@@ -35,13 +32,50 @@ def _parse_count(text: str) -> int:
     return int(text)
 
 
+def _check_engine(name: str) -> None:
+    from kvctl.engine.registry import ENGINES  # noqa: PLC0415 - only if the option is set
+
+    if name not in ENGINES:
+        raise ValueError(name)
+
+
+def _check_size(nodes: int) -> None:
+    from kvctl_node.config import NODES_MAX  # noqa: PLC0415 - only if the option is set
+
+    if nodes > NODES_MAX:
+        raise kvctl.ConfigError(f"a cluster can have at most {NODES_MAX} nodes")
+
+
+def _check_prefixes(prefixes: list[str]) -> None:
+    nodes, quorum = (kvctl.NodeSpec(name="n1"),), kvctl.QuorumConfig(n=1, r=1, w=1)
+    kvctl.ClusterConfig(nodes, quorum=quorum, linearizable=tuple(set(prefixes))).validate()
+
+
+def _check_version(version: str) -> None:
+    from kvctl.cassandra.local.install import check_version  # noqa: PLC0415 - only if the option is set
+
+    check_version(version)
+
+
+def _check_settings(lines: list[str]) -> None:
+    from kvctl.cassandra.local.settings import merge_settings  # noqa: PLC0415 - only if the option is set
+
+    merge_settings({}, _split_settings(lines))
+
+
+def _split_settings(lines: list[str]) -> dict[str, Any]:
+    return {name.strip(): value for name, _, value in (line.partition("=") for line in lines)}
+
+
 class _Kind(NamedTuple):
     """The values that an option accepts."""
 
     expected: str
     parse: Callable[[str], Any]
-    """Converts the value's text. Raises `ValueError` or `KeyError`."""
+    """Converts the value's text. Raises `ValueError`, `KeyError` or `StoreError`."""
     ini_type: Literal["string", "bool", "args", "linelist"] = "string"
+    check: Callable[[Any], None] = lambda _: None
+    """Validates the converted value. Raises `ValueError` or `StoreError`."""
 
     @property
     def is_list(self) -> bool:
@@ -51,22 +85,31 @@ class _Kind(NamedTuple):
 _TEXT = _Kind("a string", str)
 _INTEGER = _Kind("an integer", int)
 _COUNT = _Kind("a positive integer", _parse_count)
+_SIZE = _COUNT._replace(check=_check_size)
+_ENGINE = _Kind("builtin or cassandra", str, check=_check_engine)
+_MODE = _Kind("sloppy or strict", {"sloppy": "sloppy", "strict": "strict"}.__getitem__)
+_VERSION = _TEXT._replace(check=_check_version)
 _DURATION = _Kind("a duration", _parse_duration)
 _FLAG = _Kind("true or false", lambda text: _BOOLEANS[text.lower()], "bool")
 _TRANSACTIONS = _Kind("reject or batch", {"reject": "reject", "batch": "batch"}.__getitem__)
-_PREFIXES = _Kind("a list of key prefixes", lambda text: shlex.split(text) or [""], "args")
+_PREFIXES = _Kind(
+    "a list of key prefixes", lambda text: shlex.split(text) or [""], "args", _check_prefixes
+)
 _LINES = _Kind(
-    "a list of settings", lambda text: [*filter(None, map(str.strip, text.split("\n")))], "linelist"
+    "a list of settings",
+    lambda text: [*filter(None, map(str.strip, text.split("\n")))],
+    "linelist",
+    _check_settings,
 )
 
 _OPTIONS: dict[str, tuple[_Kind, str, str]] = {
-    "engine": (_TEXT, "ENGINE", "Engine of all test clusters: builtin (default) or cassandra."),
-    "nodes": (_INTEGER, "NODES", "Number of nodes in the shared cluster."),
-    "replicas": (_INTEGER, "REPLICAS", "Replication factor (N) of the shared cluster."),
-    "r": (_INTEGER, "R", "Read quorum (R) of the shared cluster."),
-    "w": (_INTEGER, "W", "Write quorum (W) of the shared cluster."),
+    "engine": (_ENGINE, "ENGINE", "Engine of all test clusters: builtin (default) or cassandra."),
+    "nodes": (_SIZE, "NODES", "Number of nodes in the shared cluster."),
+    "replicas": (_SIZE, "REPLICAS", "Replication factor (N) of the shared cluster."),
+    "r": (_SIZE, "R", "Read quorum (R) of the shared cluster."),
+    "w": (_SIZE, "W", "Write quorum (W) of the shared cluster."),
     "mode": (
-        _TEXT,
+        _MODE,
         "MODE",
         "Quorum mode of the shared cluster. sloppy: fallback nodes count toward R and W. "
         "strict: only primary replicas do.",
@@ -95,7 +138,7 @@ _OPTIONS: dict[str, tuple[_Kind, str, str]] = {
     "runs": (_COUNT, "COUNT", "Number of runs of every @kvctl.simulate test, instead of its own."),
     "seed": (_INTEGER, "SEED", "Seed of every @kvctl.simulate test, instead of its own."),
     "cassandra_version": (
-        _TEXT,
+        _VERSION,
         "VERSION",
         "Version of the Cassandra test clusters: 4.1 or 5.0 (default).",
     ),
@@ -178,9 +221,7 @@ def with_common_options(config: pytest.Config, options: dict[str, Any]) -> dict[
         options.setdefault("timeout_s", timeout_s)
     if options.get("engine") != "cassandra":
         return given(config, "linearizable") | options
-    lines = (line.partition("=") for line in config.stash[_VALUES]["set"])
-    settings = {name.strip(): value for name, _, value in lines}
-    settings |= dict(options.get("settings") or {})
+    settings = _split_settings(config.stash[_VALUES]["set"]) | dict(options.get("settings") or {})
     return given(config, "cassandra_version", "schema") | options | {"settings": settings}
 
 
@@ -195,9 +236,12 @@ def _toml_table(config: pytest.Config) -> dict[str, Any]:
     import tomllib  # noqa: PLC0415 - only for projects with a TOML file
 
     document = tomllib.loads(path.read_text(encoding="utf-8"))
-    table = document.get("pytest") or document.get("tool", {}).get("pytest", {})
+    if path.name in ("pytest.toml", ".pytest.toml"):
+        settings = document.get("pytest", {})
+    else:
+        table = document.get("tool", {}).get("pytest", {})
+        settings = table.get("ini_options", table)
     overridden = {item.partition("=")[0] for item in config.getoption("override_ini") or ()}
-    settings = table.get("ini_options", table)
     return {key: value for key, value in settings.items() if key not in overridden}
 
 
@@ -213,11 +257,15 @@ def _convert(key: str, kind: _Kind, raw: object) -> Any:
     if raw is None or raw == [] or (raw == "" and kind is not _PREFIXES):
         return None
     problem = pytest.UsageError(f"{key} must be {kind.expected}, not {raw!r}")
-    if kind.is_list and isinstance(raw, list) and all(isinstance(item, str) for item in raw):
-        return raw
-    if not isinstance(raw, str if kind.is_list else str | int | float):
+    is_parsed = kind.is_list and isinstance(raw, list) and all(type(item) is str for item in raw)
+    if not (is_parsed or isinstance(raw, str if kind.is_list else str | int | float)):
         raise problem
     try:
-        return kind.parse(str(raw))
+        value = raw if is_parsed else kind.parse(str(raw))
+        kind.check(value)
     except (ValueError, KeyError) as error:
         raise problem from error
+    except kvctl.StoreError as error:
+        message = error.message if key in error.message else f"invalid {key}: {error.message}"
+        raise pytest.UsageError("; ".join(filter(None, (message, error.hint)))) from error
+    return value

@@ -67,3 +67,22 @@ def test_the_command_line_overrides_a_toml_file(load) -> None:
 def test_an_invalid_value_is_a_usage_error(load, line: str) -> None:
     with pytest.raises(pytest.UsageError, match=f"kvctl_{line.split(maxsplit=1)[0]} must be"):
         load("pytest.toml", f"[pytest]\nkvctl_{line}")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *("mode = bogus", "engine = bogus", "cassandra_version = 3.0", "set = Bad Name=1"),
+        *("r = -1", "w = 0", "replicas = 0", "nodes = 100000"),
+        pytest.param(f"linearizable = {'k' * 2000}", id="long prefix"),
+    ],
+)
+def test_a_value_that_no_cluster_accepts_is_a_usage_error(load, line: str) -> None:
+    with pytest.raises(pytest.UsageError, match=f"kvctl_{line.split(maxsplit=1)[0]}"):
+        load("pytest.ini", f"[pytest]\nkvctl_{line}")
+
+
+def test_a_table_that_pytest_ignores_has_no_effect(load) -> None:
+    text = "[pytest]\nkvctl_nodes = 7\nkvctl_r = 1\n[tool.pytest.ini_options]\nkvctl_nodes = 3"
+    values = load("pyproject.toml", text)
+    assert (values["nodes"], values.get("r")) == (3, None)
