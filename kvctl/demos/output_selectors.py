@@ -24,7 +24,7 @@ from kvctl_node.errors import StoreError
 
 _CALL = re.compile(r"(?P<function>[a-z]+)\((?P<path>.*)\)\Z")
 _SEGMENT = re.compile(
-    r"\.?(?P<name>[A-Za-z_][\w-]*)|\[(?P<index>\d+|\*)\]|\[(?P<field>[\w-]+)=(?P<wanted>[^\]]*)\]"
+    r"\.?(?P<name>[A-Za-z_][\w-]*)|\[(?P<index>\d{1,99}|\*)\]|\[(?P<field>[\w-]+)=(?P<wanted>[^\]]*)\]"
 )
 
 

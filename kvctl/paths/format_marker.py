@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kvctl.errors import HomeError
+from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import ConfigError
 from kvctl_node.storage.disk import durable_file
 
@@ -41,7 +42,7 @@ class MadeAt(NamedTuple):
         """Parse the output of `str`. Raises `ConfigError` if the text is malformed."""
         inode, _, rest = text.partition(":")
         changed_ns, _, path = rest.partition(":")
-        if not (inode.isdigit() and changed_ns.isdigit() and path):
+        if not (is_integer(inode) and is_integer(changed_ns) and path):
             raise ConfigError(f"invalid made_at value {text!r}: expected INODE:CTIME:PATH")
         return cls(int(inode), int(changed_ns), Path(path))
 
@@ -73,7 +74,7 @@ class FormatMarker(NamedTuple):
             return 0
         except (OSError, UnicodeDecodeError) as error:
             raise HomeError(f"cannot read {self.path}") from error
-        if not text.strip().isdecimal():
+        if not is_integer(text.strip()):
             raise HomeError(
                 f"{self.path} does not contain a valid format version",
                 hint="run `kvctl doctor --fix` to rewrite the file with format version "

@@ -18,6 +18,7 @@ from ipaddress import IPv6Address
 from typing import NamedTuple
 from urllib.parse import unquote
 
+from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -127,4 +128,4 @@ def _is_valid_address(server: str) -> bool:
             IPv6Address(_without_brackets(host))
         except ValueError:
             return False
-    return bool(host) and port.isdecimal() and 0 < int(port) < 65536
+    return bool(host) and is_integer(port) and 0 < int(port) < 65536

@@ -33,7 +33,7 @@ _EXAMPLES = 5
 def natural_order(name: str) -> tuple[str, int, str]:
     """Return a sort key that compares a name's trailing digits numerically."""
     letters = name.rstrip("0123456789")
-    return letters, int(name[len(letters) :] or 0), name
+    return letters, int(name[len(letters) :][:100] or 0), name
 
 
 def format_names(names: Iterable[str]) -> str:

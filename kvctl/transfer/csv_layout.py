@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from kvctl.transfer.quoting import split_line
 from kvctl.transfer.reader_types import Line, ReadOptions, normalize_name, quote_names, quote_text
+from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
 
 DELIMITERS = {",": "commas", ";": "semicolons", "\t": "tabs", "|": "vertical bars"}
@@ -196,7 +197,7 @@ def find_columns(first_row: list[str], has_header: bool, options: ReadOptions) -
 
 
 def _position(option: str, given: str | None, names: list[str]) -> int | None:
-    if given and given.isdecimal() and 1 <= int(given) <= max(len(names), _PAIR):
+    if given and is_integer(given) and 1 <= int(given) <= max(len(names), _PAIR):
         return int(given) - 1
     requested = given or option.removeprefix("--")
     matches = [

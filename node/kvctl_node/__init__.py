@@ -125,4 +125,5 @@ def is_later(version: str) -> bool:
 
 def _parse_version(version: str) -> tuple[int, ...]:
     parts = version.strip().split(".")
-    return tuple(int(part) for part in parts) if all(part.isdecimal() for part in parts) else ()
+    is_valid = all(part.isdecimal() and len(part) <= 20 for part in parts)
+    return tuple(int(part) for part in parts) if is_valid else ()

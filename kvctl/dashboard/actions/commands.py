@@ -34,6 +34,7 @@ from kvctl.engine.node_selectors import check_names, expand_selectors
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names, split_list
 from kvctl.text.plural import pluralize
+from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -212,7 +213,7 @@ def _config(view: ClusterView, line: CommandLine) -> Action:
         name = setting.removeprefix("quorum.")
         if name not in ("n", "r", "w", "mode"):
             raise shell_only_error(f"config set {name}", line.words(line.values["settings"]))
-        if name != "mode" and not value.isdecimal():
+        if name != "mode" and not is_integer(value):
             raise InvalidRequestError(f"{name} must be a positive integer, not {value!r}")
         changes[name] = value if name == "mode" else int(value)
     return _quorum_action(view, changes)

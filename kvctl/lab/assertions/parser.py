@@ -24,7 +24,7 @@ from kvctl_node.errors import InvalidRequestError
 _CONDITION = re.compile(
     r"(?P<word>[\w-]+)\((?P<about>[^()]+)\)"
     r"(?:\s+by\s+(?P<witness>[\w-]+))?"
-    r"(?:\s*(?P<sign>>=|<=|=|>|<)\s*(?P<number>-?\d+))?"
+    r"(?:\s*(?P<sign>>=|<=|=|>|<)\s*(?P<number>-?\d{1,100}))?"
 )
 _OPERATORS: Final[dict[str, Callable[[float, float], bool]]] = {
     ">": operator.gt,

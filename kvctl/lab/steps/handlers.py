@@ -31,6 +31,7 @@ from kvctl.text.durations import format_duration, parse_duration
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.config import QuorumConfig
+from kvctl_node.config.parsing import is_integer
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, MERKLE, REPAIR
 
 FILL_MAX = 10_000
@@ -241,7 +242,7 @@ def forget(cluster: SteppedCluster, args: ParsedArgs) -> None:
 def fill(cluster: SteppedCluster, args: ParsedArgs) -> None:
     count, *templates = args.positional
     key, value = [*templates, *FILL_DEFAULTS[len(templates) :]]
-    if not count.isdecimal() or not 0 < int(count) <= FILL_MAX:
+    if not is_integer(count) or not 0 < int(count) <= FILL_MAX:
         raise StepError(f"COUNT must be an integer from 1 to {FILL_MAX}, not {count!r}")
     cluster.fill(int(count), key, value)
 

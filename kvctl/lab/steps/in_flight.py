@@ -21,6 +21,7 @@ from typing import NamedTuple
 import msgspec
 
 from kvctl.lab.steps.message_labels import KIND_NAMES, READ, MessageLabel
+from kvctl_node.config.parsing import is_integer
 from kvctl_node.protocol.peer_messages import PeerMessage
 
 _LINK = re.compile(r"(?P<sender>[\w-]*)>(?P<receiver>[\w-]*)")
@@ -88,7 +89,7 @@ def parse_selector(terms: Sequence[str], kinds: Sequence[str] = KIND_NAMES) -> M
             selector = selector._replace(sender=link["sender"], receiver=link["receiver"])
         elif term in kinds and not selector.kind:
             selector = selector._replace(kind=term)
-        elif term.isdecimal():
+        elif is_integer(term):
             selector = selector._replace(number=int(term))
         else:
             selector = selector._replace(key=term)

@@ -19,13 +19,13 @@ from kvctl.lab.steps.in_flight import quote_arg
 from kvctl_node.config import NODES_MAX, ClusterConfig
 from kvctl_node.config.data_centers import default_dc_replicas, majority
 from kvctl_node.config.loader import parse_config
+from kvctl_node.config.parsing import DIGITS_MAX
 from kvctl_node.errors import ConfigError
 
 CLUSTER = "cluster"
 """The keyword that starts the settings line."""
 LINEARIZABLE = "linearizable="
 DEFAULT_NODES = 3
-INTEGER_DIGITS_MAX = 100
 QUORUM = ("n", "r", "w", "mode")
 DEFAULTS = {
     "partitions": 64,
@@ -107,6 +107,6 @@ def _pop_int(values: dict[str, str], name: str, default: int) -> int:
     text = values.pop(name, str(default))
     if not text.isdecimal():
         raise ConfigError(f"{name} must be a non-negative integer, not {text!r}")
-    if len(text) > INTEGER_DIGITS_MAX:
-        raise ConfigError(f"{name} must have at most {INTEGER_DIGITS_MAX} digits")
+    if len(text) > DIGITS_MAX:
+        raise ConfigError(f"{name} must have at most {DIGITS_MAX} digits")
     return int(text)

@@ -150,7 +150,7 @@ def actor_name(node: str, epoch: int) -> str:
 def split_actor(actor: str) -> tuple[str, int]:
     """Split an actor into (node, epoch). The epoch is 0 if the actor has none."""
     node, _, epoch = actor.partition("#")
-    return node, int(epoch) if epoch.isdecimal() else 0
+    return node, int(epoch) if epoch.isdecimal() and len(epoch) <= 20 else 0
 
 
 def fold_version(context: CausalContext) -> list[tuple[str, int]]:

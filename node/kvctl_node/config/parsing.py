@@ -38,6 +38,10 @@ class ForeignEncodingError(ValueError):
 DECODE_ERRORS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError, ForeignEncodingError)
 """Errors that `normalize_text` and the msgspec decoders raise for unreadable input."""
 
+DIGITS_MAX = 100
+"""The length of the longest accepted number. `int` raises `ValueError` for thousands of digits,
+and so does `str` for the result."""
+
 BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 _SIGNATURES = (
     # UTF-32 comes first because its byte order mark starts with that of UTF-16.
@@ -70,6 +74,11 @@ _TOML_STRING_OR_COMMENT = (
 _KEY_DOTS_MAX = 32
 _FILE_DOTS_MAX = 100_000
 _ESCAPE = rb"(?s)\\(?:u([0-9a-fA-F]{4})|.)"
+
+
+def is_integer(text: str) -> bool:
+    """Return whether `text` is an unsigned decimal integer that is short enough to convert."""
+    return text.isdecimal() and len(text) <= DIGITS_MAX
 
 
 def detect_encoding(start: bytes) -> str:
@@ -129,16 +138,21 @@ def read_json(data: bytes, decoder: msgspec.json.Decoder[T]) -> T:
 def read_toml(data: bytes, type: type[T]) -> T:
     """Decode TOML as `type`, falling back to lenient parsing. Raises one of `DECODE_ERRORS`."""
     text = normalize_text(data)
-    _check_dotted_keys(text)
+    _check_toml_sizes(text)
     try:
         return msgspec.toml.decode(text, type=type)
     except msgspec.DecodeError as error:
         return _retry_leniently(lambda: msgspec.toml.decode(text, type=type, strict=False), error)
 
 
-def _check_dotted_keys(text: bytes) -> None:
-    """Reject TOML keys that would exhaust memory: `tomllib` stores every prefix of a dotted key."""
+def _check_toml_sizes(text: bytes) -> None:
+    """Reject the keys and numbers that are too large for `tomllib`.
+
+    It stores every prefix of a dotted key, which can exhaust memory.
+    """
     syntax = re.sub(_TOML_STRING_OR_COMMENT, b"", text)
+    if re.search(rb"[=\[,]\s*+[+-]?(?:0[xob]|[0-9])[0-9a-fA-F_]{%d}" % DIGITS_MAX, syntax):
+        raise msgspec.DecodeError(f"a number has more than {DIGITS_MAX} digits")
     if syntax.count(b".") > _FILE_DOTS_MAX:
         raise msgspec.DecodeError("too many dotted keys")
     if re.search(rb"(?:\.[\w \t-]*+){%d}" % _KEY_DOTS_MAX, syntax):

@@ -36,7 +36,7 @@ from collections.abc import Iterable
 import msgspec
 
 from kvctl_node.config.cluster import RESERVED_NAME
-from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error
+from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, is_integer
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol import peer_messages as peer
 from kvctl_node.protocol import register_messages as register
@@ -277,7 +277,7 @@ def decode_faults(content: bytes) -> tuple[LinkFault, ...]:
 def parse_fault_number(fault_id: str) -> int:
     """Return the number in a fault ID (7 for `f7`), or 0 if kvctl did not assign the ID."""
     digits = fault_id.removeprefix("f")
-    return int(digits) if digits.isdecimal() else 0
+    return int(digits) if is_integer(digits) else 0
 
 
 def merge_fault_reports(reports: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
