@@ -287,7 +287,10 @@ def test_storage_and_runtime_do_not_import_each_other() -> None:
     [
         ("zmq", ("node/kvctl_node/runtime",)),
         ("sqlite3", ("node/kvctl_node/storage",)),
-        ("threading", ("node/kvctl_node/storage",)),
+        (
+            "threading",
+            ("node/kvctl_node/storage", "node/kvctl_node/runtime/transport/unix_listeners"),
+        ),
         ("asyncio", ()),
         ("signal", ("node/kvctl_node/runtime",)),
         ("subprocess", ("node/kvctl_node/runtime",)),
