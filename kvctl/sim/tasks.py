@@ -69,6 +69,8 @@ class Task:
         self.result: Any = None
         self.error: BaseException | None = None
         """The exception that ended the function, unless the task crashed."""
+        self.on_resume: Callable[[], None] | None = None
+        """Called whenever the task is about to regain control."""
         self._clock, self._function, self._on_done = clock, function, on_done
         self._stall_s = stall_s
         self._handlers: list[Callable[[], object]] = []
@@ -204,6 +206,8 @@ class Task:
         """Run the task until it blocks or ends."""
         self._switches += 1
         self._is_running = True
+        if self.on_resume:
+            self.on_resume()
         try:
             if self._thread is None:
                 self._thread = TaskThread(

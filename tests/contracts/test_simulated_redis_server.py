@@ -20,6 +20,7 @@ from tests.support.queue_programs import QUEUES, process_orders
 
 pytestmark = [
     pytest.mark.long,
+    pytest.mark.filterwarnings("ignore:You're running the worker with"),
     pytest.mark.skipif(not shutil.which("redis-server"), reason="Redis is not installed"),
 ]
 

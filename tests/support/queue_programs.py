@@ -127,7 +127,44 @@ def run_saq(sim, jobs, delay_s=1):
     sim.run(producer, worker)
 
 
-QUEUES = {"rq": run_rq, "dramatiq": run_dramatiq, "huey": run_huey, "arq": run_arq, "saq": run_saq}
+def create_celery_task():
+    import celery
+
+    app = celery.Celery(broker=URL, backend=URL, set_as_current=False)
+    return app.task(charge, shared=False, autoretry_for=[redis.RedisError], retry_backoff=1)
+
+
+def celery_worker(app, pool="solo"):
+    from celery import signals
+
+    def keep_logging(**_):
+        """Keep the worker from configuring the logging of the test's process."""
+
+    signals.setup_logging.connect(keep_logging)
+    terminate_later()
+    hostname = f"worker-{os.getpid()}"
+    app.Worker(pool=pool, hostname=hostname, quiet=True, redirect_stdouts=False).start()
+
+
+def run_celery(sim, jobs):
+    def producer():
+        for arguments in jobs:
+            create_celery_task().apply_async(arguments, ignore_result=True)
+
+    def worker():
+        celery_worker(create_celery_task().app)
+
+    sim.run(producer, worker)
+
+
+QUEUES = {
+    "celery": run_celery,
+    "rq": run_rq,
+    "dramatiq": run_dramatiq,
+    "huey": run_huey,
+    "arq": run_arq,
+    "saq": run_saq,
+}
 
 
 def process_orders(sim, name, *, is_idempotent):

@@ -23,6 +23,8 @@ The search draws the faults while a run executes, and shrinks a failure by repla
 * `redis_server`: the Redis gateway, behaving like a single Redis server.
 * `redis_connection`: a connection to a server, with each request reported to the run.
 * `redis_patches`: simulated sockets for redis-py and valkey-py.
+* `polling`: `select.poll` for those sockets.
+* `celery_patches`: what Celery needs in order to run as several functions.
 * `event_loop`: asyncio on simulated time.
 * `threads`, `locks`, `signals`: their simulated versions.
 * `process_ids`: the process and thread IDs of functions.

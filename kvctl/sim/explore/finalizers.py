@@ -10,6 +10,7 @@ from __future__ import annotations
 import gc
 import inspect
 import sys
+import threading
 import traceback
 import weakref
 from collections.abc import Iterator
@@ -93,5 +94,8 @@ def _track_collections() -> None:
 
 
 def _is_in_finalizer() -> bool:
+    main = threading.main_thread()
+    if threading.current_thread() is main and not main.is_alive():
+        return True  # The caller is an `atexit` handler.
     codes = (frame.f_code for frame, _ in traceback.walk_stack(sys._getframe()))
     return _is_collecting.get() or any(c.co_name == "__del__" or c is _FINALIZE for c in codes)

@@ -13,6 +13,7 @@ import copy
 import math
 import os
 import re
+import select
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -22,9 +23,11 @@ from typing import Any
 
 from kvctl.errors import SimulationError
 from kvctl.gateway.settings import HOST, REDIS_PORT
+from kvctl.sim.explore.celery_patches import own_globals, simulated_kombu
 from kvctl.sim.explore.event_loop import think
 from kvctl.sim.explore.finalizers import FinalizerGuard
 from kvctl.sim.explore.patches import Function, redirect, wrap
+from kvctl.sim.explore.polling import EMPTY_POLLS_MAX, Poller, allocate_fileno
 from kvctl.sim.explore.redis_backend import Server
 from kvctl.sim.explore.redis_connection import RedisConnection, is_handshake, parse_request
 from kvctl.sim.explore.run import Actor, actor_of
@@ -32,8 +35,6 @@ from kvctl.sim.tasks import Signal
 
 __tracebackhide__ = True
 
-EMPTY_POLLS_MAX = 10
-"""Time passes after this many polls in a row, as in a loop around `get_message()`."""
 _ADDRESS = (HOST, REDIS_PORT)
 _OUTAGE = re.compile(r"(^|caused error: \(?['\"]?)(UNAVAILABLE|INDETERMINATE) ")
 
@@ -49,6 +50,8 @@ class SimulatedRedis(ExitStack):
         self._libraries = list(map(import_module, libraries))
         self._async_connections: list[Any] = []
         self.enter_context(redirect(os, "fork", _refuse_fork))
+        self.enter_context(redirect(select, "poll", Poller))
+        self.enter_context(simulated_kombu())
         for name in libraries:
             self._patch(name)
 
@@ -89,7 +92,8 @@ class SimulatedRedis(ExitStack):
         self._server = server
         server.run.drain_redis, server.run.is_redis_outage = server.drain, self._is_outage
         try:
-            yield
+            with own_globals(server.run):
+                yield
         finally:
             for connection in self._async_connections:
                 connection._reader = connection._writer = None  # Avoid a `ResourceWarning`.
@@ -117,7 +121,7 @@ class SimulatedRedis(ExitStack):
 
 
 def _refuse_fork(actor: Actor) -> None:
-    hint = "use a worker that runs jobs in its own process, such as rq's `SimpleWorker`"
+    hint = "use a worker that does not fork, such as rq's `SimpleWorker` or Celery's solo pool"
     actor.abort(SimulationError("simulated code cannot fork", hint=hint))
 
 
@@ -222,13 +226,24 @@ class _Socket:
         self._empty_polls = 0
         self._run, self._timeout_s = server.run, timeout_s
         self._readable = Signal(server.run.clock)
+        self.watchers = [self._readable]
+        self._fileno: int | None = None
         self._unread = bytearray()
         self._is_closed = False
 
     def _receive(self, data: bytes) -> None:
         self._unread += data
         self._is_closed |= not data
-        self._readable.notify()
+        for watcher in self.watchers:
+            watcher.notify()
+
+    @property
+    def is_readable(self) -> bool:
+        return bool(self._unread) or self._is_closed
+
+    def fileno(self) -> int:
+        self._fileno = self._fileno or allocate_fileno(self._run, self)
+        return self._fileno
 
     def sendall(self, data: bytes) -> None:
         self._empty_polls = 0
@@ -246,7 +261,7 @@ class _Socket:
         if not (self._unread or self._is_closed or timeout_s == 0):
             self._readable.wait(timeout_s or math.inf)
             self._connection.on_reply_read()
-        return bool(self._unread) or self._is_closed
+        return self.is_readable
 
     def recv(self, size: int) -> bytes:
         if not self.wait(self._timeout_s):

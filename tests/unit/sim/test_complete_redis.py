@@ -5,6 +5,7 @@ import contextvars
 import functools
 import os
 import re
+import select
 import subprocess
 import sys
 import time
@@ -77,6 +78,18 @@ def test_messages_reach_a_subscriber_until_it_exits(protocol):
 
     subscriptions = []
     assert values(subscribe, publish)[:2] == [[1, b"hi"], [1, 0]]
+
+
+def test_a_socket_can_be_polled_in_simulated_time():
+    def subscribe():
+        pubsub, poller = connect().pubsub(), select.poll()
+        pubsub.subscribe("news")
+        pubsub.get_message(timeout=5)
+        poller.register(pubsub.connection._sock, select.POLLIN)
+        return [(len(poller.poll(ms)), round(time.monotonic())) for ms in (0, 4000, None, 4000)]
+
+    polls = values(subscribe, after(7, lambda: store.publish("news", "hi")))[0]
+    assert polls == [(0, 0), (0, 4), (1, 7), (1, 7)]
 
 
 def test_databases_are_separate_and_no_cluster_starts():

@@ -2,6 +2,8 @@
 
 import gc
 import socket
+import subprocess
+import sys
 import weakref
 from contextlib import suppress
 
@@ -22,11 +24,11 @@ pytestmark = [
 
 class RealHost:
     def __init__(self, listener):
-        self._listener = listener
+        self._listener, self.url = listener, f"redis://127.0.0.1:{listener.getsockname()[1]}"
 
     def connect(self, *, has_pool=True):
-        url = f"redis://127.0.0.1:{self._listener.getsockname()[1]}"
-        pool = redis.ConnectionPool.from_url(url, socket_timeout=0.05, retry=Retry(NoBackoff(), 1))
+        retry = Retry(NoBackoff(), 1)
+        pool = redis.ConnectionPool.from_url(self.url, socket_timeout=0.05, retry=retry)
         return redis.Redis(connection_pool=pool, single_connection_client=not has_pool)
 
     def was_reached(self):
@@ -118,6 +120,18 @@ def test_an_object_that_outlives_the_search_cannot_reach_the_real_host(host, cre
     gc.collect()
     assert not host.was_reached()
     assert [reply[:38] for reply in replies] == ["a finalizer cannot reach a real server"] * 2
+
+
+def test_an_exit_handler_cannot_reach_the_real_host(host):
+    code = f"""if True:
+        import atexit, kvctl, redis
+        client = redis.from_url("{host.url}", socket_timeout=0.05)
+        atexit.register(client.delete, "lease")
+        kvctl.simulate(redis=True, runs=1)(lambda sim: sim.run(lambda: client.get("lease")))()
+    """
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert "a finalizer cannot reach a real server" in done.stderr
+    assert not host.was_reached()
 
 
 def test_other_code_can_still_use_the_client_afterward(host):

@@ -3,9 +3,10 @@
 import pytest
 
 import kvctl
-from tests.support.queue_programs import QUEUES, process_orders
+from tests.support.queue_programs import QUEUES, celery_worker, create_celery_task, process_orders
+from tests.support.simulated import simulate
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore:You're running the worker with")]
 
 
 @pytest.fixture(params=QUEUES)
@@ -26,3 +27,30 @@ def test_a_side_effect_that_a_retry_repeats_is_found(name):
 
     with pytest.raises(AssertionError, match=r"HINCRBY charges . 1 -> 2"):
         test()
+
+
+def test_celery_workers_and_a_producer_can_share_an_app():
+    pytest.importorskip("celery")
+    task = create_celery_task()
+
+    def producer():
+        result = task.delay("a", False)
+        return result.get(timeout=7), result.state
+
+    def worker():
+        celery_worker(task.app)
+
+    @kvctl.simulate(redis=True, faults=[], runs=3)
+    def test(sim):
+        outcomes = sim.run(worker, producer, worker)
+        assert [outcome.ok for outcome in outcomes] == [True] * 3
+        assert outcomes[1].value == (None, "SUCCESS")
+
+    test()
+
+
+def test_celerys_default_pool_gets_a_hint():
+    pytest.importorskip("celery")
+    with pytest.raises(kvctl.SimulationError, match="cannot fork") as failure:
+        simulate(lambda: celery_worker(create_celery_task().app, "prefork"), redis=True)
+    assert "solo pool" in failure.value.hint

@@ -1,0 +1,132 @@
+"""Celery and its messaging library, kombu, which keep the state of a worker in global variables.
+
+Each function gets its own values of those variables, and its own copy of each of kombu's pools.
+"""
+
+from __future__ import annotations
+
+import copy
+import queue
+import sys
+import uuid
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cache, partial
+from importlib import import_module
+from typing import Any
+
+from kvctl.sim.explore.patches import Function, redirect, wrap
+from kvctl.sim.explore.polling import Poller
+from kvctl.sim.explore.process import Process
+from kvctl.sim.explore.run import Actor, Run, actor_of
+
+__tracebackhide__ = True
+
+_MODULES = ("kombu.common", "kombu.utils.eventio", "kombu.resource", "kombu.transport.virtual")
+_GLOBALS = {
+    ("kombu.asynchronous.hub", "_current_loop"): None,
+    ("celery._state", "_task_join_will_block"): False,
+    ("celery.worker.state", "should_stop"): None,
+    ("celery.worker.state", "should_terminate"): None,
+}
+"""The variables, and their values in a new process."""
+
+
+class _KombuPoller(Poller):
+    """The interface of kombu's wrapper around epoll."""
+
+    def __init__(self, actor: Actor) -> None:
+        super().__init__(actor, is_simulated=True)
+
+    def unregister(self, file: Any) -> None:
+        with suppress(KeyError, TypeError, ValueError):
+            super().unregister(file)
+
+    def poll(self, timeout: float | None = None) -> list[tuple[int, int]]:
+        return super().poll(timeout and timeout * 1000)
+
+    def close(self) -> None:
+        """Do nothing, because a poll object has no descriptor."""
+
+
+def _generate_oid(actor: Actor, node: int, pid: int, thread: int, instance: object) -> str:
+    """Name a reply queue without the addresses of a thread and an object, which vary on replay."""
+    number = actor.number if thread else actor.process.number
+    return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{number} {bool(thread)} {type(instance).__name__}"))
+
+
+def _create_qos(init: Function, actor: Actor, qos: Any, *arguments: Any, **options: Any) -> None:
+    """Keep the test's process from requeuing a crashed worker's messages when it exits."""
+    init(qos, *arguments, **options)
+    qos._on_collect.cancel()
+
+
+def _use_own_pool(
+    method: Function, actor: Actor, pool: Any, /, *arguments: Any, **options: Any
+) -> Any:
+    def create() -> Any:
+        own = copy.copy(pool)
+        own._resource, own._dirty = queue.LifoQueue(), set()
+        own.setup()
+        return actor.process.own(own, lambda: own)
+
+    return method(actor.process.own(pool, create), *arguments, **options)
+
+
+@cache
+def _kombu_modules() -> list[Any]:
+    """Import kombu, if it is installed, because a test may first import it inside a run."""
+    try:
+        return list(map(import_module, _MODULES))
+    except ImportError:
+        return []
+
+
+@contextmanager
+def simulated_kombu() -> Iterator[None]:
+    """Install the replacements."""
+    if not _kombu_modules():
+        yield
+        return
+    common, eventio, resource, virtual = _kombu_modules()
+    with ExitStack() as stack:
+        stack.enter_context(redirect(common, "generate_oid", _generate_oid))
+        stack.enter_context(
+            redirect(eventio, "_get_poller", lambda actor: partial(_KombuPoller, actor))
+        )
+        for member in virtual.Channel, import_module("vine").promise:  # Their sets must replay.
+            stack.enter_context(redirect(member, "__hash__", lambda actor, instance: 0))
+        stack.enter_context(wrap(virtual.QoS, "__init__", _create_qos))
+        for name in "acquire", "release", "replace":
+            stack.enter_context(wrap(resource.Resource, name, _use_own_pool))
+        yield
+
+
+@contextmanager
+def own_globals(run: Run) -> Iterator[None]:
+    """Exchange the variables whenever another function gains control, until the run has ended."""
+    saved: dict[Process | None, dict[tuple[str, str], object]] = {}
+    current: Process | None = None
+    prepare_others = run.prepare_thread
+
+    def switch_to(process: Process | None) -> None:
+        nonlocal current
+        if process is not current:
+            old, new = saved.setdefault(current, {}), saved.get(process, {})
+            for key, initial in _GLOBALS.items():
+                if key[1] in (variables := getattr(sys.modules.get(key[0]), "__dict__", {})):
+                    old[key], variables[key[1]] = variables[key[1]], new.get(key, initial)
+            current = process
+
+    def prepare_thread() -> None:
+        actor = actor_of(run)
+        actor.task.on_resume = partial(switch_to, actor.process)
+        switch_to(actor.process)
+        prepare_others()
+
+    if _kombu_modules():
+        run.prepare_thread = prepare_thread
+    try:
+        yield
+    finally:
+        switch_to(None)
