@@ -195,6 +195,7 @@ def test_rebuild_from_an_old_disk_does_not_count_unchecked_keys() -> None:
     assert last.shown and (last.shown.state, last.shown.done) == ("finished", last.stored)
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("kind", ["rebuild", "join"])
 def test_streaming_is_estimated_for_nodes_that_do_not_report_it(
     kind: str, monkeypatch: pytest.MonkeyPatch

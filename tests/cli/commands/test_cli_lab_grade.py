@@ -189,6 +189,7 @@ def test_a_student_is_warned_if_grading_would_reject_a_solution(
     assert (outcome.code, "would reject" in outcome.stderr) == (0, bool(option))
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.parametrize("puzzle", ["hw.lab", "old-value"])
 @pytest.mark.parametrize("output", ["plain", "json"])
 def test_stdin_accepts_the_same_text_as_a_file(kvctl: Command, puzzle: str, output: str) -> None:
@@ -344,6 +345,7 @@ def test_check_needs_a_passing_reference_and_a_failing_empty_solution(kvctl: Com
     assert kvctl("lab", "grade", "free.lab", "good.lab").code == 2
 
 
+@pytest.mark.long
 def test_builtin_puzzles_pass_the_check(kvctl: Command) -> None:
     assert [
         puzzle.name for puzzle in all_puzzles() if kvctl("lab", "check", puzzle.name).code

@@ -148,6 +148,7 @@ def test_commands_report_a_dead_node(kvctl: Command) -> None:
         kvctl("start", "n2")
 
 
+@pytest.mark.long
 def test_echo_baseline_is_no_longer_than_a_short_benchmark(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -168,6 +169,7 @@ def test_benchmark_reports_results_when_cleanup_fails(
     assert "kvctl bench --cleanup" in measured.stderr
 
 
+@pytest.mark.long
 def test_benchmark_removes_its_keys_and_reports_partial_results_when_interrupted(
     kvctl: Command,
 ) -> None:

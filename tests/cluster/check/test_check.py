@@ -60,6 +60,7 @@ def test_run_artifacts_agree_with_the_verdict(
     assert imported.document["operations"] == verdict["operations"]
 
 
+@pytest.mark.long
 def test_interrupt_stops_the_workload_and_still_prints_a_verdict(tmp_path: Path) -> None:
     history = tmp_path / "run" / "history.jsonl"
     options = ("--nodes", "1", "--faults", "none", "--rate", "400", "--out", str(history.parent))
@@ -89,6 +90,7 @@ def test_a_running_cluster_is_checked_with_c_and_left_running(
     assert three_nodes.status().healthy
 
 
+@pytest.mark.long
 def test_cluster_check_method_runs_a_check(three_nodes: Cluster, tmp_path: Path) -> None:
     verdict = three_nodes.check("set", time="300ms", out=str(tmp_path / "run"))
     assert verdict.result is Result.VALID
@@ -139,6 +141,7 @@ def test_fixture_passes_a_correct_store_and_keeps_the_artifacts(
     assert "record_property" not in request.fixturenames, "it warns with JUnit reports"
 
 
+@pytest.mark.long
 def test_fixture_fails_with_the_start_of_the_report_on_a_violation(
     kvctl_check: Callable[..., Verdict], three_nodes: Cluster
 ) -> None:
@@ -190,6 +193,7 @@ def test_linearizable_check_rejects_a_cluster_without_such_keys(three_nodes: Clu
         three_nodes.check(linearizable=True)
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("workload", ["crdt-counter", "crdt-set"])
 def test_convergent_types_pass_their_checks(three_nodes: Cluster, workload: str) -> None:
     verdict = three_nodes.check(workload, time="500ms")

@@ -68,6 +68,7 @@ def test_single_redis_server_without_faults_is_valid(tmp_path: Path) -> None:
         assert run_check(plan).verdict.result is Result.VALID
 
 
+@pytest.mark.long
 @REDIS
 def test_redis_is_not_killed_if_its_command_line_is_unknown(tmp_path: Path) -> None:
     """The kill fault must not kill a Redis server that it would be unable to restart.
@@ -114,7 +115,7 @@ def test_records_round_trip_through_an_external_store(
     assert "siblings" in rejected.stderr
 
 
-@pytest.mark.sample("redis")
+@pytest.mark.long
 def test_benchmark_runs_on_an_external_store_and_removes_its_keys(url: str) -> None:
     options = WorkloadOptions(workload="mixed", seconds=0.3, in_flight=8, keys=50)
     report = run_bench(WorkerConfig(options, target=url), clients=2)
@@ -169,6 +170,7 @@ def test_redis_dump_reports_omitted_data(monkeypatch: pytest.MonkeyPatch, tmp_pa
     assert "1 key of a non-string type" in dumped.stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("start", "late_ms"),
     [

@@ -89,6 +89,7 @@ def documents(outcome: CommandResult) -> list[Any]:
     return outcome.lines
 
 
+@pytest.mark.long
 def test_fault_survives_a_restart_and_does_not_block_startup(
     cluster: Cluster, client: Client, eventually: Eventually
 ) -> None:

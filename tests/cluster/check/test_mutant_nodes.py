@@ -47,6 +47,7 @@ def check_cluster(cluster: Cluster) -> Verdict:
     return run_check(plan, cluster=cluster.name, home=cluster.home).verdict
 
 
+@pytest.mark.long
 def test_ignored_read_quorum_is_detected_as_stale_reads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

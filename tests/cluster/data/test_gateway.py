@@ -147,6 +147,7 @@ def test_invalid_settings_leave_the_gateway_running(two_nodes: Cluster, port: in
     assert redis.Redis(port=port, password=PASSWORD).ping()
 
 
+@pytest.mark.long
 def test_another_server_on_the_port_is_not_mistaken_for_the_gateway(
     two_nodes: Cluster, port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

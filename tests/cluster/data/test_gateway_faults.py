@@ -187,6 +187,7 @@ def test_a_half_closed_http_connection_gets_its_delayed_response(cluster):
         assert response.read().startswith(b"HTTP/1.1 200")
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("held_by", ["a delay", "paused nodes"])
 def test_an_unfinished_write_does_not_outlive_a_cluster_reset(cluster, held_by, eventually):
     with ExitStack() as stack:

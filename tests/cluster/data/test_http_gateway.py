@@ -146,6 +146,7 @@ def test_invalid_settings_leave_the_gateway_running(
     assert call(port, "GET", "/health").json()["status"] == "ok"
 
 
+@pytest.mark.long
 def test_a_dead_gateway_is_reported_not_exported_and_restarted(
     two_nodes: Cluster, port: int
 ) -> None:

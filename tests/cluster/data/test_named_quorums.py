@@ -37,6 +37,7 @@ def test_up_checks_the_overlap_of_the_quorums_that_it_uses(
     assert (started.code, "do not overlap" in started.stderr) == (ExitCode.DONE, option == "one")
 
 
+@pytest.mark.long
 def test_check_accepts_and_records_named_quorums(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

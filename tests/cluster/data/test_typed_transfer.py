@@ -64,6 +64,7 @@ def contents(client: Client) -> dict[str, set[object]]:
     }
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.parametrize(
     "export",
     [("dump",), ("dump", "--format", "csv"), ("scan", "-o", "jsonl"), ("backup",)],

@@ -81,11 +81,11 @@ def test_every_lesson_fails_on_its_starter(course):
     assert [all(passed) for passed in run_tests(course, "--kvctl-runs=20").values()] == [False] * 7
 
 
-@pytest.mark.parametrize("options", [["--kvctl-runs=5"], pytest.param([], marks=pytest.mark.long)])
-def test_every_test_passes_on_the_solutions(course, options):
+@pytest.mark.long
+def test_every_test_passes_on_the_solutions(course):
     for solution in SOLUTIONS:
         (course / solution.name).write_text(solution.read_text())
-    assert [all(passed) for passed in run_tests(course, *options).values()] == [True] * 7
+    assert [all(passed) for passed in run_tests(course).values()] == [True] * 7
 
 
 @pytest.mark.parametrize(

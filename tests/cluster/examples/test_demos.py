@@ -76,6 +76,7 @@ def test_only_cassandra_loses_a_concurrent_write(tmp_path: Path) -> None:
     assert found["Cassandra kept only the later write, so bread is lost"] == ["milk"]
 
 
+@pytest.mark.long
 def test_an_interrupted_demo_leaves_nothing_behind(tmp_path: Path) -> None:
     process = start_kvctl(tmp_path, "demo", "handoff")
     assert process.stdout is not None

@@ -197,6 +197,7 @@ def test_project_with_common_package_names_runs_with_and_without_a_cluster(
     assert f"{len(COMMON_NAMES) + 1} passed" in output
 
 
+@pytest.mark.long
 def test_user_modules_with_common_names_do_not_break_commands(project_on_path: Project) -> None:
     for name in ("node", "tests", "cli"):
         (project_on_path.directory / name / "__init__.py").unlink()

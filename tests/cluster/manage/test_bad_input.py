@@ -179,6 +179,7 @@ def test_closed_standard_streams_are_errors_instead_of_empty_streams(
     assert not two_nodes.client().get("nothing").found
 
 
+@pytest.mark.long
 def test_interrupted_load_exits_with_code_130_and_reports_progress(
     two_nodes: Cluster, eventually: Eventually
 ) -> None:

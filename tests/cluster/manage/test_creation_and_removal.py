@@ -119,6 +119,7 @@ def test_up_after_a_reboot_reschedules_a_future_expiry_and_drops_a_past_one(
     assert ends_in_s == (pytest.approx(left_s, abs=120) if left_s > 0 else None)
 
 
+@pytest.mark.long
 def test_conflict_on_a_user_chosen_port_names_the_port_and_process(shop: Cluster) -> None:
     [free] = choose_ports((NodeSpec(name="n1"),))
     shop.up(UpOptions(nodes=1, base_port=free.client_port))
@@ -192,6 +193,7 @@ def test_cluster_stops_with_its_owner_process_but_not_with_forked_children(
                     Cluster(name=name, home=home).down(purge=True)
 
 
+@pytest.mark.long
 def test_removing_a_temporary_home_stops_all_of_its_clusters() -> None:
     with Cluster(nodes=1) as first:
         second = Cluster(nodes=1, name="second", home=first.home)

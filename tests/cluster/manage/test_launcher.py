@@ -17,6 +17,7 @@ from tests.cluster.fast_timing import fast_config
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the launcher requires Linux")
 
 
+@pytest.mark.sample("works")
 @pytest.mark.parametrize("launcher", ["works", "cannot rename", "fails"])
 def test_nodes_start_and_are_found_by_command_line(
     launcher: str, monkeypatch: pytest.MonkeyPatch

@@ -133,6 +133,7 @@ def test_timed_pause_resumes_automatically(three_nodes: Cluster, eventually: Eve
     eventually(lambda: find_background_processes(three_nodes.directory.path) == [])
 
 
+@pytest.mark.long
 def test_later_command_cancels_a_scheduled_action(
     three_nodes: Cluster, eventually: Eventually
 ) -> None:
@@ -154,6 +155,7 @@ def test_only_the_latest_scheduled_action_runs(three_nodes: Cluster) -> None:
     terminate_processes(find_background_processes(three_nodes.directory.path), grace_s=5)
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("verb", ["pause", "stop"])
 def test_repeating_a_timed_pause_or_stop_keeps_a_scheduled_recovery(
     three_nodes: Cluster, verb: str
@@ -263,6 +265,7 @@ def test_quorum_change_applies_live_and_persists_across_restarts(three_nodes: Cl
     )
 
 
+@pytest.mark.long
 def test_start_skips_stopped_peers_but_waits_for_the_started_node(three_nodes: Cluster) -> None:
     pid = three_nodes.running_pids()["n1"]
     three_nodes.kill("n2")
@@ -281,6 +284,7 @@ def test_start_skips_stopped_peers_but_waits_for_the_started_node(three_nodes: C
     assert three_nodes.status().healthy
 
 
+@pytest.mark.long
 def test_reset_empties_a_cluster_with_a_rebuilding_node(three_nodes: Cluster) -> None:
     with three_nodes.client() as client:
         with client.batch() as batch:

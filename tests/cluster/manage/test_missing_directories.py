@@ -29,6 +29,7 @@ def home(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ShopHome]:
         terminate_processes([node.identity for node in home.processes()], grace_s=5)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("home", [2], indirect=True)
 def test_up_after_home_removal_is_not_disturbed_by_the_old_nodes(home: ShopHome) -> None:
     before = home.processes()
@@ -91,6 +92,7 @@ def test_cluster_moved_while_running_continues_at_its_new_path(
         moved.shop.down(purge=True)
 
 
+@pytest.mark.long
 def test_moved_cluster_does_not_disturb_a_new_cluster_at_its_old_path(
     home: ShopHome, tmp_path: Path
 ) -> None:

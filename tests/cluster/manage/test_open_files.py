@@ -36,6 +36,7 @@ def test_nodes_and_clients_stay_within_their_fd_budgets(three_nodes: Cluster) ->
         client.close()
 
 
+@pytest.mark.long
 def test_node_with_many_sstables_stays_within_its_fd_budget() -> None:
     config = ClusterConfig(
         nodes=(NodeSpec(name="n1"),),

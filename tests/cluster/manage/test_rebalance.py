@@ -75,6 +75,7 @@ def test_force_removed_node_restarts_without_a_quorum_and_its_disk_is_kept() -> 
         assert (directory.path / "removed" / "n3.1").exists()
 
 
+@pytest.mark.long
 def test_change_admits_a_majority_of_wiped_disks_but_a_plan_does_not() -> None:
     with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         cluster.client().put("k", "v", w=3)
@@ -87,6 +88,7 @@ def test_change_admits_a_majority_of_wiped_disks_but_a_plan_does_not() -> None:
         assert cluster.client().get("k").value == b"v"
 
 
+@pytest.mark.long
 def test_doctor_removes_a_node_left_by_a_killed_command() -> None:
     with kvctl.Cluster(config=fast_config(UpOptions(nodes=1))) as cluster:
         with lock_cluster(cluster.directory, Caller()) as state:

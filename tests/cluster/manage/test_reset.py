@@ -80,6 +80,7 @@ def test_a_ttl_is_correct_as_soon_as_a_clock_fault_has_been_undone(cluster, skew
     assert version.expires_ms / 1000 == pytest.approx(time.time(), abs=3600)
 
 
+@pytest.mark.long
 def test_a_node_restarts_without_a_rebuild_after_a_reset(cluster):
     cluster.restart("n1")
     cluster.reset()
@@ -87,6 +88,7 @@ def test_a_node_restarts_without_a_rebuild_after_a_reset(cluster):
     assert cluster.up().announcements == ()
 
 
+@pytest.mark.long
 def test_reset_keeps_an_added_node():
     with Cluster(nodes=1) as cluster:
         cluster.client().put("k", "v")

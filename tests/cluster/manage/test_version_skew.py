@@ -73,6 +73,7 @@ def test_first_write_replaces_a_scheduled_action_process_of_an_earlier_release(
     assert waiting.pid != earlier.pid and waiting.nonce == earlier.nonce
 
 
+@pytest.mark.long
 def test_first_node_of_a_rolling_upgrade_locks_out_earlier_releases(
     two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -87,6 +88,7 @@ def test_first_node_of_a_rolling_upgrade_locks_out_earlier_releases(
     assert two_nodes.client().put("key", b"value", w="all").acked
 
 
+@pytest.mark.long
 def test_single_node_cannot_restart_among_nodes_with_an_incompatible_protocol(
     two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -201,6 +201,7 @@ def test_a_long_action_does_not_block_other_actions(cluster: FakeCassandra, name
     assert not run(scenario, cluster).actions.unfinished_tasks
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.parametrize("name", LONG_ACTIONS)
 def test_quitting_does_not_wait_for_a_long_action(cluster: FakeCassandra, name: str) -> None:
     keys, progress, _, hint = LONG_ACTIONS[name]

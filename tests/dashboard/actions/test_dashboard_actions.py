@@ -189,6 +189,7 @@ def test_plan_groups_nodes_with_equal_shares() -> None:
     assert planned.preview[2:] == ("n1..n30   3.3% ->   3.2%", "n31       0.0% ->   3.2%")
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("read_only", [True, False])
 def test_rejected_action_is_reported_and_leaves_nothing_to_undo(read_only: bool) -> None:
     rejections = {

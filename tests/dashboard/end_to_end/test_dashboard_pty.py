@@ -74,6 +74,7 @@ def test_node_and_link_actions_are_displayed_and_undone(cluster: Cluster) -> Non
     assert set(states(cluster).values()) == {UP}, "the cluster should outlive the dashboard"
 
 
+@pytest.mark.long
 def test_killing_the_dashboard_leaves_the_cluster_running(cluster: Cluster) -> None:
     with open_dashboard(cluster) as terminal:
         terminal.until(shows_all_up)
@@ -98,7 +99,7 @@ def start_traffic(terminal: Terminal, cluster: Cluster) -> None:
     terminal.until(lambda _: traffic_keys(cluster))
 
 
-@pytest.mark.sample("SIGHUP")
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP"])
 def test_a_termination_signal_is_a_normal_quit(cluster: Cluster, name: str) -> None:
     with open_dashboard(cluster) as terminal:
@@ -128,6 +129,7 @@ def recording(tmp_path: Path) -> Path:
     return path
 
 
+@pytest.mark.long
 def test_no_color_option_emits_no_color_sequences(recording: Path) -> None:
     assert COLOR.search(b"\x1b[1;38;5;253;48;5;233m"), "the pattern must match a color"
     arguments = ["dashboard", "--replay", str(recording), "--no-color"]  # Sets NO_COLOR.

@@ -221,6 +221,7 @@ def test_feed_reports_hints_and_quorum_settings(cluster: Cluster) -> None:
     watch(cluster, scenario)
 
 
+@pytest.mark.long
 def test_feed_reports_nodes_that_run_another_version(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -264,6 +264,7 @@ def test_full_disks(monkeypatch: pytest.MonkeyPatch) -> None:
     run_commands(monkeypatch, ["disk n1 n2 n3 --full"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "mode",
     [

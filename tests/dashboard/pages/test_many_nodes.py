@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.ring_pane import RingPane
@@ -28,6 +30,7 @@ def cluster_observations(names: tuple[str, ...]) -> list[Observation]:
     ]
 
 
+@pytest.mark.long
 def test_thirty_nodes_fit_every_screen_size() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         headings = "1 2 3 4 5 6 7 8 9 a b c d e f g h i j k l m n o p q r s t u"

@@ -95,6 +95,7 @@ def test_exchange_pauses_for_as_long_as_peer_took_to_respond():
     assert min(pauses_s) > 0.19
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_one_differing_key_in_twenty_thousand_costs_few_kilobytes():
     cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)

@@ -129,6 +129,7 @@ def run_seed(seed: int) -> set[str]:
     return states
 
 
+@pytest.mark.long
 def test_every_queue_shows_its_depth_on_disk_and_the_fault_that_blocks_it() -> None:
     assert set().union(*map(run_seed, range(4))) == {
         *("stale", "held", "target down", "unreachable"),

@@ -336,6 +336,7 @@ def test_rejected_step_does_not_occupy_a_slow_node() -> None:
     assert run.take("put cart a --via n1") == repeated.take("put cart a --via n1")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_run_does_not_depend_on_the_hash_seed() -> None:
     code = (
