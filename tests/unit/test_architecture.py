@@ -60,8 +60,10 @@ IMPURE_FOR_KVCTL = (
     "kvctl_node.runtime.transport.poller",  # polls ZeroMQ sockets, in any process
     "kvctl_node.runtime.transport.unix_sockets",  # finds a node's Unix socket, in any process
     "kvctl_node.storage.disk.directory_lock",  # names the lock that reveals a running node
+    "kvctl_node.storage.lost_found",  # holds what recovery discards, from any process
     "kvctl_node.storage.migrations",  # upgrades the data format of stopped nodes
     "kvctl_node.storage.offline_identity",  # reads a stopped node's identity from disk
+    "kvctl_node.storage.outdated_disks",  # compares the disks of stopped nodes
 )
 LAYER_TABLES = ("kvctl_node", "kvctl")
 """The packages whose layers CONTRIBUTING.md tabulates, in the order of its tables."""

@@ -19,6 +19,7 @@ from kvctl.cluster.lifecycle.nodes import start_nodes, stop_nodes
 from kvctl.cluster.membership.deployment import POLL_INTERVAL_S, Deployment, LockedDeployment
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
+from kvctl.cluster.processes.orphans import was_started_in
 from kvctl.cluster.processes.readiness import start_failure
 from kvctl.cluster.processes.spawn import spawn_membership_finalizer
 from kvctl.cluster.state.autoscale import untrack_added_node
@@ -27,14 +28,16 @@ from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
 from kvctl.errors import HomeError, NodeStartError
 from kvctl.paths import REMOVED_FOLDER, ClusterDirectory, make_private_directory
-from kvctl.processes.discovery import ProcessState, process_state
+from kvctl.processes.discovery import ProcessState, process_state, terminate_processes
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import find_ports
 from kvctl.text.node_names import natural_order
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config.node_layout import KEPT_BY_WIPE
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.runtime.curve_keys import create_keys
 from kvctl_node.storage.disk import durable_file
+from kvctl_node.storage.lost_found import LostFound
 
 _GRACE_S = 1.0
 
@@ -117,12 +120,35 @@ def start_new_nodes(
     """Configure and start new nodes, and return their disk UUIDs. Raises as `start_nodes` does."""
     names = [new_spec.name for new_spec in specs]
     nodes = find_ports(state.directory, state.config.nodes + tuple(specs))
+    for name in names:
+        _set_aside_leftover(state, name)
     create_keys(state.directory.keys, names)
     nodes = tuple(sorted(nodes, key=lambda spec: natural_order(spec.name)))
     state.save(msgspec.structs.replace(state.config, nodes=nodes, members_changed=True))
     Network(state.directory, Caller(lock_wait_s=timeout_s)).extend_faults(names)
     start_nodes(state, names)
     return _wait_for_disks(state, names, timeout_s=timeout_s)
+
+
+def _set_aside_leftover(state: LockedState, name: str) -> None:
+    """Move an existing directory of a node that is not configured to `lost+found`.
+
+    Restoring a home over a later state leaves such a directory. Its disk would pass for the new
+    node's, and replace the restored topology and data with its own.
+    """
+    path, here = state.directory.node(name), state.directory.path
+    running = [node for node in state.host_nodes if was_started_in(node, here)]
+    terminate_processes([node.identity for node in running if node.name == name])
+    try:
+        if files := [entry.name for entry in path.iterdir()] if path.exists() else []:
+            has_data = not all(file.startswith(KEPT_BY_WIPE) for file in files)
+            reason = "its directory was left over from an earlier node with the same name"
+            LostFound(here).move([path], name, reason, may_be_last_copy=has_data)
+    except OSError as error:
+        raise HomeError(
+            f"cannot move the leftover directory {path} to lost+found: {error.strerror}",
+            hint="move it out of the cluster's directory, then try again",
+        ) from error
 
 
 def _wait_for_disks(

@@ -24,6 +24,7 @@ from kvctl.processes.ports import assigned_ports, check_ports, find_ports
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
+from kvctl_node.storage.outdated_disks import find_outdated_disks
 
 # ------------------------------------------------------------------ copied clusters
 #
@@ -34,8 +35,8 @@ from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
 # to which context tokens are bound; new keys, so that the two clusters cannot communicate; and new
 # ports if the original still exists.
 #
-# The copy's nodes keep their disks (`former_clusters`). They have every write that was acknowledged
-# before the copy was made, so they do not need to rebuild, but they start new actor epochs.
+# The copy's nodes keep their disks (`former_clusters`). They start new actor epochs, but do not
+# rebuild, unless a disk is older than the others (`kvctl_node.storage.outdated_disks`).
 #
 # A copy is detected by the inode of the `format` file, which never changes after the directory is
 # created. A restored file may get the same inode, but then its ctime and path both differ. Renaming
@@ -61,6 +62,9 @@ def adopt_copy(state: LockedState) -> str:
     source = MadeAt.parse(config.made_at).path
     original_exists = source != directory.path and ClusterDirectory(source).exists()
     nodes = find_ports(directory, config.nodes, reassign=original_exists)
+    outdated = find_outdated_disks({name: directory.node(name) for name in config.names})
+    for name, generation in outdated.items():  # A later known generation marks a disk as stale.
+        state.update_nodes([name], generation=max(generation + 1, state.run.node(name).generation))
     try:
         for name in (*config.names, CLIENT_KEY_NAME):
             key_path(directory.keys, name).unlink(missing_ok=True)

@@ -15,8 +15,9 @@
 
 **Disk ownership.** A disk records its cluster and node, and a node rejects a disk that belongs to
 another. The exception is a cloned cluster, which adopts the disks of its source
-(`former_clusters`). Those disks were all copied together, so none needs a rebuild. They were not
-copied at the same instant, however, so each must catch up before it votes on linearizable keys.
+(`former_clusters`). Those disks count as current, unless kvctl has found one to be older than the
+others (`kvctl_node.storage.outdated_disks`). They were not copied at the same instant, however, so
+each must catch up before it votes on linearizable keys.
 
 **Detecting a stale disk.** A disk is stale in any of these cases:
 

@@ -52,7 +52,8 @@ startup (`disk`). The node then rebuilds its data from other replicas.
 **Recovery destroys nothing.** What it discards goes to the cluster's `lost_found`: files as they
 are, and records as JSON Lines (`load_format`).
 
-**Other modules**: `migrations` upgrades data written by earlier releases, `offline_identity` reads
+**Other modules**: `outdated_disks` compares the disks of a copied cluster,
+`migrations` upgrades data written by earlier releases, `offline_identity` reads
 a stopped node's identity, and `crash_points` names the steps at which tests kill the process.
 
 **Why `sqlite3` rather than `sqlitedict`**: node data needs one transaction per turn, configurable

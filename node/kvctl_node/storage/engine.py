@@ -28,6 +28,7 @@ from kvctl_node.storage.disk.commit_marker import MARKER_INODE_KEY, CommitMarker
 from kvctl_node.storage.disk.directory_lock import lock_directory
 from kvctl_node.storage.disk.durable_file import make_directory, sync_directory, sync_file
 from kvctl_node.storage.disk.free_space import free_disk_bytes
+from kvctl_node.storage.disk.leftover_wal import set_aside_leftover_wal
 from kvctl_node.storage.hint_queues import SqliteHintQueues
 from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.storage.maintenance import Maintenance
@@ -160,6 +161,7 @@ class SqliteStorageEngine:
             try:
                 marker = CommitMarker.open(directory)
                 resources.callback(marker.close)
+                set_aside_leftover_wal(directory, marker, lost_found or LostFound(directory))
                 database = Database(directory / DATABASE_FILE, config.durability)
                 resources.callback(database.close)
                 engine = cls(

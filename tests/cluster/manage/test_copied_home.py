@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import shutil
+import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -11,6 +14,9 @@ import pytest
 import kvctl
 from kvctl.errors import CopiedClusterError
 from kvctl.paths import open_cluster
+from kvctl_node.config.loader import load_config
+from kvctl_node.ring.partitioner import partition_of
+from kvctl_node.storage.engine import SqliteStorageEngine
 from tests.cluster.manage.homes import ShopHome
 
 KEYS = [f"k{number}" for number in range(20)]
@@ -82,3 +88,48 @@ def test_moved_home_keeps_its_identity_and_restored_files_trigger_a_rebuild(
             assert [client.get(key).value for key in KEYS] == [b"first"] * len(KEYS)
     finally:
         moved.shop.down(purge=True)
+
+
+def test_older_disk_in_a_copied_home_resurrects_no_key(homes: tuple[ShopHome, ShopHome]) -> None:
+    _, copy = homes
+    config = load_config(copy.cluster / "cluster.json")
+    n1 = SqliteStorageEngine.open(
+        copy.cluster / "nodes/n1", config.storage, partitions=config.partitions
+    )
+    with closing(n1):  # n1 was copied after k0 had been deleted and reaped, and n2 before.
+        n1.drop(partition_of(b"k0", config.partitions), b"k0")
+        for mark in ("reaped_through", "reap_consented_through"):
+            n1.set_metadata(mark, b"%d" % (time.time() * 1000))
+        n1.commit()
+    copy.up()
+    with copy.connect() as client:
+        assert [key for key in KEYS if not client.get(key, r="all").found] == ["k0"]
+    assert copy.rebuilds() == 1
+    [saved] = copy.cluster.glob("lost+found/*/records.jsonl")
+    assert json.loads(saved.read_text())["value"] == "first"
+
+
+def test_home_restored_over_a_later_crash_has_the_saved_keys_and_can_grow(tmp_path: Path) -> None:
+    """The later state leaves behind a write-ahead log for n1, and the directory of n2."""
+    home, saved = ShopHome(tmp_path / "home", nodes=1), tmp_path / "saved"
+    try:
+        home.up()
+        with home.connect() as client:
+            for key in KEYS:
+                client.put(key, "saved")
+        home.shop.down()
+        shutil.copytree(home.path, saved)
+        home.up()
+        home.shop.add_node()
+        with home.connect() as client:
+            for key in KEYS:
+                client.delete(key, w="all")
+        home.shop.kill("n1", "n2")
+        shutil.copytree(saved, home.path, dirs_exist_ok=True)
+        home.up()
+        home.shop.add_node()
+        with home.connect() as client:
+            assert [client.get(key, r="all").value for key in KEYS] == [b"saved"] * len(KEYS)
+        assert len(list(home.cluster.glob("lost+found/*/n2/data.sqlite"))) == 1
+    finally:
+        home.shop.down(purge=True)

@@ -42,6 +42,7 @@ def restore_in_turn(cluster, images):
         await_healthy(cluster)
 
 
+@pytest.mark.sample("wipe")
 @pytest.mark.parametrize("then", [None, restart, wipe])
 def test_disks_that_are_restored_one_at_a_time_keep_their_keys(then):
     cluster = make_cluster(5, partitions=8)

@@ -49,8 +49,7 @@ class Witness(msgspec.Struct, frozen=True):
         ring, storage, authority = self.ring, self.replica.storage, self.replica.authority
         marks, current = self.replica.marks.read(), authority.current_partitions()
         # Before release 0.7.0 there were no consent marks, so intact disks would seem out of date.
-        has_consent_mark = marks.reap_consent_ms >= marks.reap_watermark_ms
-        complete = authority.complete if has_consent_mark else current
+        complete = authority.complete if marks.has_reap_consent else current
         is_witness = all(ring.map.partition_of(key) in complete for key, _ in message.records)
         try:
             obsolete = [

@@ -24,6 +24,7 @@ In all other cases, the stale-disk check assumes that later writes have later ti
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
@@ -53,6 +54,27 @@ class GcMarks(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A bound on the entries that a release before 0.6.0 may have pruned, without any round."""
     untrusted_through_ms: int = 0
     """Timestamps up to this time cannot be compared with a watermark."""
+
+    @classmethod
+    def from_metadata(cls, metadata: Callable[[str], bytes | None]) -> GcMarks:
+        """Return the marks in a disk's metadata.
+
+        Releases before 0.8.0 used the consent mark of clock GC as its watermark. On their disks,
+        the watermark may therefore include an unfinished round.
+        """
+        marks = {mark: int(text) for mark, key in _METADATA_KEYS.items() if (text := metadata(key))}
+        marks.setdefault("prune_watermark_ms", marks.get("prune_consent_ms", 0))
+        return cls(**marks)
+
+    @property
+    def has_reap_consent(self) -> bool:
+        """Whether the consent mark is meaningful. Releases before 0.7.0 reaped without one."""
+        return self.reap_consent_ms >= self.reap_watermark_ms
+
+    def has_missed_round_of(self, other: GcMarks) -> bool:
+        """Return whether this disk predates a GC round that another disk has seen finish."""
+        has_missed_reap = other.has_reap_consent and self.reap_consent_ms < other.reap_watermark_ms
+        return has_missed_reap or self.prune_consent_ms < other.prune_watermark_ms
 
     @property
     def pruned_through_ms(self) -> int:
@@ -90,15 +112,8 @@ class GcMarkStore:
         self._storage = storage
 
     def read(self) -> GcMarks:
-        """Return the current marks.
-
-        Releases before 0.8.0 used the consent mark of clock GC as its watermark. On their disks,
-        the watermark may therefore include an unfinished round.
-        """
-        metadata = self._storage.metadata
-        marks = {mark: int(text) for mark, key in _METADATA_KEYS.items() if (text := metadata(key))}
-        marks.setdefault("prune_watermark_ms", marks.get("prune_consent_ms", 0))
-        return GcMarks(**marks)
+        """Return the current marks."""
+        return GcMarks.from_metadata(self._storage.metadata)
 
     def _write(self, **marks: int) -> None:
         for mark, value in marks.items():

@@ -3,6 +3,7 @@
 * `directory_lock`: limits a data directory to one process.
 * `commit_marker`: detects a disk that is older than the one the node stopped with.
 * `wal_tail`: detects a write-ahead log that lost its tail.
+* `leftover_wal`: detects a write-ahead log that outlived its database.
 * `free_space`: reports free disk space.
 * `durable_file`: file and directory operations that survive a power failure.
 """

@@ -131,12 +131,22 @@ class CommitMarker:
             return RebuildReason.decode(recorded_inode)
         if self._initial_content is None:
             return RebuildReason.MARKER_MISSING
-        sequence, written_ns, _ = self._initial_content
-        if has_lost_wal_tail or last_sequence < sequence:
+        if has_lost_wal_tail or last_sequence < self._initial_content.sequence:
             return RebuildReason.LOG_TRUNCATED
-        if recorded_inode != self.inode or self._changed_ns > written_ns + _TOLERANCE_NS:
+        if recorded_inode != self.inode or self.was_touched:
             return RebuildReason.OLD_COPY
         return None
+
+    @property
+    def was_touched(self) -> bool:
+        """Whether the file has changed since a node wrote the content that it had at startup."""
+        content = self._initial_content
+        return content is not None and self._changed_ns > content.written_ns + _TOLERANCE_NS
+
+    @property
+    def initial_sequence(self) -> int | None:
+        """The last commit that the marker recorded at startup, or None if it was not valid."""
+        return None if self._initial_content is None else self._initial_content.sequence
 
     def fits_power_failure(self, recorded_inode: bytes | None, last_sequence: int) -> bool:
         """Return whether the files are the originals and have lost only unsynced writes."""

@@ -1,0 +1,34 @@
+"""Finding the disks of a copied cluster that are older than the others.
+
+Every disk of a copy looks restored, so a node cannot tell by itself whether it was copied together
+with its peers. Treating all disks as stale would keep a copy from starting while a node is missing
+or partitioned. kvctl compares the stopped disks instead. Every member takes part in each round of
+GC, so a disk that has missed one is an older copy, and may hold deleted keys.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from kvctl_node.replication.replica.gc_marks import GcMarks
+from kvctl_node.storage.offline_identity import read_metadata
+
+
+def find_outdated_disks(directories: Mapping[str, Path]) -> dict[str, int]:
+    """Return the generation of each stopped node whose disk has missed a round of GC.
+
+    A disk that is missing or unreadable is left out. Its node reports that when it starts.
+    """
+    disks: dict[str, tuple[int, GcMarks]] = {}
+    for name, directory in directories.items():
+        with suppress(sqlite3.Error, OSError, ValueError, TypeError):
+            metadata = read_metadata(directory)
+            disks[name] = int(metadata.get("generation", 0)), GcMarks.from_metadata(metadata.get)
+    return {
+        name: generation
+        for name, (generation, marks) in disks.items()
+        if any(marks.has_missed_round_of(other) for _, other in disks.values())
+    }
