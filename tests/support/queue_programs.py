@@ -131,6 +131,7 @@ def create_celery_task():
     import celery
 
     app = celery.Celery(broker=URL, backend=URL, set_as_current=False)
+    app.conf.worker_cancel_long_running_tasks_on_connection_loss = True  # Otherwise, it warns.
     return app.task(charge, shared=False, autoretry_for=[redis.RedisError], retry_backoff=1)
 
 
@@ -147,14 +148,15 @@ def celery_worker(app, pool="solo"):
 
 
 def run_celery(sim, jobs):
-    def producer():
-        for arguments in jobs:
-            create_celery_task().apply_async(arguments, ignore_result=True)
+    """The test enqueues, because kombu 5.7 fails if it reconnects while it declares a queue."""
+    task = create_celery_task()
+    for arguments in jobs:
+        task.apply_async(arguments, ignore_result=True)
 
     def worker():
-        celery_worker(create_celery_task().app)
+        celery_worker(task.app)
 
-    sim.run(producer, worker)
+    sim.run(worker)
 
 
 QUEUES = {

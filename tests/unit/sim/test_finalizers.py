@@ -61,6 +61,7 @@ class Lease:
         release(*self.arguments)
 
 
+@pytest.mark.sample("dropped-True", "in a traceback-gateway")
 @pytest.mark.parametrize("server", [True, "gateway"])
 @pytest.mark.parametrize("fate", ["dropped", "returned", "in a traceback", "in a closure"])
 def test_the_garbage_of_a_run_is_finalized_on_its_own_server(host, server, fate):
@@ -106,6 +107,7 @@ def with_generator(client, replies):
     return cycle
 
 
+@pytest.mark.sample("Lease-True", "with_generator-False")
 @pytest.mark.parametrize("has_pool", [True, False])
 @pytest.mark.parametrize("create", [Lease, with_weakref, with_generator])
 def test_an_object_that_outlives_the_search_cannot_reach_the_real_host(host, create, has_pool):
@@ -122,6 +124,7 @@ def test_an_object_that_outlives_the_search_cannot_reach_the_real_host(host, cre
     assert [reply[:38] for reply in replies] == ["a finalizer cannot reach a real server"] * 2
 
 
+@pytest.mark.long
 def test_an_exit_handler_cannot_reach_the_real_host(host):
     code = f"""if True:
         import atexit, kvctl, redis
