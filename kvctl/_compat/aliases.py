@@ -628,7 +628,7 @@ NAMES: dict[str, dict[str, str]] = {
         "SIBLING_BYTES": "SIBLING_OVERHEAD_BYTES",
         "wrong_type": "wrong_type_error",
     },
-    "kvctl.client.request_loop": {"REFUSALS_MAX": "REJECTIONS_MAX"},
+    "kvctl.client.request_loop": {"REFUSALS_MAX": "kvctl.client.replies:REJECTIONS_MAX"},
     "kvctl.client.results": {"KeyOnly": "KeyOnlyResult"},
     "kvctl.client.routing": {
         "CONNECT_PATIENCE_S": "CONNECT_TIMEOUT_S",

@@ -25,8 +25,9 @@ Internal modules, in the order in which a request passes through them:
 * `request_builder`: encodes the options and builds the request. `arguments` validates its key,
   value and numbers.
 * `request`: tracks a request's attempts and derives its outcome.
-* `request_loop`: sends, receives, retries and times out. `write_fences` holds a write back while a
-  canceled one could still replace it, and `read_window` limits the bytes of reads in flight.
+* `request_loop`: runs the turns in which `dispatch` routes requests, `replies` completes or retries
+  them, and `timeouts` expires them. `write_fences` holds a write back while a canceled one could
+  still replace it, and `read_window` limits the bytes of reads in flight.
 * `routing`: selects the coordinator. `topology_refresh` keeps its topology and connections current.
 * `connection`: queues the requests for one node, and tracks its health.
 * `environment`: the interfaces to the clocks, randomness and network. `zmq_transport` implements

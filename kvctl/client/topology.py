@@ -1,7 +1,7 @@
 """The client's view of the cluster topology, as reported by one node.
 
 Any node can serve any request, so the topology only saves a network hop. A stale topology causes a
-request to be forwarded, and an overwrite to be rejected once before that (`request_loop`).
+request to be forwarded, and an overwrite to be rejected once before that (`dispatch`).
 """
 
 from __future__ import annotations

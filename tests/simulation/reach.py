@@ -16,10 +16,13 @@ NODE_PACKAGES = ("causality", "coordinator", "replication", "membership", "conse
 CLIENT_MODULES = (
     "batch",
     "connection",
+    "dispatch",
+    "replies",
     "request",
     "request_loop",
     "routing",
     "scans",
+    "timeouts",
     "topology_refresh",
     "write_fences",
 )

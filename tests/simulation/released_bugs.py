@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kvctl.client import request_loop
+from kvctl.client import dispatch, replies
 from kvctl.client.request import Pending
 from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl.cluster.membership import propose
@@ -81,7 +81,7 @@ def backup_ignores_unreachable_fallbacks(patch: pytest.MonkeyPatch) -> None:
 
 def client_returns_to_a_node_that_resets(patch: pytest.MonkeyPatch) -> None:
     """Treat a node as healthy as soon as its connection is reopened."""
-    patch.setattr(request_loop, "_update_health", lambda node, failure: node.mark_responsive())
+    patch.setattr(dispatch, "_update_health", lambda node, failure: node.mark_responsive())
 
 
 def topology_response_proves_health(patch: pytest.MonkeyPatch) -> None:
@@ -91,7 +91,7 @@ def topology_response_proves_health(patch: pytest.MonkeyPatch) -> None:
         request = ClientDescribe(self._loop.next_id())
         self._loop.submit(Pending(self._loop, request, b"", now, now + 1, now + 1, via=node))
 
-    patch.setattr(request_loop, "_proves_responsive", lambda connection, pending: True)
+    patch.setattr(replies, "_proves_responsive", lambda connection, pending: True)
     patch.setattr(TopologyRefresher, "_probe", probe)
 
 

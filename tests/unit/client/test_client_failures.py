@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from kvctl.client import request_loop, routing
+from kvctl.client import routing, timeouts
 from kvctl.client.operations import PUT
 from kvctl.client.request import ATTEMPT_MIN_S, plan_attempt
 from kvctl.client.scans import ScanGaps
@@ -49,7 +49,7 @@ from tests.unit.client.scripted_node import (
 @pytest.fixture
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Disable the connect timeout, so that failover happens only on an explicit error."""
-    for module in (routing, request_loop):
+    for module in (routing, timeouts):
         monkeypatch.setattr(module, "CONNECT_TIMEOUT_S", 3600.0)
 
 
@@ -115,7 +115,7 @@ def unresponsive_listeners(cluster: ScriptedCluster, *names: str) -> Iterator[No
 def test_nodes_that_never_complete_the_handshake_are_skipped(
     cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in (routing, request_loop):
+    for module in (routing, timeouts):
         monkeypatch.setattr(module, "CONNECT_TIMEOUT_S", 0.03)
     with unresponsive_listeners(cluster, "n1", "n2"):
         for _ in range(6):  # each client starts with a random node

@@ -35,7 +35,7 @@ def connect(cluster):
 @pytest.fixture(autouse=True)
 def patient_handshakes(monkeypatch):
     """Keep a slow handshake on a busy machine from moving a request to another node."""
-    for module in ("routing", "request_loop"):
+    for module in ("routing", "timeouts"):
         monkeypatch.setattr(f"kvctl.client.{module}.CONNECT_TIMEOUT_S", DEADLINE_S)
     monkeypatch.setattr("kvctl.client.topology_refresh.PROBE_INTERVAL_S", DEADLINE_S)
 

@@ -11,7 +11,7 @@ import pytest
 
 import kvctl
 from kvctl import AsyncClient
-from kvctl.client import request_loop
+from kvctl.client import dispatch
 from kvctl.client.connection import COALESCE_MIN_IN_FLIGHT
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientPut, Failed
@@ -159,7 +159,7 @@ def test_canceled_values_do_not_pile_up_for_a_stalled_node(
     # Stay below the number of requests in flight at which the client starts to hold them back.
     count = COALESCE_MIN_IN_FLIGHT - 2
     if has_bystander:
-        monkeypatch.setattr(request_loop, "BACKLOG_BYTES_MAX", (count - 2) << 20)
+        monkeypatch.setattr(dispatch, "BACKLOG_BYTES_MAX", (count - 2) << 20)
 
     async def scenario():
         await client.describe(via="n1")

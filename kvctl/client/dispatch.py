@@ -1,0 +1,182 @@
+"""The state of the request loop, and the steps that route, reroute and complete a request.
+
+**No attempt of an overwrite should take effect after the request has succeeded**, because it could
+replace the next write. An overwrite may therefore be forwarded only after a node has reported that
+forwarding is necessary. If the receiving node dies after that, the retry waits until the attempt
+has expired. If an abandoned attempt succeeds late, the request does not complete until its retry
+has a response or has expired. `write_fences` extends the rule to requests that are withdrawn.
+
+**An update of a counter or a set is never resent once it may have been applied**, because it has no
+idempotency record. Where an overwrite would be retried, the update fails as indeterminate.
+
+**A stalled node must not cost unbounded memory.** ZeroMQ queues whatever the node does not read,
+even after the request has timed out or been withdrawn. Only closing the connection frees that
+backlog, so the loop closes it when the backlog grows large.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import deque
+
+from kvctl.client.clock import ClientClock
+from kvctl.client.connection import Connection, ConnectionGroup
+from kvctl.client.environment import Environment
+from kvctl.client.read_window import ReadWindow
+from kvctl.client.request import Pending, lost_response_error
+from kvctl.client.routing import RECONNECT_AFTER_S, Router
+from kvctl.client.topology_refresh import TopologyRefresher
+from kvctl.client.write_fences import WriteFences
+from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import StoreError
+
+IDLE_BACKLOG_BYTES_MAX = 8 * 1024 * 1024
+"""A connection with a larger backlog is closed as soon as no write is using it."""
+BACKLOG_BYTES_MAX = 64 * 1024 * 1024
+"""A connection with a larger backlog is closed even if writes are using it."""
+RESET = "reset the connection"
+"""The failure of a connection on which the node sent `RESET_FRAME`."""
+
+
+class Dispatcher:
+    """The in-flight requests of one client, and the connections that they are assigned to."""
+
+    refresher: TopologyRefresher
+    """Keeps the topology and connections current for a long-lived client."""
+
+    def __init__(
+        self, config: ClusterConfig, environment: Environment, *, dc: str | None = None
+    ) -> None:
+        """`dc` is the client's data center. Raises `InvalidRequestError` if it is unknown."""
+        self.cluster_id = config.cluster_id
+        self._skew_s = config.timing.clock_skew_ms / 1000
+        self._retry_window_ms = config.timing.retry_window_ms - config.timing.clock_skew_ms
+        self.environment = environment
+        self.monotonic = environment.monotonic
+        self._transport = environment.transport
+        self.clock = ClientClock(self.monotonic, environment.wall(), skew_s=self._skew_s)
+        self._in_flight: dict[int, Pending] = {}
+        self._fences = WriteFences()
+        self._reads = ReadWindow()
+        self._completed: deque[Pending] = deque()
+        """Completed requests whose callbacks run at the end of the turn."""
+        self._sweep_at = 0.0
+        self.router = Router(config, dc, random.Random(environment.rng.getrandbits(64)))
+        self._group = ConnectionGroup(
+            self._transport, config.limits.frame_bytes_max // 2, self.router.invalidate_health_cache
+        )
+
+    def _assign(self, pending: Pending, now: float, chosen: Connection | None = None) -> None:
+        """Queue the request on `chosen` or the best connection, or handle the lack of one."""
+        if pending.unanswered_by and pending.is_update:
+            reason = (
+                f"the connection to {pending.unanswered_by} closed before the response arrived; "
+                "the update may have been applied"
+            )
+            self._fail(pending, lost_response_error(pending, reason), now)
+            return
+        connection = chosen or self.router.choose(pending, now)
+        while connection is not None and connection.channel is None and not connection.open(now):
+            connection = self.router.choose(pending, now)
+        if connection is None:
+            pending.node = None
+            self._on_no_node(pending, now)
+            return
+        pending.node = connection.name
+        if pending.quorum_before:
+            pending.restore_quorum()
+        pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
+        connection.unsent.append(pending)
+
+    def _on_no_node(self, pending: Pending, now: float) -> None:
+        """Fail a request for which no node is available, unless it is worth waiting.
+
+        A put that may have been applied waits until its deadline for a node to return, because a
+        definite outcome is better than an indeterminate one.
+        """
+        worth_waiting = pending.writes and pending.unanswered_by
+        if not worth_waiting or pending.refusal is not None:
+            self._fail(pending, self.router.unanswered_error(pending, sent=False), now)
+
+    def _on_connection_lost(self, connection: Connection, failure: str, now: float) -> None:
+        """Close a broken connection and reroute its requests.
+
+        Unsent requests are unaffected. Sent requests count as attempts without a response.
+        `failure` is empty if the client chose to close the connection. In that case, and after a
+        reset, the node may still execute the requests that it has received.
+        """
+        if connection.channel is None:
+            return
+        unsent_ids = {pending.request.id for pending in connection.unsent}
+        connection.unsent = []
+        _update_health(connection, failure)
+        connection.close(now, failure)
+        self.refresher.on_connection_lost(now)
+        lost = [request for request in self._in_flight.values() if request.node == connection.name]
+        for pending in lost:
+            if pending.done:
+                continue
+            if failure == RESET and pending.via is not None and not pending.is_data_request:
+                # Another request, perhaps a probe, caused the reset. This one is exempt.
+                pending.node, pending.retry_at = None, now + 2 * RECONNECT_AFTER_S
+                continue
+            if pending.request.id not in unsent_ids:
+                pending.abandon_attempt()
+                if pending.is_ordered and (pending.may_forward or failure in ("", RESET)):
+                    pending.node, pending.retry_at = None, pending.attempt_ends
+                    continue
+            self._assign(pending, now)
+
+    def _drop_backlogs(self, now: float) -> None:
+        """Close the connections whose backlog is too large. The next request reopens them."""
+        for connection in list(self.router.connections.values()):
+            if connection.backlog_bytes > BACKLOG_BYTES_MAX or (
+                connection.backlog_bytes > IDLE_BACKLOG_BYTES_MAX
+                and not any(
+                    pending.writes and pending.node == connection.name
+                    for pending in self._in_flight.values()
+                )
+            ):
+                self._on_connection_lost(connection, "", now)
+
+    def _admit_reads(self, now: float) -> None:
+        """Queue the waiting reads that fit in the window, each for the least busy replica."""
+        while (pending := self._reads.admit_next()) is not None:
+            is_free = pending.via is None and not pending.avoided
+            replica = self.router.choose_fast(pending, pending.request.id) if is_free else None
+            self._assign(pending, now, replica)
+
+    def _lift_fence(self, request_id: int, now: float) -> None:
+        for held_id in self._fences.lift(request_id):
+            if (held := self._in_flight.get(held_id)) is not None:
+                held.is_held = False
+                self._assign(held, now)
+
+    def _dequeue(self, pending: Pending) -> bool:
+        """Remove a request from its connection's queue. Return False if it was not queued."""
+        connection = self.router.current_connection(pending)
+        if connection is None or pending not in connection.unsent:
+            return False
+        connection.unsent.remove(pending)
+        return True
+
+    def _finish(self, pending: Pending, now: float) -> None:
+        del self._in_flight[pending.request.id]
+        pending.done = True
+        pending.finished_at = now
+        if pending.is_paced:
+            self._reads.release(pending)
+        if pending.on_settled is not None or pending.on_done is not None:
+            self._completed.append(pending)
+
+    def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
+        pending.error = error
+        self._finish(pending, now)
+
+
+def _update_health(connection: Connection, failure: str) -> None:
+    """Avoid a node that resets requests, and give one that may have restarted a fresh start."""
+    if failure == RESET:
+        connection.mark_silent()
+    elif failure:
+        connection.mark_responsive()

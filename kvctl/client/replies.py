@@ -1,0 +1,153 @@
+"""How the request loop handles replies: it completes a request, or retries a rejected one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from kvctl.client.connection import Connection
+from kvctl.client.dispatch import RESET, Dispatcher
+from kvctl.client.read_window import SMALL_BYTES
+from kvctl.client.request import Pending, is_retryable, rejection_error
+from kvctl_node.errors import FailureKind, ProtocolError
+from kvctl_node.protocol.client_messages import ClientReply, Failed, GetDone, PutsDone
+from kvctl_node.protocol.codec import MalformedFrameError
+
+REJECTIONS_MAX = 5
+"""A request fails after this many different nodes have rejected it."""
+
+
+class ReplyHandler(Dispatcher):
+    """The part of `RequestLoop` that reads from the connections."""
+
+    def _read(self, ready: Iterable[int], now: float) -> None:
+        """Handle the replies on the ready descriptors, and then the broken connections."""
+        changed: list[Connection] = []
+        for descriptor in ready:
+            connection = self._group.by_descriptor.get(descriptor)
+            if connection is None:
+                continue  # The connection broke in this turn, or this is a wakeup descriptor.
+            if descriptor != connection.descriptor:
+                changed.append(connection)
+                continue
+            if connection.is_send_blocked:
+                connection.flush_if_writable(now)
+            self._drain(connection, now)
+        for connection in changed:
+            failure = connection.read_monitor()
+            if failure:
+                self._drain(connection, now)
+                self._on_connection_lost(connection, failure, now)
+
+    def _drain(self, connection: Connection, now: float) -> None:
+        """Handle all replies that are waiting on a connection. HOT PATH."""
+        try:
+            while (replies := connection.receive()) is not None:
+                for reply in replies:
+                    if type(reply) is PutsDone:
+                        for request_id in reply.ids:
+                            self._on_reply(connection, request_id, reply.done, now)
+                    else:
+                        self._on_reply(connection, reply.id, reply, now)
+        except ProtocolError as error:
+            is_reset = isinstance(error, MalformedFrameError) and error.reason == "empty"
+            failure = RESET if is_reset else "sent a malformed response"
+            self._on_connection_lost(connection, failure, now)
+
+    def _on_reply(
+        self, connection: Connection, request_id: int, reply: ClientReply, now: float
+    ) -> None:
+        """Handle the reply to one request. HOT PATH."""
+        pending = self._in_flight.get(request_id)
+        if pending is None:
+            # This is a late response to a request that has completed or was withdrawn.
+            if self._fences.is_lifted_by(connection.name, request_id, reply):
+                self._lift_fence(request_id, now)
+            return
+        if connection.silent and _proves_responsive(connection, pending):
+            connection.mark_responsive()
+        if type(reply) in pending.answer:
+            pending.reply = reply
+            if type(reply) is GetDone and (
+                len(reply.content) > SMALL_BYTES or self._reads.estimate
+            ):
+                self._reads.on_response(pending, len(reply.content))
+            if connection.name not in pending.late or not pending.overwrites:
+                self._finish(pending, now)
+        elif type(reply) is not Failed:
+            self._on_connection_lost(connection, "sent a response of the wrong type", now)
+        elif connection.name == pending.node and pending.reply is None:
+            # A rejection of an abandoned attempt is ignored: it says nothing about the current one.
+            self._on_failed(pending, reply, now)
+
+    def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
+        if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:
+            return  # This responds to an earlier attempt.
+        if failed.n and pending.quorum_name is not None:  # N has shrunk since the last refresh.
+            connection = self.router.current_connection(pending)
+            if connection is not None and pending.lower_quorum(failed.n):
+                self._dequeue(pending)
+                pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
+                connection.unsent.append(pending)
+            return
+        self._dequeue(pending)  # The rejection of an earlier attempt may have requeued it.
+        if failed.size_bytes:
+            self._reads.hold(pending, failed.size_bytes)
+            return
+        if failed.kind == FailureKind.NOT_OWNER:
+            pending.allow_forwarding()
+            self._assign(pending, now)
+            return
+        if failed.wall_ms and self._correct_clock_skew(pending, failed.wall_ms):
+            self._assign(pending, now)
+            return
+        if failed.busy:
+            self._on_key_busy(pending, failed, now)
+            return
+        if is_retryable(failed):
+            if pending.refusal is not None and self.router.is_remote(pending.node or ""):
+                failed = pending.refusal  # A remote node's rejection is less informative.
+            if len(pending.avoided) < REJECTIONS_MAX - 1 and self.router.has_untried_node(pending):
+                assert pending.node is not None
+                pending.refusal = failed
+                pending.avoided = (*pending.avoided, pending.node)
+                self._assign(pending, now)
+                return
+        self._fail(pending, rejection_error(pending, failed), now)
+
+    def _on_key_busy(self, pending: Pending, failed: Failed, now: float) -> None:
+        """Spend the rest of the timeout in the same node's queue for a linearizable key.
+
+        Another node would compete with that one, and make the outcome of writes unknown. If the
+        node is too overloaded to queue the request, retry it at each sweep for half of the timeout,
+        which leaves the other half to execute it.
+        """
+        halfway = (pending.started_at + pending.deadline) / 2
+        if failed.kind == FailureKind.OVERLOADED and now < halfway:
+            pending.node, pending.retry_at, pending.refusal = None, now, failed
+            return
+        connection = self.router.current_connection(pending)
+        if connection is not None and pending.has_time_for_retry and now < pending.deadline:
+            pending.begin_last_attempt(now, self.clock)
+            connection.unsent.append(pending)
+        else:
+            self._fail(pending, rejection_error(pending, failed), now)
+
+    def _correct_clock_skew(self, pending: Pending, wall_ms: int) -> bool:
+        """Synchronize the clock with a node, and return whether the request can be retried.
+
+        A correction shifts the timestamps of all in-flight requests. Returns False if the request
+        was rejected because it had expired rather than because of clock skew.
+        """
+        offset_s = self.clock.synchronize(wall_ms)
+        if offset_s:
+            for request in self._in_flight.values():
+                request.shift_timestamps(int(offset_s * 1000))
+            for connection in self.router.connections.values():
+                for request in connection.unsent:
+                    request.update_expiry()
+        return pending.is_valid_at(wall_ms, skew_ms=int(self._skew_s * 1000))
+
+
+def _proves_responsive(connection: Connection, pending: Pending) -> bool:
+    """Return whether a response to `pending` shows that the node serves data requests in time."""
+    return pending.is_data_request and connection.name not in pending.late

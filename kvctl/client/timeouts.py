@@ -1,0 +1,122 @@
+"""How the request loop handles time: deadlines, unanswered attempts and its own pauses."""
+
+from __future__ import annotations
+
+from kvctl.client.connection import Connection, ConnectionState
+from kvctl.client.dispatch import Dispatcher
+from kvctl.client.read_window import held_read_error
+from kvctl.client.request import Pending
+from kvctl.client.routing import CONNECT_TIMEOUT_S, FAILED_BEFORE
+from kvctl.client.write_fences import held_write_error
+
+PAUSE_MIN_S = 0.25
+"""If a sweep is this late, the client was paused, and a missing response is not a node's fault."""
+
+
+class TimeoutHandler(Dispatcher):
+    """The part of `RequestLoop` that sweeps the requests."""
+
+    def _sweep(self, now: float) -> None:
+        for pending in list(self._in_flight.values()):
+            if pending.done:
+                continue
+            if pending.reply is not None and now >= pending.attempt_ends:
+                self._dequeue(pending)  # An earlier attempt succeeded, and the retry has expired.
+                self._finish(pending, now)
+            elif now >= pending.deadline:
+                self._on_deadline(pending, now)
+            elif pending.node is None:
+                if now >= pending.retry_at and not pending.is_held:
+                    self._assign(pending, now)
+            elif now >= pending.attempt_ends:
+                self._on_attempt_timeout(pending, now)
+        for pending in self._reads.take_blocked(now):
+            self._assign(pending, now)
+        self._expire_fences(now)
+        self._drop_backlogs(now)
+        self.router.recount_in_flight(self._in_flight.values())
+        self.router.update_congestion()
+        for connection in list(self.router.connections.values()):
+            if (
+                connection.unsent
+                and connection.state is ConnectionState.CONNECTING
+                and now - connection.changed_at >= CONNECT_TIMEOUT_S
+            ):
+                self._move_unsent(connection, now)
+            if connection.unsent and connection.state is ConnectionState.READY:
+                connection.flush()
+        self.refresher.on_sweep(now)
+
+    def _discount_pause(self, now: float) -> None:
+        """Extend the deadlines by the time that the loop was not running.
+
+        The caller may have been filling a batch slowly, or the process may have been suspended. In
+        the second case, ZeroMQ's thread has yet to send the last frames and receive their replies.
+        """
+        paused_at, self._sweep_at = self._sweep_at, now
+        unsent = set(self._reads.waiting)
+        for connection in self.router.connections.values():
+            unsent.update(pending for pending in connection.unsent if not pending.unanswered_by)
+        for pending in unsent:
+            pending.postpone(now - max(paused_at, pending.started_at))
+        if now - paused_at > PAUSE_MIN_S:
+            for pending in self._in_flight.values():
+                if pending not in unsent:
+                    delay_s = now - max(paused_at, pending.started_at)
+                    pending.extend_once(delay_s, age_max_ms=self._retry_window_ms)
+
+    def _on_deadline(self, pending: Pending, now: float) -> None:
+        if pending.is_held:
+            self._fail(pending, held_write_error(), now)
+            return
+        if pending in self._reads.waiting:
+            self._reads.extend_deadline(pending)
+            if now >= pending.deadline:
+                self._fail(pending, held_read_error(), now)
+            return
+        connection = self.router.current_connection(pending)
+        sent = connection is not None and not self._dequeue(pending)
+        if sent and connection is not None:
+            connection.mark_silent()
+            connection.add_backlog(pending)
+        self._fail(pending, self.router.unanswered_error(pending, sent=sent), now)
+
+    def _on_attempt_timeout(self, pending: Pending, now: float) -> None:
+        """Retry a request whose attempt has timed out, on another node if there is one."""
+        connection = self.router.current_connection(pending)
+        assert connection is not None
+        if pending in connection.unsent:
+            # The connection is not established yet. `_move_unsent` looks for another one.
+            pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
+            return
+        if pending.is_update:  # Only this node's response can still decide the outcome.
+            if connection.name not in pending.late:
+                pending.late = (*pending.late, connection.name)
+                connection.mark_silent()
+            return
+        connection.mark_silent()
+        other = self.router.choose(pending, now, exclude=connection)
+        if other is None and not pending.writes:
+            pending.attempt_ends = pending.deadline
+            return
+        # With no other node, a put is retried on the same one, since its last attempt has expired.
+        pending.abandon_attempt()
+        connection.add_backlog(pending)
+        pending.late = (*pending.late, connection.name)
+        if other is not None:
+            pending.avoided = (*pending.avoided, connection.name)
+        self._assign(pending, now)
+
+    def _expire_fences(self, now: float) -> None:
+        for request_id, fence in list(self._fences.by_request.items()):
+            if now >= fence.expires_at:
+                if (connection := self.router.connections.get(fence.node or "")) is not None:
+                    connection.mark_silent()
+                self._lift_fence(request_id, now)
+
+    def _move_unsent(self, connection: Connection, now: float) -> None:
+        for pending in list(connection.unsent):
+            other = self.router.choose(pending, now, exclude=connection, rank_max=FAILED_BEFORE)
+            if other is not None:
+                connection.unsent.remove(pending)
+                self._assign(pending, now)
