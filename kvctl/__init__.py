@@ -23,141 +23,145 @@ from typing import TYPE_CHECKING, Any
 from kvctl._compat import aliases as _aliases
 from kvctl_node._compat.finder import install_aliases as _install_aliases
 
-if TYPE_CHECKING:
-    from kvctl.api import Cluster
-    from kvctl.check.guarantees import Guarantee
-    from kvctl.check.history.operation import Fault, Operation, Outcome
-    from kvctl.check.verdict import Finding, Result, Verdict, Violation
-    from kvctl.client.async_client import AsyncClient
-    from kvctl.client.batch import Batch
-    from kvctl.client.batch_protocols import BatchRequest, WriteBatch
-    from kvctl.client.client import Client
-    from kvctl.client.contract import KeyValueClient
-    from kvctl.client.operations import GetOptions, PutOptions, UpdateOptions, WriteOptions
-    from kvctl.client.request import (
-        Page,
-        Pending,
-        PendingGet,
-        PendingIncrement,
-        PendingPage,
-        PendingPut,
-        PendingSetUpdate,
-    )
-    from kvctl.client.results import GetResult, IncrementResult, PutResult, SetResult, Version
-    from kvctl.client.scans import ScanGaps
-    from kvctl.client.topology import ClusterMap
-    from kvctl.cluster.faults.affected_nodes import AffectedNodes
-    from kvctl.cluster.faults.injection import Network
-    from kvctl.cluster.home import Home
-    from kvctl.cluster.membership.manager import Members
-    from kvctl.cluster.monitoring.admin_client import AdminClient
-    from kvctl.cluster.repair import Replicas
-    from kvctl.cluster.state.autoscale import AutoscaleDocument
-    from kvctl.engine.caller import Caller
-    from kvctl.engine.change_request import MembershipChange
-    from kvctl.engine.data_loss import DataLossEstimate
-    from kvctl.engine.faults import FaultOptions, Healed, Injected
-    from kvctl.engine.link_selectors import LinkSelector
-    from kvctl.engine.registry import connect, connect_async
-    from kvctl.engine.reports import (
-        ClusterStatus,
-        ClusterSummary,
-        DoctorFinding,
-        NodeStatus,
-        UpReport,
-    )
-    from kvctl.engine.up_options import UpOptions
-    from kvctl.errors import (
-        ClusterNotFoundError,
-        ClusterUnreachableError,
-        ConflictError,
-        ContradictionError,
-        CopiedClusterError,
-        HomeError,
-        KvctlError,
-        LockedError,
-        NameTakenError,
-        NewerFormatError,
-        NodeStartError,
-        SimulationError,
-        TakenBackError,
-        WaitTimeoutError,
-        WrongEngineError,
-    )
-    from kvctl.gateway.http.settings import HttpGatewaySettings
-    from kvctl.gateway.settings import GatewaySettings
-    from kvctl.paths import ClusterDirectory, MadeAt
-    from kvctl.schemas.base import Document
-    from kvctl.schemas.cluster import (
-        BlockedBy,
-        ChangesDocument,
-        DownDocument,
-        GatewayDocument,
-        GatewayState,
-        MovingDocument,
-        NodeDocument,
-        PlaceDocument,
-        SlotDocument,
-        UnavailableKeyspace,
-    )
-    from kvctl.schemas.data import BackupDocument
-    from kvctl.schemas.replication import HintsDocument
-    from kvctl.schemas.settings import QuorumChange
-    from kvctl.schemas.storage import NodeStorage, StorageDocument
-    from kvctl.sim.explore.search import simulate
-    from kvctl.sim.explore.simulation import RunOutcome, Simulation
-    from kvctl_node import __version__
-    from kvctl_node.causality.backup_restore import BackupObject
-    from kvctl_node.causality.dvvset import ValueType
-    from kvctl_node.config.cluster import ClusterConfig, NodeSpec
-    from kvctl_node.config.sections import (
-        AutoscaleConfig,
-        LimitsConfig,
-        QuorumConfig,
-        RepairConfig,
-        StorageConfig,
-        TimingConfig,
-        TracingConfig,
-    )
-    from kvctl_node.errors import (
-        ConditionFailedError,
-        ConfigError,
-        IndeterminateError,
-        IntegerOverflowError,
-        InvalidRequestError,
-        OpenFilesError,
-        OverloadedError,
-        ProtocolError,
-        StoreError,
-        TooLargeError,
-        UnavailableError,
-        WrongContextError,
-        WrongTypeError,
-    )
-    from kvctl_node.protocol.admin_messages import (
-        AdminCommand,
-        ChangeRequest,
-        ComparisonRow,
-        HintQueueRow,
-        NewMember,
-        NoArguments,
-        PlanAnswer,
-        ShareChange,
-    )
-    from kvctl_node.protocol.link_fault import LinkFault
-    from kvctl_node.protocol.status import (
-        LinkSnapshot,
-        MemberBelief,
-        NodeSnapshot,
-        PeerSnapshot,
-        QuorumSnapshot,
-        StorageStats,
-        StreamingStatus,
-        TrafficSnapshot,
-        TransportSnapshot,
-    )
-    from kvctl_node.ring.partition_map import PartitionMap
-    from kvctl_node.ring.partitioner import PlacedKeys
+if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
+    from kvctl.api import Cluster as Cluster
+    from kvctl.check.guarantees import Guarantee as Guarantee
+    from kvctl.check.history.operation import Fault as Fault
+    from kvctl.check.history.operation import Operation as Operation
+    from kvctl.check.history.operation import Outcome as Outcome
+    from kvctl.check.verdict import Finding as Finding
+    from kvctl.check.verdict import Result as Result
+    from kvctl.check.verdict import Verdict as Verdict
+    from kvctl.check.verdict import Violation as Violation
+    from kvctl.client.async_client import AsyncClient as AsyncClient
+    from kvctl.client.batch import Batch as Batch
+    from kvctl.client.batch_protocols import BatchRequest as BatchRequest
+    from kvctl.client.batch_protocols import WriteBatch as WriteBatch
+    from kvctl.client.client import Client as Client
+    from kvctl.client.contract import KeyValueClient as KeyValueClient
+    from kvctl.client.operations import GetOptions as GetOptions
+    from kvctl.client.operations import PutOptions as PutOptions
+    from kvctl.client.operations import UpdateOptions as UpdateOptions
+    from kvctl.client.operations import WriteOptions as WriteOptions
+    from kvctl.client.request import Page as Page
+    from kvctl.client.request import Pending as Pending
+    from kvctl.client.request import PendingGet as PendingGet
+    from kvctl.client.request import PendingIncrement as PendingIncrement
+    from kvctl.client.request import PendingPage as PendingPage
+    from kvctl.client.request import PendingPut as PendingPut
+    from kvctl.client.request import PendingSetUpdate as PendingSetUpdate
+    from kvctl.client.results import GetResult as GetResult
+    from kvctl.client.results import IncrementResult as IncrementResult
+    from kvctl.client.results import PutResult as PutResult
+    from kvctl.client.results import SetResult as SetResult
+    from kvctl.client.results import Version as Version
+    from kvctl.client.scans import ScanGaps as ScanGaps
+    from kvctl.client.topology import ClusterMap as ClusterMap
+    from kvctl.cluster.faults.affected_nodes import AffectedNodes as AffectedNodes
+    from kvctl.cluster.faults.injection import Network as Network
+    from kvctl.cluster.home import Home as Home
+    from kvctl.cluster.membership.manager import Members as Members
+    from kvctl.cluster.monitoring.admin_client import AdminClient as AdminClient
+    from kvctl.cluster.repair import Replicas as Replicas
+    from kvctl.cluster.state.autoscale import AutoscaleDocument as AutoscaleDocument
+    from kvctl.engine.caller import Caller as Caller
+    from kvctl.engine.change_request import MembershipChange as MembershipChange
+    from kvctl.engine.data_loss import DataLossEstimate as DataLossEstimate
+    from kvctl.engine.faults import FaultOptions as FaultOptions
+    from kvctl.engine.faults import Healed as Healed
+    from kvctl.engine.faults import Injected as Injected
+    from kvctl.engine.link_selectors import LinkSelector as LinkSelector
+    from kvctl.engine.registry import connect as connect
+    from kvctl.engine.registry import connect_async as connect_async
+    from kvctl.engine.reports import ClusterStatus as ClusterStatus
+    from kvctl.engine.reports import ClusterSummary as ClusterSummary
+    from kvctl.engine.reports import DoctorFinding as DoctorFinding
+    from kvctl.engine.reports import NodeStatus as NodeStatus
+    from kvctl.engine.reports import UpReport as UpReport
+    from kvctl.engine.up_options import UpOptions as UpOptions
+    from kvctl.errors import ClusterNotFoundError as ClusterNotFoundError
+    from kvctl.errors import ClusterUnreachableError as ClusterUnreachableError
+    from kvctl.errors import ConflictError as ConflictError
+    from kvctl.errors import ContradictionError as ContradictionError
+    from kvctl.errors import CopiedClusterError as CopiedClusterError
+    from kvctl.errors import HomeError as HomeError
+    from kvctl.errors import KvctlError as KvctlError
+    from kvctl.errors import LockedError as LockedError
+    from kvctl.errors import NameTakenError as NameTakenError
+    from kvctl.errors import NewerFormatError as NewerFormatError
+    from kvctl.errors import NodeStartError as NodeStartError
+    from kvctl.errors import SimulationError as SimulationError
+    from kvctl.errors import TakenBackError as TakenBackError
+    from kvctl.errors import WaitTimeoutError as WaitTimeoutError
+    from kvctl.errors import WrongEngineError as WrongEngineError
+    from kvctl.gateway.http.settings import HttpGatewaySettings as HttpGatewaySettings
+    from kvctl.gateway.settings import GatewaySettings as GatewaySettings
+    from kvctl.paths import ClusterDirectory as ClusterDirectory
+    from kvctl.paths import MadeAt as MadeAt
+    from kvctl.schemas.base import Document as Document
+    from kvctl.schemas.cluster import BlockedBy as BlockedBy
+    from kvctl.schemas.cluster import ChangesDocument as ChangesDocument
+    from kvctl.schemas.cluster import DownDocument as DownDocument
+    from kvctl.schemas.cluster import GatewayDocument as GatewayDocument
+    from kvctl.schemas.cluster import GatewayState as GatewayState
+    from kvctl.schemas.cluster import MovingDocument as MovingDocument
+    from kvctl.schemas.cluster import NodeDocument as NodeDocument
+    from kvctl.schemas.cluster import PlaceDocument as PlaceDocument
+    from kvctl.schemas.cluster import SlotDocument as SlotDocument
+    from kvctl.schemas.cluster import UnavailableKeyspace as UnavailableKeyspace
+    from kvctl.schemas.data import BackupDocument as BackupDocument
+    from kvctl.schemas.replication import HintsDocument as HintsDocument
+    from kvctl.schemas.settings import QuorumChange as QuorumChange
+    from kvctl.schemas.storage import NodeStorage as NodeStorage
+    from kvctl.schemas.storage import StorageDocument as StorageDocument
+    from kvctl.sim.explore.search import simulate as simulate
+    from kvctl.sim.explore.simulation import RunOutcome as RunOutcome
+    from kvctl.sim.explore.simulation import Simulation as Simulation
+    from kvctl_node import __version__ as __version__
+    from kvctl_node.causality.backup_restore import BackupObject as BackupObject
+    from kvctl_node.causality.dvvset import ValueType as ValueType
+    from kvctl_node.config.cluster import ClusterConfig as ClusterConfig
+    from kvctl_node.config.cluster import NodeSpec as NodeSpec
+    from kvctl_node.config.sections import AutoscaleConfig as AutoscaleConfig
+    from kvctl_node.config.sections import LimitsConfig as LimitsConfig
+    from kvctl_node.config.sections import QuorumConfig as QuorumConfig
+    from kvctl_node.config.sections import RepairConfig as RepairConfig
+    from kvctl_node.config.sections import StorageConfig as StorageConfig
+    from kvctl_node.config.sections import TimingConfig as TimingConfig
+    from kvctl_node.config.sections import TracingConfig as TracingConfig
+    from kvctl_node.errors import ConditionFailedError as ConditionFailedError
+    from kvctl_node.errors import ConfigError as ConfigError
+    from kvctl_node.errors import IndeterminateError as IndeterminateError
+    from kvctl_node.errors import IntegerOverflowError as IntegerOverflowError
+    from kvctl_node.errors import InvalidRequestError as InvalidRequestError
+    from kvctl_node.errors import OpenFilesError as OpenFilesError
+    from kvctl_node.errors import OverloadedError as OverloadedError
+    from kvctl_node.errors import ProtocolError as ProtocolError
+    from kvctl_node.errors import StoreError as StoreError
+    from kvctl_node.errors import TooLargeError as TooLargeError
+    from kvctl_node.errors import UnavailableError as UnavailableError
+    from kvctl_node.errors import WrongContextError as WrongContextError
+    from kvctl_node.errors import WrongTypeError as WrongTypeError
+    from kvctl_node.protocol.admin_messages import AdminCommand as AdminCommand
+    from kvctl_node.protocol.admin_messages import ChangeRequest as ChangeRequest
+    from kvctl_node.protocol.admin_messages import ComparisonRow as ComparisonRow
+    from kvctl_node.protocol.admin_messages import HintQueueRow as HintQueueRow
+    from kvctl_node.protocol.admin_messages import NewMember as NewMember
+    from kvctl_node.protocol.admin_messages import NoArguments as NoArguments
+    from kvctl_node.protocol.admin_messages import PlanAnswer as PlanAnswer
+    from kvctl_node.protocol.admin_messages import ShareChange as ShareChange
+    from kvctl_node.protocol.link_fault import LinkFault as LinkFault
+    from kvctl_node.protocol.status import LinkSnapshot as LinkSnapshot
+    from kvctl_node.protocol.status import MemberBelief as MemberBelief
+    from kvctl_node.protocol.status import NodeSnapshot as NodeSnapshot
+    from kvctl_node.protocol.status import PeerSnapshot as PeerSnapshot
+    from kvctl_node.protocol.status import QuorumSnapshot as QuorumSnapshot
+    from kvctl_node.protocol.status import StorageStats as StorageStats
+    from kvctl_node.protocol.status import StreamingStatus as StreamingStatus
+    from kvctl_node.protocol.status import TrafficSnapshot as TrafficSnapshot
+    from kvctl_node.protocol.status import TransportSnapshot as TransportSnapshot
+    from kvctl_node.ring.partition_map import PartitionMap as PartitionMap
+    from kvctl_node.ring.partitioner import PlacedKeys as PlacedKeys
 
 _install_aliases(_aliases.MODULES, _aliases.NAMES)
 
@@ -299,155 +303,18 @@ _EXPORTS = {
 }
 """The public names, by the module that defines them."""
 
-__all__ = [
-    "AdminClient",
-    "AdminCommand",
-    "AffectedNodes",
-    "AsyncClient",
-    "AutoscaleConfig",
-    "AutoscaleDocument",
-    "BackupDocument",
-    "BackupObject",
-    "Batch",
-    "BatchRequest",
-    "BlockedBy",
-    "Caller",
-    "ChangeRequest",
-    "ChangesDocument",
-    "Client",
-    "Cluster",
-    "ClusterConfig",
-    "ClusterDirectory",
-    "ClusterMap",
-    "ClusterNotFoundError",
-    "ClusterStatus",
-    "ClusterSummary",
-    "ClusterUnreachableError",
-    "ComparisonRow",
-    "ConditionFailedError",
-    "ConfigError",
-    "ConflictError",
-    "ContradictionError",
-    "CopiedClusterError",
-    "DataLossEstimate",
-    "DoctorFinding",
-    "Document",
-    "DownDocument",
-    "Fault",
-    "FaultOptions",
-    "Finding",
-    "GatewayDocument",
-    "GatewaySettings",
-    "GatewayState",
-    "GetOptions",
-    "GetResult",
-    "Guarantee",
-    "Healed",
-    "HintQueueRow",
-    "HintsDocument",
-    "Home",
-    "HomeError",
-    "HttpGatewaySettings",
-    "IncrementResult",
-    "IndeterminateError",
-    "Injected",
-    "IntegerOverflowError",
-    "InvalidRequestError",
-    "KeyValueClient",
-    "KvctlError",
-    "LimitsConfig",
-    "LinkFault",
-    "LinkSelector",
-    "LinkSnapshot",
-    "LockedError",
-    "MadeAt",
-    "MemberBelief",
-    "Members",
-    "MembershipChange",
-    "MovingDocument",
-    "NameTakenError",
-    "Network",
-    "NewMember",
-    "NewerFormatError",
-    "NoArguments",
-    "NodeDocument",
-    "NodeSnapshot",
-    "NodeSpec",
-    "NodeStartError",
-    "NodeStatus",
-    "NodeStorage",
-    "OpenFilesError",
-    "Operation",
-    "Outcome",
-    "OverloadedError",
-    "Page",
-    "PartitionMap",
-    "PeerSnapshot",
-    "Pending",
-    "PendingGet",
-    "PendingIncrement",
-    "PendingPage",
-    "PendingPut",
-    "PendingSetUpdate",
-    "PlaceDocument",
-    "PlacedKeys",
-    "PlanAnswer",
-    "ProtocolError",
-    "PutOptions",
-    "PutResult",
-    "QuorumChange",
-    "QuorumConfig",
-    "QuorumSnapshot",
-    "RepairConfig",
-    "Replicas",
-    "Result",
-    "RunOutcome",
-    "ScanGaps",
-    "SetResult",
-    "ShareChange",
-    "Simulation",
-    "SimulationError",
-    "SlotDocument",
-    "StorageConfig",
-    "StorageDocument",
-    "StorageStats",
-    "StoreError",
-    "StreamingStatus",
-    "TakenBackError",
-    "TimingConfig",
-    "TooLargeError",
-    "TracingConfig",
-    "TrafficSnapshot",
-    "TransportSnapshot",
-    "UnavailableError",
-    "UnavailableKeyspace",
-    "UpOptions",
-    "UpReport",
-    "UpdateOptions",
-    "ValueType",
-    "Verdict",
-    "Version",
-    "Violation",
-    "WaitTimeoutError",
-    "WriteBatch",
-    "WriteOptions",
-    "WrongContextError",
-    "WrongEngineError",
-    "WrongTypeError",
-    "__version__",
-    "connect",
-    "connect_async",
-    "simulate",
-]
+_MODULES = {name: module for module, names in _EXPORTS.items() for name in names}
+
+if not TYPE_CHECKING:  # A type checker would take a computed list for an empty one.
+    __all__ = sorted(_MODULES)  # noqa: PLE0605 - it is a list
 
 
 def __getattr__(name: str) -> Any:
-    if name not in __all__:
+    if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    owner = import_module(next(module for module, names in _EXPORTS.items() if name in names))
-    value = globals()[name] = getattr(owner, name)
+    value = globals()[name] = getattr(import_module(_MODULES[name]), name)
     return value
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
+    return sorted({*globals(), *_MODULES})

@@ -70,9 +70,9 @@ def test_every_type_in_a_public_signature_is_exported() -> None:
 
 def test_type_checkers_see_the_same_exports() -> None:
     tree = ast.parse(Path(kvctl.__file__).read_bytes())
-    [block] = [statement for statement in tree.body if isinstance(statement, ast.If)]
+    block = next(statement for statement in tree.body if isinstance(statement, ast.If))
     static = {
-        alias.name: getattr(importlib.import_module(statement.module), alias.name)
+        alias.asname: getattr(importlib.import_module(statement.module), alias.name)
         for statement in block.body
         for alias in statement.names
     }
