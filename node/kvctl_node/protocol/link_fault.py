@@ -199,7 +199,7 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
                 f"the number of messages to affect cannot be negative: {self.first}"
             )
         if self.drop and self.is_selective and self.node_links:
-            raise InvalidRequestError("--drop cannot be combined with --messages or --first")
+            raise InvalidRequestError("--drop cannot be combined with --kind or --first")
 
     def _validate_client_links(self) -> None:
         if self.has_shared_count and self.node_links:

@@ -190,3 +190,8 @@ def test_filtered_loss_drops_only_first_matching_messages() -> None:
     assert faults.reports()[0].hits == 2
     assert faults.cut_peers() == []
     assert not faults_at_n1(fault(links=(("n2", "n1"),), loss=1.0, first=1)).drops_incoming("n2", 1)
+
+
+def test_drop_with_a_message_filter_names_the_flag() -> None:
+    with pytest.raises(InvalidRequestError, match="cannot be combined with --kind or --first"):
+        parse_fault({"id": "f1", "kind": "link", "links": TO_N2, "drop": True, "first": 1})
