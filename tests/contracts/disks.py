@@ -15,6 +15,7 @@ from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import Record, StorageEngine
 from kvctl_node.storage.engine import SqliteStorageEngine
+from tests.unit.node.storage.stores import wait_until_idle
 
 PARTITIONS = 8
 CONFIG = StorageConfig(memtable_bytes=4096, compaction_fanout=2, frozen_memtables_max=64)
@@ -79,7 +80,7 @@ class SqliteDisk:
         self.engine.freeze_memtable()
 
     def wait_until_idle(self) -> None:
-        assert self.engine.wait_until_idle(30), self.engine.stats()
+        assert wait_until_idle(self.engine, 30), self.engine.stats()
 
     def corrupt(self, partition: int, key: bytes) -> None:
         """Corrupt the first byte of the key's content in every SSTable that contains it."""

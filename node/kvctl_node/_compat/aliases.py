@@ -484,10 +484,7 @@ NAMES: dict[str, dict[str, str]] = {
         "NOTED_INODE": "MARKER_INODE_KEY",
     },
     "kvctl_node.storage.disk.wal_tail": {"frames": "read_frames"},
-    "kvctl_node.storage.engine": {
-        "PARTITIONS": "PARTITIONS_KEY",
-        "SETTLE_LOOK_S": "IDLE_POLL_INTERVAL_S",
-    },
+    "kvctl_node.storage.engine": {"PARTITIONS": "PARTITIONS_KEY"},
     "kvctl_node.storage.maintenance": {
         "Housekeeping": "Maintenance",
         "PATIENCE": "COMPACTION_BACKLOG_FACTOR",

@@ -14,7 +14,6 @@ import sqlite3
 from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from time import monotonic, sleep
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.config.node_layout import DATABASE_FILE
@@ -46,7 +45,6 @@ that repeatedly overwriting one key cannot make the log grow without bound.
 """
 PARTITIONS_KEY = "storage.partitions"
 """Metadata key for the number of token ranges that the directory was created with."""
-IDLE_POLL_INTERVAL_S = 0.0005
 
 
 class SqliteStorageEngine:
@@ -408,20 +406,6 @@ class SqliteStorageEngine:
         assert not self._pending
         if self._active.entries:
             self._rotate(self._log.last_sequence)
-
-    def wait_until_idle(self, timeout_s: float) -> bool:
-        """Block until all maintenance is done. Return False if the timeout expires first.
-
-        Compactions that would wait for a pause in writes start immediately. Do not call this from
-        the event loop.
-        """
-        deadline_s = monotonic() + timeout_s
-        while not self.maintenance.is_idle():
-            if monotonic() >= deadline_s:
-                return False
-            if not self.maintenance.run_slice(eager=True):
-                sleep(IDLE_POLL_INTERVAL_S)
-        return True
 
     def stats(self) -> StorageStats:
         """Return statistics for status reports and metrics.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -39,10 +40,21 @@ def fill(engine: SqliteStorageEngine, numbers: Iterable[int]) -> None:
         engine.commit()
 
 
+def wait_until_idle(engine: SqliteStorageEngine, timeout_s: float) -> bool:
+    """Run all maintenance, without waiting for a pause in writes. Return False on timeout."""
+    deadline_s = time.monotonic() + timeout_s
+    while not engine.maintenance.is_idle():
+        if time.monotonic() >= deadline_s:
+            return False
+        if not engine.maintenance.run_slice(eager=True):
+            time.sleep(0.0005)
+    return True
+
+
 def flush(engine: SqliteStorageEngine) -> None:
     engine.commit()
     engine.freeze_memtable()
-    assert engine.wait_until_idle(30), engine.stats()
+    assert wait_until_idle(engine, 30), engine.stats()
 
 
 def write_tables(directory: Path, *ranges: range) -> list[Path]:

@@ -15,7 +15,13 @@ from kvctl_node.protocol.admin_messages import StorageProgress, StorageRequest
 from kvctl_node.runtime.logs.node_log import close_node_log, open_node_log
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.flush_compact_commands import StorageCommands
-from tests.unit.node.storage.stores import fill, has_records, open_engine, write_tables
+from tests.unit.node.storage.stores import (
+    fill,
+    has_records,
+    open_engine,
+    wait_until_idle,
+    write_tables,
+)
 
 NOW = Instant(0.0, 0)
 
@@ -29,7 +35,7 @@ def run(
     through = handler(StorageRequest(), NOW).through_segment
     engine.maintain()
     fill(engine, meanwhile)
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     return handler(StorageRequest(through), NOW)
 
 

@@ -21,6 +21,7 @@ from tests.unit.node.storage.stores import (
     key_position,
     open_engine,
     record,
+    wait_until_idle,
     write_tables,
 )
 
@@ -93,13 +94,13 @@ def test_only_unreadable_records_are_skipped_and_discarded(tmp_path: Path, corru
         assert records == readable
         assert partitions >= {partition for partition, _ in unreadable}
 
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     pending = engine.stats().unreadable_records
     assert pending == lost if lost else pending <= len(unreadable)
     listed, _ = scan(engine, skip_corrupt=True)
     engine.discard_quarantined(engine.corrupt_partitions())
     engine.commit()
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     salvaged, _ = scan(engine)
     assert readable.items() <= salvaged.items() <= newest.items()
     assert salvaged.items() <= listed.items()
@@ -162,6 +163,6 @@ def test_an_sstable_that_failed_to_open_is_readable_once_it_has_been_salvaged(tm
     path.rename(tmp_path / "away")
     engine = open_engine(tmp_path)
     (tmp_path / "away").rename(path)
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     assert scan(engine, skip_corrupt=True)[0] == newest
     engine.close()

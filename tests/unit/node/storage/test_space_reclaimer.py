@@ -6,7 +6,7 @@ import pytest
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.storage import space_reclaimer
-from tests.unit.node.storage.stores import flush, key_position, open_engine, record
+from tests.unit.node.storage.stores import flush, key_position, open_engine, record, wait_until_idle
 
 CONFIG = StorageConfig(disk_reserve_bytes=0)
 KEYS = 200
@@ -35,7 +35,7 @@ def run_maintenance(engine):
     for _ in range(6):
         engine.maintain()
         engine.commit()
-        assert engine.wait_until_idle(30)
+        assert wait_until_idle(engine, 30)
     engine.check_invariants()
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.storage.crash_points import CrashPoint
-from tests.unit.node.storage.stores import fill, flush, has_records, open_engine
+from tests.unit.node.storage.stores import fill, flush, has_records, open_engine, wait_until_idle
 
 CONFIG = StorageConfig(memtable_bytes=4096, frozen_memtables_max=3, compaction_fanout=2)
 
@@ -40,11 +40,11 @@ def test_failing_flush_rejects_writes_then_recovers(tmp_path: Path, point: Crash
         written += 1
         assert written < 1000
     assert engine.stats().frozen_memtables == CONFIG.frozen_memtables_max
-    assert not engine.wait_until_idle(0.2)
+    assert not wait_until_idle(engine, 0.2)
     assert "No space left" in engine.stats().background_error
     assert has_records(engine, range(written))
     disk.broken = False
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     assert engine.accepts_writes()
     assert engine.stats().background_error == ""
     assert engine.maintain() is False, "nothing is left to do"
@@ -58,12 +58,12 @@ def test_failing_compaction_keeps_old_tables_and_is_retried(tmp_path: Path) -> N
     fill(engine, range(200))
     deadline = time.monotonic() + 30
     while engine.stats().frozen_memtables or "compaction" not in engine.stats().background_error:
-        assert not engine.wait_until_idle(0.02)
+        assert not wait_until_idle(engine, 0.02)
         assert time.monotonic() < deadline, engine.stats()
     assert engine.accepts_writes()
     before = engine.stats().sstables
     disk.broken = False
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     assert engine.stats().sstables < before
     assert has_records(engine, range(200))
     engine.close()

@@ -13,7 +13,7 @@ from kvctl_node.config import StorageConfig
 from kvctl_node.ports import HintedKey, Position, Record, StorageEngine, StoredEntry
 from kvctl_node.storage import maintenance
 from kvctl_node.storage.crash_points import CrashPoint
-from tests.unit.node.storage.stores import PARTITIONS, open_engine
+from tests.unit.node.storage.stores import PARTITIONS, open_engine, wait_until_idle
 
 TURNS = 160
 CONFIG = StorageConfig(memtable_bytes=8192, compaction_fanout=2, frozen_memtables_max=64)
@@ -51,7 +51,7 @@ def run_until_killed(directory: Path, acknowledged: int, point: CrashPoint, coun
         os.write(acknowledged, b".")
         engine.maintain()
         if turn % 40 == 39:
-            engine.wait_until_idle(20)
+            wait_until_idle(engine, 20)
     engine.close()
 
 
@@ -108,7 +108,7 @@ def test_committed_turns_survive_kill(tmp_path: Path, point: CrashPoint, count: 
         found = contents(engine)
         assert found in acceptable
         engine.freeze_memtable()
-        assert engine.wait_until_idle(30), engine.stats()
+        assert wait_until_idle(engine, 30), engine.stats()
         assert contents(engine) == found
         stats = engine.stats()
         assert stats.corrupt_sstables == ()

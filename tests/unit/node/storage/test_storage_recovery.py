@@ -31,6 +31,7 @@ from tests.unit.node.storage.stores import (
     has_records,
     open_engine,
     record,
+    wait_until_idle,
     write_tables,
 )
 
@@ -201,8 +202,8 @@ def test_recovered_log_segments_are_released_individually(tmp_path: Path) -> Non
         engine = open_engine(tmp_path, config, on_step=on_step)
         engine.check_invariants()
         while engine.stats().flushes < 1:
-            engine.wait_until_idle(0.02)
-        engine.wait_until_idle(0.02)
+            wait_until_idle(engine, 0.02)
+        wait_until_idle(engine, 0.02)
         assert engine.stats().flushes == 1
         assert has_records(engine, range(60))
         engine.close()
@@ -216,7 +217,7 @@ def test_log_stays_bounded_when_one_key_is_overwritten_repeatedly(tmp_path: Path
         for number in range(400):
             engine.put(1, b"hot", record(number))
             engine.commit()
-        assert engine.wait_until_idle(30)
+        assert wait_until_idle(engine, 30)
         assert engine.stats().log_bytes <= 5 * 4096
         assert engine.get(1, b"hot") == record(399)
         sizes.append(engine.database.execute("PRAGMA page_count").fetchone()[0])
@@ -253,5 +254,5 @@ def test_a_few_writes_stay_in_the_memtable(tmp_path: Path) -> None:
     with closing(open_engine(tmp_path)) as engine:
         fill(engine, range(3))
         engine.maintain()
-        assert engine.wait_until_idle(30)
+        assert wait_until_idle(engine, 30)
         assert not engine.tables.newest_first

@@ -12,7 +12,15 @@ import pytest
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Record
 from kvctl_node.storage.engine import SqliteStorageEngine
-from tests.unit.node.storage.stores import CONFIG, PARTITIONS, flush, key, key_position, open_engine
+from tests.unit.node.storage.stores import (
+    CONFIG,
+    PARTITIONS,
+    flush,
+    key,
+    key_position,
+    open_engine,
+    wait_until_idle,
+)
 
 OLD, NEW, NEWEST = Record(b"old", b"1"), Record(b"new", b"2"), Record(b"newest", b"3")
 KEYS = sorted(range(2400), key=key_position)
@@ -41,10 +49,10 @@ def discard_corrupt(
     engine: SqliteStorageEngine, partitions: Collection[int] = range(PARTITIONS)
 ) -> bool:
     """Discard unreadable data in these ranges; return True if no table remains quarantined."""
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     engine.discard_quarantined(partitions)
     engine.commit()
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     return not engine.stats().corrupt_sstables
 
 
@@ -63,7 +71,7 @@ def test_lost_table_does_not_resurrect_older_versions(
     oldest, lost, _ = write_three_tables(tmp_path)
     harm(lost)
     engine = open_engine(tmp_path)
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     assert engine.stats().corrupt_sstables == (lost.name,)
     for number in (120, 160):
         with pytest.raises(CorruptRecordError):
@@ -86,7 +94,7 @@ def test_newer_table_corrupted_during_discard_is_discarded_too(
     _, lost, newest = write_three_tables(tmp_path)
     lost.unlink()
     engine = open_engine(tmp_path)
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     assert engine.corrupt_partitions() == {1}
     engine.discard_quarantined({1})
     newest.write_bytes(newest.read_bytes().replace(b"newest", b"nevest"))
@@ -105,7 +113,7 @@ def test_quarantined_table_without_corrupt_records_is_fully_salvaged(tmp_path: P
     engine = open_engine(tmp_path)
     engine.tables.newest_first[1].quarantine("found by someone else")
     assert engine.get(1, key(120)) == NEW, "the record is read from intact bytes"
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     assert not engine.stats().corrupt_sstables
     assert engine.get(1, key(120)) == NEW
     engine.close()
@@ -142,7 +150,7 @@ def read_all(engine: SqliteStorageEngine) -> dict[int, Record | None]:
 
 def check_salvaged(engine: SqliteStorageEngine, before: Collection[int]) -> None:
     """Discard unreadable data, then assert that no other key is lost and no old version returns."""
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     holes = engine.corrupt_partitions()
     assert holes
     assert discard_corrupt(engine, holes)
@@ -210,7 +218,7 @@ def test_further_corruption_requires_another_discard(tmp_path: Path) -> None:
     corrupt_block(path, 1201)
     engine = open_engine(tmp_path)
     assert 1201 not in read_all(engine)
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     corrupt_block(path, 1205)
     assert not discard_corrupt(engine, {key_position(1201)[0]})
     assert engine.corrupt_partitions() == {key_position(1201)[0], key_position(1205)[0]}
@@ -223,10 +231,10 @@ def test_table_that_reappears_loses_only_keys_shadowed_by_lost_table(tmp_path: P
     lost.unlink()
     moved = oldest.rename(tmp_path / "away")
     engine = open_engine(tmp_path)
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     engine.discard_quarantined({1})
     moved.rename(oldest)
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     assert not engine.stats().corrupt_sstables
     assert all(engine.get(1, key(number)) is None for number in range(110, 200))
     assert engine.get(1, key(300)) == OLD
@@ -237,7 +245,7 @@ def test_discard_does_not_apply_to_table_corrupted_later(tmp_path: Path) -> None
     oldest, lost, _ = write_three_tables(tmp_path)
     lost.unlink()
     engine = open_engine(tmp_path)
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     oldest.write_bytes(oldest.read_bytes().replace(b"old", b"odd"))
     assert not discard_corrupt(engine, {1})
     assert engine.stats().corrupt_sstables == (oldest.name, lost.name)
@@ -273,7 +281,7 @@ def test_intact_tables_compact_while_salvage_lacks_disk_space(tmp_path: Path) ->
         engine.freeze_memtable()
     deadline_s = time.monotonic() + 30
     while not (engine.stats().compactions and "disk space" in engine.stats().background_error):
-        assert not engine.wait_until_idle(0.02)
+        assert not wait_until_idle(engine, 0.02)
         assert time.monotonic() < deadline_s, engine.stats()
     assert engine.stats().corrupt_sstables == (path.name,)
     assert engine.corrupt_partitions() is None, (
@@ -294,7 +302,7 @@ def test_quarantined_table_leaves_no_extra_files(tmp_path: Path) -> None:
     files = set((tmp_path / "sstables").iterdir())
     engine = open_engine(tmp_path)
     assert 1201 not in read_all(engine)
-    assert engine.wait_until_idle(30)
+    assert wait_until_idle(engine, 30)
     assert engine.corrupt_partitions()
     assert set((tmp_path / "sstables").iterdir()) == files
     engine.close()
