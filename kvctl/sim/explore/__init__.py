@@ -12,6 +12,7 @@ The search draws the faults while a run executes, and shrinks a failure by repla
 * `faults`: the kinds of fault and of step.
 * `schedule`: the faults of one run, and the text that replays them.
 * `random_schedule`: the heuristics that choose them.
+* `outage`: the loss of a function's Redis connections.
 * `expiries`: the expiry times at which pauses aim.
 * `late_start`: the delay that lets a short function run at any point of a long one.
 * `replay_check`: detection of state that leaks between runs.

@@ -1,12 +1,22 @@
-"""The expiry times of keys, at which the search aims its pauses."""
+"""The expiry times of keys, at which the search aims its pauses.
+
+A pause may outlast a lease that the function holds, or a key that was written elsewhere and that
+the function uses again. It spares *plain* keys: the others that the function has written itself.
+
+A key is a lease if a conditional write has set it, or if one function has written it and another's
+attempt to do so has had no effect, as with a lock that a script takes.
+"""
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from kvctl.sim.clock import SimulatedClock
+from kvctl.sim.explore.faults import PAUSES_S, ExpiryTimes
 from kvctl.sim.tasks import Signal
 
 WAIT_S_MAX = 300
@@ -21,7 +31,18 @@ class KeyUse(NamedTuple):
     written: Mapping[bytes, float] = {}
     """The TTL of each key that changed, or 0 if it has none."""
     is_conditional: bool = False
-    """Whether the writes depended on what was stored, which makes an expiring key a lease."""
+    """Whether the request wrote only if a condition held, as `SET NX` does."""
+    is_refused: bool = False
+    """Whether the request could have written, but changed nothing."""
+
+
+@dataclass
+class _Key:
+    """A key since its creation."""
+
+    ends_s: float = math.inf
+    writers: set[int] = field(default_factory=set)
+    holder: int | None = None
 
 
 class Expiries:
@@ -29,22 +50,20 @@ class Expiries:
 
     def __init__(self, clock: SimulatedClock) -> None:
         self._clock = clock
-        self._ends_s: dict[bytes, float] = {}
+        self._keys: dict[bytes, _Key] = defaultdict(_Key)
         self._recent: dict[int, dict[bytes, None]] = defaultdict(dict)
-        self._leases: dict[int, dict[bytes, float]] = defaultdict(dict)
+        self._leases: dict[int, dict[bytes, None]] = defaultdict(dict)
         self._paused: dict[int, tuple[dict[bytes, float], Signal]] = {}
 
     def record(self, function: int, use: KeyUse) -> None:
         """Note a request that has just been executed."""
-        now_s, recent = self._clock.time_s, self._recent[function]
+        recent = self._recent[function]
         for key, ttl_s in use.written.items():
-            self._ends_s[key] = now_s + ttl_s
-            if ttl_s and use.is_conditional:
-                self._leases[function][key] = now_s + ttl_s
-            for ends_s, taken_over in self._paused.values():
-                if ends_s.get(key, now_s) < now_s:
-                    taken_over.notify()
+            self._record_write(function, key, ttl_s, is_conditional=use.is_conditional)
         for key in self._expiring(use.keys):
+            writers = self._keys[key].writers
+            if use.is_refused and len(writers) == 1 and function not in writers:
+                self._grant(min(writers), key)
             recent.pop(key, None)
             recent[key] = None
             if len(recent) > RECENT_KEYS_MAX:
@@ -53,28 +72,68 @@ class Expiries:
     def holds_lease(self, function: int) -> bool:
         return bool(self._held(function))
 
-    def waits_s(self, function: int) -> list[float]:
-        """Return the time until each of a function's leases and recently used keys expires."""
-        return [ends_s - self._clock.time_s for ends_s in self._in_use(function).values()]
+    def times(self, function: int, next_keys: Collection[bytes]) -> ExpiryTimes:
+        """Return what a pause may outlast, given the keys that the next request may use."""
+        now_s = self._clock.time_s
+        waits_s = [ends_s - now_s for ends_s in self._targets(function, next_keys).values()]
+        return ExpiryTimes(waits_s, self._spared_until_s(function) - now_s if waits_s else math.inf)
 
     def await_takeover(self, function: int, timeout_s: float) -> None:
         """Block until a key that the function uses has expired, and has been written again."""
         taken_over = Signal(self._clock)
-        self._paused[function] = self._in_use(function), taken_over
+        self._paused[function] = self._held(function) | self._foreign(function), taken_over
         try:
             taken_over.wait(timeout_s)
         finally:
             del self._paused[function]
 
-    def _in_use(self, function: int) -> dict[bytes, float]:
-        return self._expiring((*self._held(function), *self._recent[function]))
+    def _record_write(
+        self, function: int, key: bytes, ttl_s: float, *, is_conditional: bool
+    ) -> None:
+        now_s, state = self._clock.time_s, self._keys[key]
+        if state.ends_s <= now_s or (state.ends_s < math.inf and not ttl_s):
+            state = self._keys[key] = _Key()  # The key has expired, or has been deleted.
+        state.ends_s = now_s + (ttl_s or math.inf)
+        state.writers.add(function)
+        if is_conditional:
+            self._grant(function, key)
+        elif state.holder == function:
+            self._leases[function][key] = None  # This may be the `EXPIRE` after a `SETNX`.
+        else:
+            state.holder = None
+        for ends_s, taken_over in self._paused.values():
+            if ends_s.get(key, now_s) < now_s:
+                taken_over.notify()
+
+    def _grant(self, function: int, key: bytes) -> None:
+        self._keys[key].holder, self._leases[function][key] = function, None
+
+    def _targets(self, function: int, next_keys: Collection[bytes]) -> dict[bytes, float]:
+        targets = self._held(function)
+        if (foreign := self._foreign(function)) and self._foreign(function, next_keys):
+            spared_s = self._spared_until_s(function) - 1
+            targets |= {key: ends_s for key, ends_s in foreign.items() if ends_s < spared_s}
+        return targets
 
     def _held(self, function: int) -> dict[bytes, float]:
-        now_s, leases = self._clock.time_s, self._leases[function].items()
-        live = {key: at_s for key, at_s in leases if now_s < at_s == self._ends_s[key]}
-        self._leases[function] = live
-        return self._expiring(live)
+        if not (leases := self._leases[function]):
+            return {}
+        held = self._expiring(key for key in leases if self._keys[key].holder == function)
+        self._leases[function] = dict.fromkeys(held)
+        return held
+
+    def _foreign(self, function: int, keys: Iterable[bytes] | None = None) -> dict[bytes, float]:
+        """Return those of `keys`, by default the recently used ones, that others have written."""
+        expiring = self._expiring(self._recent[function] if keys is None else keys)
+        return {key: at for key, at in expiring.items() if function not in self._keys[key].writers}
+
+    def _spared_until_s(self, function: int) -> float:
+        """Return the first expiry of a plain key that an ordinary pause would not outlast."""
+        plain = (k for k in self._keys.values() if function in k.writers and k.holder != function)
+        soonest_s = self._clock.time_s + PAUSES_S[-1]
+        return min((key.ends_s for key in plain if key.ends_s > soonest_s), default=math.inf)
 
     def _expiring(self, keys: Iterable[bytes]) -> dict[bytes, float]:
-        now_s, ends_s = self._clock.time_s, self._ends_s
-        return {key: ends_s[key] for key in keys if 0 < ends_s.get(key, 0) - now_s <= WAIT_S_MAX}
+        now_s, known = self._clock.time_s, self._keys
+        ends_s = ((key, known[key].ends_s) for key in keys if key in known)
+        return {key: at_s for key, at_s in ends_s if 0 < at_s - now_s <= WAIT_S_MAX}

@@ -29,7 +29,6 @@ from kvctl.sim.explore.run import Run
 
 SCRIPT_LIMITS = ScriptLimits(instructions=10**8, calls=10**8, memory_bytes=1 << 30, is_local=True)
 _OTHER_WRITES = (b"EVAL", b"EVALSHA", b"FCALL", b"EXEC", b"PUBLISH", b"SPUBLISH")
-_UNCONDITIONAL_WRITES = (b"SET", b"SETEX", b"PSETEX")
 _IGNORED_SETUP = ([b"CLIENT", b"SETINFO"], [b"CLIENT", b"MAINT_NOTIFICATIONS"])
 """redis-py sends these on every connection, and a short test has little else to execute."""
 _CLIENT_FIELDS = {"laddr": f"{HOST}:{REDIS_PORT}", "name": "", "flags": "N", "ssub": 0, "multi": -1}
@@ -132,7 +131,7 @@ class _Session(CorrectedSocket):
         self._words: list[bytes] = []
         self._attempt: Callable[[bool], Any] | None = None
         """The next attempt of the blocked command."""
-        self._has_timed_out = False
+        self._has_timed_out = self._has_used_nx = False
 
     @property
     def is_in_multi(self) -> bool:
@@ -161,7 +160,7 @@ class _Session(CorrectedSocket):
             raise LackingFeatureError(self.lacking)
         written = {key: database.ttl_s(key) for key, database in server.changed.items()}
         server.may_unblock |= bool(written)
-        is_conditional = words[0] not in _UNCONDITIONAL_WRITES or b"NX" in map(bytes.upper, words)
+        is_conditional, self._has_used_nx = self._has_used_nx, False
         return Executed(b"".join(output), KeyUse((*server.used,), written, is_conditional))
 
     def disconnect(self) -> None:
@@ -169,6 +168,12 @@ class _Session(CorrectedSocket):
         self._discard_subscriptions()
         if self in self._server.sockets:
             self._server.sockets.remove(self)
+
+    def _run_command(self, func: Any, sig: Any, args: list[Any], from_script: bool) -> Any:
+        """Note how a lease is taken, even in a script or a transaction."""
+        options = map(bytes.upper, args[2:]) if sig.name == "set" else ()
+        self._has_used_nx |= sig.name == "setnx" or b"NX" in options
+        return super()._run_command(func, sig, args, from_script)
 
     def info(self, *sections: bytes) -> bytes:
         """Add the sections that health checks read. Simulated data has no size."""

@@ -6,11 +6,15 @@ they strike where the application can notice them, and stay in place when others
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping, Sequence
+import math
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from enum import Enum, StrEnum, auto
 from typing import NamedTuple
 
 from kvctl_node.errors import InvalidRequestError
+
+PAUSES_S = (0.1, 0.3, 1, 3, 12)
+"""The lengths of ordinary pauses. One that aims at an expiry can be longer."""
 
 
 class Kind(StrEnum):
@@ -22,6 +26,7 @@ class Kind(StrEnum):
     PARTITION = "partition"
     APP_PAUSE = "app-pause"
     APP_CRASH = "app-crash"
+    OUTAGE = "outage"
 
 
 class Action(Enum):
@@ -31,19 +36,39 @@ class Action(Enum):
     SLEEP = auto()
     READ = auto()
     WRITE = auto()
+    SUBSCRIBE = auto()
+
+
+class Until(StrEnum):
+    """An event that ends a fault early."""
+
+    TAKEOVER = "takeover"
+    """Another function rewrites a key that has expired during a pause."""
+    ERROR = "error"
+    """A client has used up its retries during an outage."""
 
 
 NODE_FAULTS = (Kind.NODE_CRASH, Kind.PARTITION)
-_EVEN = dict.fromkeys(Kind, 1.0)
+_EVEN = {**dict.fromkeys(Kind, 1.0), Kind.OUTAGE: 0.6}
+_AT_READ = {**_EVEN, Kind.LOST_REQUEST: 0.5, Kind.LOST_REPLY: 0.5}
 _WEIGHTS: dict[Action, dict[Kind, float]] = {
     Action.START: {Kind.NODE_CRASH: 1, Kind.PARTITION: 5},
     Action.SLEEP: {Kind.APP_PAUSE: 2, Kind.APP_CRASH: 1},
-    Action.READ: {**_EVEN, Kind.LOST_REQUEST: 0.5, Kind.LOST_REPLY: 0.5},
+    Action.READ: _AT_READ,
     Action.WRITE: {**_EVEN, Kind.LOST_REPLY: 2.5, Kind.APP_CRASH: 1.5},
+    Action.SUBSCRIBE: {**_AT_READ, Kind.OUTAGE: 4},
 }
 
 Position = tuple[int, int]
 """A function and one of its steps, both counted from 1. Step 0 precedes the function's start."""
+
+
+class ExpiryTimes(NamedTuple):
+    """The keys that matter to the length of a pause, as the time until they expire."""
+
+    targets_s: Sequence[float] = ()
+    spared_s: float = math.inf
+    """The first key that the pause should not outlast."""
 
 
 class Step(NamedTuple):
@@ -54,10 +79,11 @@ class Step(NamedTuple):
     time_s: float
     site: Hashable = None
     """Equal for the iterations of a retry loop."""
-    expiries_s: Sequence[float] = ()
-    """The time until each of the function's leases and recently used keys expires."""
+    expiry_times: Callable[[], ExpiryTimes] = ExpiryTimes
     holds_lease: bool = False
     has_read_wall_clock: bool = False
+    steps_early: int = 0
+    """At a late function's first step, the steps of others for which it could not wait."""
 
     @property
     def weights(self) -> Mapping[Kind, float]:
@@ -73,21 +99,34 @@ class Fault(NamedTuple):
     seconds: float = 0
     """The fault's duration, or for an application crash, the time from the start of the step."""
     nodes: tuple[str, ...] = ()
-    until_takeover: bool = False
-    """Whether a pause ends as soon as another function rewrites a key that has expired in it."""
+    until: Until | None = None
+    steps: int = 0
+    """If positive, a pause ends once the other functions have taken this many steps."""
+    delay_s: float = 0
+    """The time from the step to the start of an outage."""
 
     def __str__(self) -> str:
-        seconds = f"{self.seconds:g}s" if self.seconds else ""
-        target = "takeover" if self.until_takeover else ",".join(self.nodes)
-        return ":".join(filter(None, ("{}.{}".format(*self.position), self.kind, seconds, target)))
+        parts = (
+            "{}.{}".format(*self.position),
+            self.kind,
+            self.seconds and f"{self.seconds:g}s",
+            self.delay_s and f"+{self.delay_s:g}s",
+            ",".join(self.nodes) or self.until or (self.steps and f"{self.steps}steps"),
+        )
+        return ":".join(str(part) for part in parts if part)
 
 
-def parse_kinds(names: str | Sequence[str] | None) -> list[Kind]:
+def parse_kinds(names: str | Sequence[str] | None, *, has_redis: bool) -> list[Kind]:
     """Parse the `faults` argument. Raises `InvalidRequestError`."""
     if names is None:
-        return list(Kind)
+        return [kind for kind in Kind if kind not in (NODE_FAULTS if has_redis else [Kind.OUTAGE])]
     names = names.replace(",", " ").split() if isinstance(names, str) else list(names)
     for name in names:
         if name not in list(Kind):
             raise InvalidRequestError(f"unknown fault {name!r}; the faults are {', '.join(Kind)}")
+    if Kind.OUTAGE in names and not has_redis:
+        raise InvalidRequestError(
+            "the fault 'outage' affects only Redis connections",
+            hint="pass `redis=True`, or use 'lost-request' for kvctl's client",
+        )
     return [Kind(name) for name in names]

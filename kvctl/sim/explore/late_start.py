@@ -1,35 +1,67 @@
 """The late start of one function, which lets a short function run at any point of a long one.
 
-Tests use sleeps to order their functions, and to make them overlap. The late function therefore
-waits only while the others are busy.
+A late start is not a fault, so it must be brief: tests order their functions with sleeps, and
+expect keys not to have expired. The other functions therefore hurry to the chosen step. If they
+cannot reach it in time, only a pause can delay the late function further.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from kvctl.sim.clock import SimulatedClock
 from kvctl.sim.tasks import Signal
 
-LONG_WAIT_S = 0.3
-"""A sleep of this length orders functions, because the delays before requests are shorter."""
+START_S_MAX = 0.1
+"""The functions of one `sim.run` start within this time."""
+HURRIED_LATENCY_S = (0.0002, 0.0006)
+SLEEP_SHARE = 0.25
+"""The late function starts within this share of another's sleep, which thus still orders them."""
 
 
 class StartGate:
-    """A wait for a number of steps of other functions."""
+    """A wait for a number of steps of the other functions."""
 
-    def __init__(self, clock: SimulatedClock) -> None:
-        self._clock, self._has_step = clock, Signal(clock)
+    def __init__(self, clock: SimulatedClock, hurry: Callable[[], Callable[[], object]]) -> None:
+        """`hurry` lowers the network's latency, and returns a function that restores it."""
+        self._clock, self._changed, self._hurry = clock, Signal(clock), hurry
+        self._relax: Callable[[], object] = lambda: None
+        self._steps_left, self._ends_s = 0, 0.0
+        self.is_closed = False
+
+    def close(self, steps: int) -> None:
+        """Make all functions hurry, until `await_start` returns."""
+        self._steps_left, self.is_closed = steps, True
+        self._ends_s = self._clock.time_s + START_S_MAX - HURRIED_LATENCY_S[1]
+        self._relax = self._hurry()
+
+    def await_start(self) -> int:
+        """Block until the late function must start. Return the steps that are still missing."""
+        self._wait()
+        self.is_closed = False
+        self._relax()
+        missing, self._steps_left = self._steps_left, 0
+        return missing
+
+    def await_steps(self, steps: int, timeout_s: float) -> None:
+        """Block until the other functions have taken `steps` steps at their usual pace."""
+        self._steps_left, self._ends_s = steps, self._clock.time_s + timeout_s
+        self._wait()
         self._steps_left = 0
 
-    def wait(self, steps: int) -> None:
-        """Block until the other functions have taken `steps` steps, or one waits for long."""
-        self._steps_left = steps
-        while (before := self._steps_left) > 0:
-            self._has_step.wait(LONG_WAIT_S)
-            if self._steps_left == before:
-                self._steps_left = 0
-
-    def on_step(self, wait_s: float) -> None:
-        """Count a request, or a sleep of `wait_s`."""
+    def on_step(self) -> None:
+        """Count a request or a sleep."""
         if self._steps_left > 0:
-            self._steps_left = 0 if wait_s >= LONG_WAIT_S else self._steps_left - 1
-            self._has_step.notify()
+            self._steps_left -= 1
+            if not self._steps_left:
+                self._changed.notify()
+
+    def on_wait(self, seconds: float) -> None:
+        """Note the start of a sleep or a timed wait."""
+        if self.is_closed and seconds > 0:
+            self._ends_s = min(self._ends_s, self._clock.time_s + SLEEP_SHARE * seconds)
+            self._changed.notify()
+
+    def _wait(self) -> None:
+        while self._steps_left > 0 and (left_s := self._ends_s - self._clock.time_s) > 1e-6:
+            self._changed.wait(left_s)

@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager, ExitStack
 from typing import Any, TypeVar
 
 from kvctl.sim.clock import SimulatedClock
+from kvctl.sim.explore.outage import Outage
 from kvctl.sim.tasks import Signal, Task, current_task
 
 __tracebackhide__ = True
@@ -31,8 +32,8 @@ class Process:
         """Waits that the main thread performs after the function has ended."""
         self.after_exit: list[Callable[[], object]] = []
         """What the operating system does once the main thread has ended, however it did."""
-        self.exited = Signal(clock)
         self.has_read_pid = False
+        self.exited, self.outage = Signal(clock), Outage(clock)
         self._own: dict[Hashable, Any] = {}
 
     @property

@@ -7,12 +7,13 @@ a loop. Most runs start shortly before midnight, when the minute, the hour and t
 
 from __future__ import annotations
 
+import math
 import random
 from collections import Counter
 from collections.abc import Hashable, Mapping, Sequence
 from datetime import UTC, datetime
 
-from kvctl.sim.explore.faults import Action, Fault, Kind, Step
+from kvctl.sim.explore.faults import PAUSES_S, Action, ExpiryTimes, Fault, Kind, Step, Until
 from kvctl.sim.explore.schedule import LateStart, Schedule
 
 FAULTS_MAX = 6
@@ -30,7 +31,10 @@ LEASED_WRITE_WEIGHT = 4
 """The multiplier of the fault probability for writes made while holding a lease."""
 LATE_START_SHARE = 0.5
 """The share of runs in which a function starts late, if it is much shorter than the others."""
-PAUSES_S = (0.1, 0.3, 1, 3, 12)
+OUTAGE_S = 12
+"""This outlasts the default retries of redis-py."""
+IN_FLIGHT_S = 0.0001
+"""An outage with this delay lets the request through, and loses its reply."""
 
 
 class RandomSchedule(Schedule):
@@ -45,6 +49,7 @@ class RandomSchedule(Schedule):
         expected_times_s: Sequence[float],
         expected_steps: Mapping[int, int] = {},
         phase: float = 0,
+        pause_s_max: float = math.inf,
     ) -> None:
         """Spread a few faults over a run, given the `length` and `times_s` of earlier runs.
 
@@ -59,6 +64,9 @@ class RandomSchedule(Schedule):
         self._rng = random.Random(f"faults {seed}")
         self._kinds = [kind for kind in kinds if kind is not Kind.PARTITION or len(nodes) > 1]
         self._nodes, self._expected_steps, self._phase = nodes, expected_steps, phase
+        self._expected_times_s, self._pause_s_max = expected_times_s, pause_s_max
+        self._count = 0
+        """The number of faults so far, except for the pause that continues a late start."""
         target, self._faults_max = self._rng.choice(INTENSITIES)
         self._rate = min(0.5, target / max(expected_length, 1))
         self._visits: Counter[Hashable] = Counter()
@@ -73,8 +81,9 @@ class RandomSchedule(Schedule):
                 self._first_fault_index = index
 
     def late_start_among(self, first: int, count: int) -> LateStart | None:
-        steps = {n: self._expected_steps.get(n, 0) for n in range(first, first + count)}
-        if self.late_start is None and count > 1 and all(steps.values()):
+        expected = ((n, self._expected_steps.get(n, 0)) for n in range(first, first + count))
+        steps = {function: n for function, n in expected if n}
+        if self.late_start is None and (count := len(steps)) > 1:
             rng = random.Random(f"late start {self.seed} {first}")
             (function,) = rng.choices(list(steps), [n**-2 for n in steps.values()])
             others = sum(steps.values()) - steps[function]
@@ -84,76 +93,140 @@ class RandomSchedule(Schedule):
         return self.late_start
 
     def fault_at(self, step: Step) -> Fault | None:
-        (function, number), weights = step.position, step.weights
-        probability = INITIAL_FAULT_PROBABILITY
-        if number:
-            self._visits[function, step.site] += 1
-            share = (1 if step.action is Action.WRITE else 0.5) / self._visits[function, step.site]
-            if step.holds_lease and step.action is Action.WRITE:
-                share *= LEASED_WRITE_WEIGHT
+        probability = self._visit(step)
+        if len(self.faults) >= FAULTS_MAX:
+            return None
+        if (fault := self._continue_late_start(step)) is None:
+            fault = self._outwait_paused_holder(step) or self._strike(step, probability)
+            self._count += fault is not None
+        if fault:
+            self.faults.append(fault)
+        return fault
+
+    # ------------------------------------------------------------ where faults strike
+
+    def _visit(self, step: Step) -> float:
+        """Count a step, and return the probability of a fault at it."""
+        if step.action is Action.START:
+            probability = INITIAL_FAULT_PROBABILITY
+        else:
+            self._visits[step.position[0], step.site] += 1
+            share = self._importance(step) / self._visits[step.position[0], step.site]
             self.length += share
             probability = self._rate * share
-        if self._first_fault_index is not None and not self.faults:
+        if self._first_fault_index is not None and not self._count:
             probability = float(len(self.times_s) >= self._first_fault_index)
         self.times_s.append(step.time_s)
-        if takeover := self._draw_takeover(step):
-            self.faults.append(takeover)
-            return takeover
-        kinds = [kind for kind in weights if kind in self._kinds]
-        if not kinds or len(self.faults) >= self._faults_max or self._rng.random() >= probability:
-            return None
-        if not number:
-            self._rate /= 2  # Further faults tend to end the functions before this one matters.
-        if step.expiries_s or self._pause_into_next_minute_s(step):
-            weights = {**weights, Kind.APP_PAUSE: sum(weights.values())}
-        (kind,) = self._rng.choices(kinds, [weights[kind] for kind in kinds])
-        self.faults.append(self._draw(step, kind))
-        return self.faults[-1]
+        return probability
 
-    def _draw_takeover(self, step: Step) -> Fault | None:
+    @staticmethod
+    def _importance(step: Step) -> float:
+        """Favor writes, and above all those that rely on a lease."""
+        if step.action is not Action.WRITE:
+            return 0.5
+        return LEASED_WRITE_WEIGHT if step.holds_lease else 1
+
+    def _continue_late_start(self, step: Step) -> Fault | None:
+        """Pause a late function until the step for which its brief start could not wait."""
+        if not step.steps_early or Kind.APP_PAUSE not in self._kinds:
+            return None
+        seconds = min(PAUSES_S[-1], self._pause_s_max)
+        return _pause(step, seconds)._replace(steps=step.steps_early)
+
+    def _outwait_paused_holder(self, step: Step) -> Fault | None:
         """Maybe delay a repeated request until the lease of a paused function has expired.
 
         A first attempt is never delayed that long, because tests assume that functions overlap.
         """
         wait_s = self._lease_ends_s - step.time_s
         is_retry = step.action is not Action.SLEEP and self._visits[step.position[0], step.site] > 1
-        if wait_s <= 0 or not is_retry or step.holds_lease or len(self.faults) >= FAULTS_MAX:
+        if wait_s <= 0 or not is_retry or step.holds_lease:
             return None
         self._lease_ends_s = 0.0
         if self._rng.random() >= TAKEOVER_PROBABILITY:
             return None
-        return Fault(step.position, Kind.APP_PAUSE, round(wait_s + 0.1, 1))
+        return _pause(step, min(round(wait_s + 0.1, 1), self._pause_s_max))
+
+    def _strike(self, step: Step, probability: float) -> Fault | None:
+        """Draw any of the possible faults, with the given probability."""
+        weights = step.weights
+        kinds = [kind for kind in weights if kind in self._kinds]
+        if not kinds or self._count >= self._faults_max or self._rng.random() >= probability:
+            return None
+        if step.action is Action.START:
+            self._rate /= 2  # Further faults tend to end the functions before this one matters.
+        expiries = self._reachable_expiries(step)
+        if expiries.targets_s or self._pause_into_next_minute_s(step):
+            weights = _favoring_pauses(weights)
+        (kind,) = self._rng.choices(kinds, [weights[kind] for kind in kinds])
+        return (
+            self._draw_pause(step, expiries) if kind is Kind.APP_PAUSE else self._draw(step, kind)
+        )
+
+    # ------------------------------------------------------------ how long they last
+
+    def _reachable_expiries(self, step: Step) -> ExpiryTimes:
+        targets_s, spared_s = step.expiry_times()
+        return ExpiryTimes([s for s in targets_s if s < self._pause_s_max], spared_s)
 
     def _pause_into_next_minute_s(self, step: Step) -> float:
         """Return the shortest pause that crosses a minute boundary, or 0 if none would matter."""
         left_s = -(self.start_ms / 1000 + step.time_s) % 60
         return next((s for s in PAUSES_S if s > left_s), 0) if step.has_read_wall_clock else 0
 
-    def _draw_pause_past_expiry(self, step: Step) -> Fault:
+    def _draw_pause(self, step: Step, expiries: ExpiryTimes) -> Fault:
+        if expiries.targets_s and self._rng.random() < 0.8:
+            return self._draw_pause_past_expiry(step, expiries)
+        shortest_s = self._pause_into_next_minute_s(step)
+        seconds = self._rng.choice([s for s in PAUSES_S if s >= shortest_s])
+        return _pause(step, min(seconds, self._pause_s_max))
+
+    def _draw_pause_past_expiry(self, step: Step, expiries: ExpiryTimes) -> Fault:
         """Pause until shortly after a key expires, or until another function then writes it."""
-        wait_s = self._rng.choice(step.expiries_s)
+        wait_s, longest_s = self._rng.choice(expiries.targets_s), self._pause_s_max
+        if expiries.spared_s > wait_s + 1:
+            longest_s = min(longest_s, (wait_s + expiries.spared_s) / 2)
         if step.holds_lease:
             self._lease_ends_s = step.time_s + wait_s
         if self._rng.random() < 0.5:
-            return Fault(step.position, Kind.APP_PAUSE, round(wait_s + self._rng.choice((1, 3, 6))))
-        seconds = round(wait_s + min(wait_s, 60) + 1)
-        return Fault(step.position, Kind.APP_PAUSE, seconds, until_takeover=True)
+            return _pause(step, min(round(wait_s + self._rng.choice((1, 3, 6))), longest_s))
+        seconds = min(round(wait_s + min(wait_s, 60) + 1), longest_s)
+        return _pause(step, seconds)._replace(until=Until.TAKEOVER)
+
+    def _draw_outage(self, step: Step) -> Fault:
+        """Start an outage before or during a request, or else while a subscriber is idle."""
+        rng = self._rng
+        outage = Fault(step.position, Kind.OUTAGE, OUTAGE_S, until=rng.choice((Until.ERROR, None)))
+        if step.action is not Action.SUBSCRIBE or rng.random() < 0.2:
+            return outage._replace(delay_s=rng.choice((0, IN_FLIGHT_S)))
+        # Aim shortly before a later step, which may be the one that publishes.
+        later_s = [at_s - step.time_s for at_s in self._expected_times_s if at_s > step.time_s]
+        delay_s = round(min(max(rng.choice([*later_s, 1]) - 0.25, 0.02), 9999), 2)
+        return outage._replace(seconds=rng.choice((1, OUTAGE_S)), delay_s=delay_s)
 
     def _draw(self, step: Step, kind: Kind) -> Fault:
         rng, position = self._rng, step.position
         if kind is Kind.APP_CRASH:
             return Fault(position, kind, rng.choice((0, 0, 0.005, 1)))
-        if kind is Kind.APP_PAUSE:
-            if step.expiries_s and rng.random() < 0.8:
-                return self._draw_pause_past_expiry(step)
-            shortest_s = self._pause_into_next_minute_s(step)
-            return Fault(position, kind, rng.choice([s for s in PAUSES_S if s >= shortest_s]))
+        if kind is Kind.OUTAGE:
+            return self._draw_outage(step)
         if kind in (Kind.LOST_REQUEST, Kind.LOST_REPLY):
             return Fault(position, kind)
         half = len(self._nodes) // 2
         count = 1 if kind is Kind.NODE_CRASH else rng.choice((half, rng.randint(1, half)))
         seconds = rng.choice((0.1, 1, 4, 10) if position[1] else (6, 10))
         return Fault(position, kind, seconds, tuple(sorted(rng.sample(self._nodes, count))))
+
+
+def _pause(step: Step, seconds: float) -> Fault:
+    """Return a pause whose length survives the text of a replay."""
+    return Fault(step.position, Kind.APP_PAUSE, max(math.floor(seconds * 1000 + 0.01), 1) / 1000)
+
+
+def _favoring_pauses(weights: Mapping[Kind, float]) -> Mapping[Kind, float]:
+    """Make about half of the faults pauses, at a step where time matters."""
+    total = sum(weight for kind, weight in weights.items() if kind is not Kind.OUTAGE)
+    return {**weights, Kind.APP_PAUSE: total}
 
 
 def _draw_start_ms(rng: random.Random, step_s: float) -> int:

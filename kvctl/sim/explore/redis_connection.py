@@ -70,7 +70,11 @@ class RedisConnection:
         self._arrived: deque[_Unit] = deque()
         self._blocked: tuple[_Unit, Event] | None = None
         self._loses_requests = self._loses_replies = self._has_new_reply = False
-        actor_of(self._run).process.after_exit.append(self.close)
+        self._is_severed = False
+        process = actor_of(self._run).process
+        process.after_exit.append(self.close)
+        self._outage = process.outage
+        self._outage.connections[self] = self._sever
 
     def send(self, data: bytes) -> None:
         """Send a whole request. Raise `ConnectionResetError` if the run has ended."""
@@ -87,15 +91,17 @@ class RedisConnection:
             except LackingFeatureError as error:
                 actor.abort(_unsupported(error, self._server.hint))
             return
-        writes = any(self._server.is_write(words[0]) for words in commands)
-        action = Action.WRITE if writes else Action.READ
-        with take_step(actor, action, repr(commands[0][:2])) as fault:
+        keys = [word for words in commands for word in words[1:]]
+        with take_step(actor, self._action(commands), repr(commands[0][:2]), keys=keys) as fault:
+            if self._outage.is_active:
+                self._sever()
             self._loses_requests |= fault is Kind.LOST_REQUEST
             self._loses_replies |= fault in (Kind.LOST_REQUEST, Kind.LOST_REPLY)
             self._transmit(actor, commands)
 
     def close(self) -> None:
         """Disconnect the session, after the requests that are on their way."""
+        self._outage.connections.pop(self, None)
         at_s = max(self._last_request_s, self._run.clock.time_s + self._run.latency_s[0])
         self._run.clock.at(at_s, self._session.disconnect)
 
@@ -117,6 +123,19 @@ class RedisConnection:
         self._complete(unit, event, [executed])
         self._execute_arrived()
 
+    def _action(self, commands: Commands) -> Action:
+        if commands[0][0] in (b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE"):
+            return Action.SUBSCRIBE
+        writes = any(self._server.is_write(words[0]) for words in commands)
+        return Action.WRITE if writes else Action.READ
+
+    def _sever(self) -> None:
+        """Close the connection at once. Requests that are on their way are still executed."""
+        if not self._is_severed:
+            self._is_severed = self._loses_requests = self._loses_replies = True
+            self._deliver(b"")
+            self.close()
+
     def _transmit(self, actor: Actor, commands: Commands) -> None:
         """Schedule a request. Other clients' commands can run between those of a pipeline."""
         run, now_s = self._run, self._run.clock.time_s
@@ -128,7 +147,7 @@ class RedisConnection:
             loss = "no reply"
             # A subscriber does not wait for its reply, so it would never notice the silence.
             is_subscriber = commands[0][0].endswith(b"SUBSCRIBE")
-            if not self._can_time_out or is_subscriber or rng.random() < 0.5:
+            if self._is_severed or not self._can_time_out or is_subscriber or rng.random() < 0.5:
                 loss = "connection closed"
                 run.clock.after(run.latency_s[1] + reply_s, partial(self._deliver, b""))
         for unit, delay_s in zip(units, delays_s, strict=True):
@@ -166,11 +185,12 @@ class RedisConnection:
         written = {key: ttl_s for _, use in results for key, ttl_s in use.written.items()}
         event.keys = tuple(dict.fromkeys(key for _, use in results for key in use.keys))
         event.written = tuple(written)
-        use = KeyUse(event.keys, written, results[-1].use.is_conditional)
+        is_refused = not written and self._action(unit.commands) is Action.WRITE
+        use = KeyUse(event.keys, written, results[-1].use.is_conditional, is_refused)
         self._run.expiries.record(unit.actor.process.number, use)
         event.result = _shorten(_describe_reply(io.BytesIO(reply)))
-        if unit.loss:
-            event.result += f" ({unit.loss})"
+        if unit.loss or self._is_severed:
+            event.result += f" ({unit.loss or 'connection closed'})"
             return
         is_script_cache = unit.commands[0][0] == b"SCRIPT" and not reply.startswith(b"-")
         event.is_noise = is_script_cache or reply.startswith(b"-NOSCRIPT")
@@ -184,7 +204,7 @@ class RedisConnection:
     def _arrive(self, data: bytes) -> None:
         self._in_flight -= 1
         self._has_new_reply = not self._in_flight
-        if data:
+        if data and not self._is_severed:
             self._deliver(data)
 
 

@@ -194,6 +194,7 @@ def _send(
 ) -> None:
     if not is_handshake(parse_request(actor, data := _join(command))):
         actor.think()
+        actor.process.outage.before_request(connection, connection.retry._retries)
     send(connection, [data], check_health)
 
 
@@ -202,6 +203,7 @@ async def _send_async(
 ) -> None:
     if not is_handshake(parse_request(actor, data := _join(command))):
         await think(actor)
+        actor.process.outage.before_request(connection, connection.retry._retries)
     await send(connection, [data], check_health)
 
 

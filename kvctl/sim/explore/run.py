@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, NoReturn
@@ -18,7 +19,7 @@ from kvctl.sim.clock import SimulatedClock
 from kvctl.sim.driver import Driver, Scheduler
 from kvctl.sim.explore.cluster import FaultyCluster
 from kvctl.sim.explore.expiries import Expiries
-from kvctl.sim.explore.late_start import StartGate
+from kvctl.sim.explore.late_start import HURRIED_LATENCY_S, StartGate
 from kvctl.sim.explore.locations import Line, find_caller, locate_caller, locate_error
 from kvctl.sim.explore.process import Process
 from kvctl.sim.explore.schedule import STARTUP_MS, Schedule
@@ -97,7 +98,8 @@ class Run:
         else:
             self.scheduler = Scheduler(SimulatedClock(), self.started_ms, limits.stall_s)
         self.clock = self.scheduler.clock
-        self.expiries, self.start_gate = Expiries(self.clock), StartGate(self.clock)
+        self.expiries = Expiries(self.clock)
+        self.start_gate = StartGate(self.clock, self._hurry)
         self._started_s = self.clock.time_s
         self.timeout_s = limits.timeout_s or DEFAULT_TIMEOUT_S
         self.deadline_s = self._started_s + self.timeout_s
@@ -109,6 +111,15 @@ class Run:
         if not isinstance(self.scheduler, Driver):
             actor_of(self).abort(ClusterNeededError("the test uses kvctl's own client"))
         return self.scheduler
+
+    def _hurry(self) -> Callable[[], object]:
+        """Lower the network's latency. Return a function that restores it."""
+        stack = ExitStack()
+        networks: list[Run | FaultyCluster] = [self, self.cluster] if self.cluster else [self]
+        for network in networks:
+            stack.callback(setattr, network, "latency_s", network.latency_s)
+            network.latency_s = min(network.latency_s, HURRIED_LATENCY_S)
+        return stack.close
 
     def spawn(
         self,
@@ -173,6 +184,8 @@ class Actor:
     """The application's line that took the latest step."""
     is_hurried: bool = False
     """Whether to make the next request without a delay."""
+    steps_early: int = 0
+    """The steps of other functions for which a late start could not wait."""
     entropy: dict[str, random.Random] = field(default_factory=dict)
     """The source of `os.urandom` for each function that calls it."""
 
@@ -214,17 +227,17 @@ class Actor:
 
     def draw_think_s(self) -> float:
         """Draw the delay before a request."""
-        is_hurried, self.is_hurried = self.is_hurried, False
+        is_hurried, self.is_hurried = self.is_hurried or self.run.start_gate.is_closed, False
         return 0 if is_hurried else self.rng.expovariate(1 / self.run.think_s)
 
     def count_wait(self, seconds: float) -> None:
-        """Count a request, a sleep or a timed wait toward `steps_max` and a late start."""
+        """Count a request, a sleep or a timed wait toward `steps_max`."""
         self.waits += not self.run.pauses
         if self.waits > (steps_max := self.run.limits.steps_max):
             self.location = locate_caller() or self.location
             self.abort(self.unfinished_error(f"{steps_max} requests and sleeps", "steps_max"))
         if self.process.number:
-            self.run.start_gate.on_step(seconds)
+            self.run.start_gate.on_wait(seconds)
 
 
 def actor_of(run: Run) -> Actor:

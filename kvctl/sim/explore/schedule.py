@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from kvctl.sim.explore.faults import NODE_FAULTS, Fault, Kind, Step
+from kvctl.sim.explore.faults import NODE_FAULTS, PAUSES_S, Fault, Kind, Step, Until
 from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.errors import InvalidRequestError
 
@@ -15,7 +15,9 @@ STARTUP_MS = 100
 """The time from the start of the cluster to that of the test, which is what a replay shows."""
 _SEED = re.compile(r"(\d{1,20})(?:@(2\d{3}-[\d-]{5}T[\d:.]{8,12}Z))?")
 _FAULT = re.compile(
-    r"(\d{1,9})\.(\d{1,9}):([a-z-]+)(?::(\d{1,4}(?:\.\d+)?)s)?(?::([n\d,]+|takeover))?"
+    r"(?P<actor>\d{1,9})\.(?P<step>\d{1,9}):(?P<kind>[a-z-]+)"
+    r"(?::(?P<seconds>\d{1,4}(?:\.\d+)?)s)?(?::\+(?P<delay>\d{1,4}(?:\.\d+)?)s)?"
+    r"(?::(?:(?P<nodes>[n\d,]+)|(?P<until>takeover|error)|(?P<steps>\d{1,9})steps))?"
 )
 _LATE_START = re.compile(r"(\d{1,9}):after:(\d{1,9})")
 
@@ -52,8 +54,12 @@ class Schedule:
         """Return a schedule with the same seed and start times."""
         return Schedule(self.seed, faults, self.start_ms, self.late_start)
 
-    def with_simpler_starts(self) -> Iterator[Schedule]:
-        """Yield this schedule with the usual start time, and without its late start."""
+    def simplifications(self) -> Iterator[Schedule]:
+        """Yield this schedule with each long pause shortened, and with simpler start times."""
+        for long in self.faults:
+            if long.kind is Kind.APP_PAUSE and long.seconds > PAUSES_S[-1]:
+                short = Fault(long.position, long.kind, PAUSES_S[-1])
+                yield self.with_faults([short if f is long else f for f in self.faults])
         if self.start_ms != WALL_START_MS:
             yield Schedule(self.seed, self.faults, WALL_START_MS, self.late_start)
         if self.late_start:
@@ -94,15 +100,30 @@ def parse_schedule(text: str, nodes: Sequence[str]) -> Schedule:
     for word in words:
         if match := _LATE_START.fullmatch(word):
             late_start = LateStart(int(match[1]), int(match[2]))
-            continue
-        match = _FAULT.fullmatch(word)
-        if match is None or match[3] not in list(Kind):
+        elif fault := _parse_fault(word, nodes):
+            faults.append(fault)
+        else:
             raise invalid
-        kind = Kind(match[3])
-        until_takeover = kind is Kind.APP_PAUSE and match[5] == "takeover"
-        targets = tuple(match[5].split(",") if match[5] and not until_takeover else ())
-        if bool(targets) != (kind in NODE_FAULTS) or not set(targets) <= set(nodes):
-            raise invalid
-        position = int(match[1]), int(match[2])
-        faults.append(Fault(position, kind, float(match[4] or 0), targets, until_takeover))
     return Schedule(int(seed), faults, start_ms, late_start)
+
+
+def _parse_fault(word: str, nodes: Sequence[str]) -> Fault | None:
+    match = _FAULT.fullmatch(word)
+    if match is None or match["kind"] not in list(Kind):
+        return None
+    fault = Fault(
+        (int(match["actor"]), int(match["step"])),
+        Kind(match["kind"]),
+        float(match["seconds"] or 0),
+        tuple(match["nodes"].split(",")) if match["nodes"] else (),
+        Until(match["until"]) if match["until"] else None,
+        int(match["steps"] or 0),
+        float(match["delay"] or 0),
+    )
+    is_valid = (
+        bool(fault.nodes) == (fault.kind in NODE_FAULTS)
+        and set(fault.nodes) <= set(nodes)
+        and (fault.kind is Kind.APP_PAUSE or not (fault.steps or fault.until is Until.TAKEOVER))
+        and (fault.kind is Kind.OUTAGE or not (fault.delay_s or fault.until is Until.ERROR))
+    )
+    return fault if is_valid else None

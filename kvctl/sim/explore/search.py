@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 import warnings
 from collections import Counter
@@ -23,7 +24,7 @@ from kvctl.engine.up_options import UpOptions
 from kvctl.errors import SimulationError
 from kvctl.sim.explore.clocks import simulated_clocks
 from kvctl.sim.explore.execution import execute
-from kvctl.sim.explore.faults import Fault, Kind, parse_kinds
+from kvctl.sim.explore.faults import NODE_FAULTS, Fault, Kind, parse_kinds
 from kvctl.sim.explore.finalizers import collect_garbage, without_garbage_collection
 from kvctl.sim.explore.locations import is_application
 from kvctl.sim.explore.locks import await_real_threads
@@ -51,8 +52,6 @@ __tracebackhide__ = True
 
 overrides: ContextVar[Mapping[str, int]] = ContextVar("overrides")
 """The values of `runs` and `seed` from pytest's command line."""
-_REDIS_FAULTS = (Kind.LOST_REQUEST, Kind.LOST_REPLY, Kind.APP_PAUSE, Kind.APP_CRASH)
-"""The faults that the client of a single Redis server can suffer."""
 WARM_UPS_MAX = 3
 _SQLITE_BUSY = "database is locked"
 _SQLITE_HINT = (
@@ -84,6 +83,7 @@ def simulate(
     timeout_s: float | None = None,
     steps_max: int = 10_000,
     stall_s: float = 10.0,
+    pause_s_max: float | None = None,
 ) -> Callable[..., Any]:
     """Decorate a test so that it runs many times on a simulated cluster, under random faults.
 
@@ -94,7 +94,8 @@ def simulate(
     Args:
         test: The test, if the decorator is used without parentheses.
         faults: The kinds of fault to inject, out of `"lost-request"`, `"lost-reply"`,
-            `"node-crash"`, `"partition"`, `"app-pause"` and `"app-crash"`. The default is all.
+            `"node-crash"`, `"partition"`, `"app-pause"`, `"app-crash"` and, with `redis`,
+            `"outage"`. The default is all.
         redis: Connect redis-py to a simulated Redis server, or with `"gateway"`, to the cluster's
             Redis gateway. By default, nodes then do not fail, and `network` is `"deny"`.
         network: What to do about real network I/O: `"deny"` it, `"allow"` it, or by default,
@@ -106,20 +107,21 @@ def simulate(
             it is 600, and time in which the cluster is idle does not count either.
         steps_max: The limit on the requests and sleeps of one function.
         stall_s: The limit on the real time between two requests or sleeps.
+        pause_s_max: The limit on each pause, which by default can outlast a TTL of up to 300.
 
     Raises:
         `InvalidRequestError`: An argument is invalid.
         `ConfigError`: The cluster's settings are invalid.
     """
     limits = Limits(timeout_s, steps_max, stall_s)
-    _check_range(runs=runs, **limits._asdict())
+    _check_range(runs=runs, pause_s_max=pause_s_max, **limits._asdict())
     prefixes = [linearizable] if isinstance(linearizable, str) else linearizable
     options = UpOptions(nodes, replicas, r, w, mode, linearizable=prefixes or [""] * bool(redis))
     config = _cluster_config(options)
-    kinds = parse_kinds(_REDIS_FAULTS if redis and faults is None else faults)
+    kinds = parse_kinds(faults, has_redis=bool(redis))
     pinned = None if replay is None else parse_schedule(replay, config.names)
     possible = {*kinds, *(fault.kind for fault in (pinned.faults if pinned else ()))}
-    has_node_faults = not possible <= set(_REDIS_FAULTS)
+    has_node_faults = not possible.isdisjoint(NODE_FAULTS)
 
     def search_on(test: Callable[[Simulation], object], gateway_reason: str) -> None:
         with (
@@ -138,7 +140,7 @@ def simulate(
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
             cluster = None if redis and not gateway_reason else config
             searcher = Search(test, cluster, limits, reset_clocks, mark_output, serve_redis)
-            searcher.explore(kinds, pinned, **budget)
+            searcher.explore(kinds, pause_s_max or math.inf, pinned, **budget)
 
     def search(test: Callable[[Simulation], object]) -> None:
         if current_actor.get() is not None:
@@ -188,7 +190,13 @@ class Search:
     _reported_escapes: set[str] = field(default_factory=set, init=False)
 
     def explore(
-        self, kinds: Sequence[Kind], pinned: Schedule | None, *, runs: int, seed: int
+        self,
+        kinds: Sequence[Kind],
+        pause_s_max: float,
+        pinned: Schedule | None,
+        *,
+        runs: int,
+        seed: int,
     ) -> None:
         """Execute the runs, and raise the exception of the first one that fails."""
         if pinned is not None:
@@ -204,7 +212,14 @@ class Search:
             # The first run has no faults, and measures the test's length.
             enabled, phase = kinds if number > 1 else (), (seed + number) * _GOLDEN_RATIO % 1
             schedule = RandomSchedule(
-                seeds.getrandbits(32), enabled, nodes, mean_length, times_s, steps, phase
+                seeds.getrandbits(32),
+                enabled,
+                nodes,
+                mean_length,
+                times_s,
+                steps,
+                phase,
+                pause_s_max,
             )
             run = first = self._execute(schedule)
             if run.failure or number == 1:
@@ -308,7 +323,7 @@ class Search:
         raise error
 
     def _shrink(self, run: Run) -> Run:
-        """Return a run that fails in the same way, with no unnecessary fault or start time."""
+        """Return a run that fails in the same way, with no unnecessary fault or delay."""
         smallest = run
 
         def still_fails(faults: Sequence[Fault]) -> bool:
@@ -321,7 +336,7 @@ class Search:
         minimize(run.schedule.faults, still_fails)
         if smallest is not run:
             return self._shrink(smallest)
-        for schedule in run.schedule.with_simpler_starts():
+        for schedule in run.schedule.simplifications():
             if _symptom(simpler := self._execute(schedule)) == _symptom(run):
                 return self._shrink(simpler)
         return run

@@ -15,6 +15,7 @@ from kvctl.errors import ClusterUnreachableError, SimulationError
 from kvctl.sim.explore.cluster import CONVERGENCE_TIMEOUT_S
 from kvctl.sim.explore.event_loop import SimulatedEventLoop
 from kvctl.sim.explore.faults import Action
+from kvctl.sim.explore.late_start import HURRIED_LATENCY_S, START_S_MAX
 from kvctl.sim.explore.process import Process
 from kvctl.sim.explore.run import Actor, Run, actor_of
 from kvctl.sim.explore.schedule import LateStart
@@ -89,6 +90,8 @@ class Simulation:
             self._converge()
             inject_initial_fault(run)
             late_start = run.schedule.late_start_among(len(run.actors), len(functions))
+            if late_start and late_start.function - len(run.actors) in range(len(functions)):
+                run.start_gate.close(late_start.steps)
             processes = []
             for name, function in zip(_names(functions), functions, strict=True):
                 processes.append(Process(run.clock, len(run.actors), name, AVAILABILITY_ERRORS))
@@ -104,11 +107,11 @@ class Simulation:
         """Call a function, and wait for its threads unless it has failed the test."""
         run, actor = self._run, actor_of(self._run)
         if late_start and late_start.function == actor.number:
-            run.start_gate.wait(late_start.steps)
-            run.scheduler.sleep(run.latency_s[1])  # Let the last of those requests arrive.
+            actor.steps_early = run.start_gate.await_start()
+            run.scheduler.sleep(HURRIED_LATENCY_S[1])  # Let the last of those requests arrive.
             actor.is_hurried = True
         else:
-            actor.think()
+            run.scheduler.sleep(min(actor.draw_think_s(), START_S_MAX))
         try:
             result = self._call(actor, function)
         except SystemExit as exit_request:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Hashable, Iterator
+from collections.abc import Collection, Hashable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
 from kvctl.sim.explore.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S
-from kvctl.sim.explore.faults import Action, Fault, Kind, Step
+from kvctl.sim.explore.faults import PAUSES_S, Action, Fault, Kind, Step, Until
 from kvctl.sim.explore.locations import locate_caller
 from kvctl.sim.explore.run import Actor, Run
 from kvctl.sim.explore.timeline import FAULT, Event
@@ -18,22 +18,37 @@ __tracebackhide__ = True
 
 @contextmanager
 def take_step(
-    actor: Actor, action: Action, key: Hashable = None, *, wait_s: float = 0
+    actor: Actor,
+    action: Action,
+    key: Hashable = None,
+    *,
+    wait_s: float = 0,
+    keys: Collection[bytes] = (),
 ) -> Iterator[Kind | None]:
-    """Surround a request or a sleep with its fault. Yield the kind, for a request to apply."""
+    """Surround a request or a sleep with its fault. Yield the kind, for a request to apply.
+
+    `key` is equal for the retries of a request, and `keys` includes the keys that it uses.
+    """
     actor.task.raise_if_crashed()
     run, function = actor.run, actor.process.number
     actor.steps += 1
     actor.location = locate_caller() or actor.location
     run.has_requests |= key is not None
     actor.count_wait(wait_s)
+    run.start_gate.on_step()
     fault = None
-    if function:
-        position, site = (actor.number, actor.steps), (actor.location, key)
-        leases = run.expiries.waits_s(function), actor.holds_lease
-        fault = run.schedule.fault_at(
-            Step(position, action, run.clock.time_s, site, *leases, run.has_read_wall_clock)
+    if function and not actor.process.outage.is_active:
+        step = Step(
+            (actor.number, actor.steps),
+            action,
+            run.clock.time_s,
+            (actor.location, key),
+            partial(run.expiries.times, function, keys),
+            actor.holds_lease,
+            run.has_read_wall_clock,
+            actor.steps_early if actor.steps == 1 else 0,
         )
+        fault = run.schedule.fault_at(step)
     if fault:
         _inject(actor, fault)
     try:
@@ -52,6 +67,11 @@ def _inject(actor: Actor, fault: Fault) -> None:
         if not fault.seconds:
             _crash(actor)
         run.clock.after(fault.seconds, partial(_crash, actor))
+    elif fault.kind is Kind.OUTAGE:
+        if fault.delay_s:
+            run.clock.after(fault.delay_s, partial(_start_outage, actor, fault))
+        else:
+            _start_outage(actor, fault)
     elif fault.nodes and (cluster := run.cluster):
         # Strike within the request's first round trips, without disturbing the actor's draws.
         share = random.Random(f"{run.schedule.seed} {fault}").random() ** 2
@@ -71,17 +91,38 @@ def _record_fault(actor: Actor, text: str) -> Event:
 
 def _pause(actor: Actor, fault: Fault) -> None:
     run, process, started_s = actor.run, actor.process, actor.run.clock.time_s
-    event = _record_fault(actor, f"{process.name} pauses for {fault.seconds:g}s")
+    event = _record_fault(actor, _describe_pause(process.name, fault.seconds))
     with actor.task.deferring_signals(), process.others_paused():
         run.pauses += 1
         try:
-            if fault.until_takeover:
+            if fault.until is Until.TAKEOVER:
                 run.expiries.await_takeover(process.number, fault.seconds)
-                event.text = f"{process.name} pauses for {run.clock.time_s - started_s:.1f}s"
+            elif fault.steps:
+                run.start_gate.await_steps(fault.steps, fault.seconds - run.latency_s[1])
+                run.scheduler.sleep(run.latency_s[1])  # Let the last of those requests arrive.
             else:
                 run.scheduler.sleep(fault.seconds)
+            if fault.until or fault.steps:
+                event.text = _describe_pause(process.name, round(run.clock.time_s - started_s, 2))
         finally:
             run.pauses -= 1
+
+
+def _describe_pause(name: str, seconds: float) -> str:
+    usual_s = PAUSES_S[-1]
+    option = f" (to rule this out, set pause_s_max={usual_s})" if seconds > usual_s else ""
+    return f"{name} pauses for {seconds:g}s{option}"
+
+
+def _start_outage(actor: Actor, fault: Fault) -> None:
+    process = actor.process
+
+    def report(text: str) -> None:
+        if not process.has_exited:
+            _record_fault(actor, text)
+
+    report(f"outage: {process.name} loses its connections")
+    process.outage.start(fault, partial(report, f"the outage of {process.name} ends"))
 
 
 def _crash(actor: Actor) -> None:

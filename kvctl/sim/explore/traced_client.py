@@ -33,7 +33,8 @@ def trace_request(
     """Make the enclosed request a step of `actor` and a row of the timeline."""
     run, links = actor.run, actor.run.driver.links
     action = Action.WRITE if writes else Action.READ
-    with take_step(actor, action, repr(key)) as fault, ExitStack() as at_end:
+    keys = (_encode_key(key),)
+    with take_step(actor, action, repr(key), keys=keys) as fault, ExitStack() as at_end:
         if fault in (Kind.LOST_REQUEST, Kind.LOST_REPLY):
             for node in links.hosts.hosts:
                 link = (client, node) if fault is Kind.LOST_REQUEST else (node, client)
@@ -41,8 +42,7 @@ def trace_request(
                 at_end.callback(links.faults.pop, link, None)
         event = run.record(actor.task.name, text, actor.location)
         event.result, started_s = "no reply yet", run.clock.time_s
-        event.keys = (_encode_key(key),)
-        event.written = event.keys if writes else ()
+        event.keys, event.written = keys, keys if writes else ()
         try:
             yield event
         except (StoreError, TypeError, CancelledError) as error:

@@ -173,6 +173,9 @@ def test_other_exceptions_fail_the_test_with_a_short_report() -> None:
         {"replay": "1@2023-13-01T00:00:00Z"},
         {"nodes": "3"},
         {"faults": ["fire"]},
+        {"faults": ["outage"]},
+        {"pause_s_max": 0},
+        {"replay": "1 1.1:app-crash:+1s"},
         {"replay": "1 1.1:node-crash:1s:n9"},
     ],
 )

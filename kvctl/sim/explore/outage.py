@@ -1,0 +1,56 @@
+"""An outage, during which all Redis connections of one function close and its requests fail.
+
+Each new connection is accepted, and closes at its first request, as behind a proxy. A refused
+connection would make redis-py nest one retry loop in another, which no brief outage could outlast.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Hashable
+from functools import partial
+
+from kvctl.sim.clock import SimulatedClock
+from kvctl.sim.explore.faults import Fault, Until
+
+ATTEMPTS_MAX = 40
+"""An outage ends after this many requests, so that a loop without a backoff stays cheap."""
+
+
+class Outage:
+    """The state of one function's access to Redis."""
+
+    def __init__(self, clock: SimulatedClock) -> None:
+        self.connections: dict[Hashable, Callable[[], None]] = {}
+        """The open connections, each with the function that severs it."""
+        self._clock = clock
+        self._fault: Fault | None = None
+        self._attempts: Counter[Hashable] = Counter()
+        self._on_end: Callable[[], object] = lambda: None
+
+    @property
+    def is_active(self) -> bool:
+        return self._fault is not None
+
+    def start(self, fault: Fault, on_end: Callable[[], object]) -> None:
+        """Sever the connections, in place of any active outage."""
+        self._fault, self._on_end = fault, on_end
+        self._clock.after(fault.seconds, partial(self._end, fault))
+        for sever in list(self.connections.values()):
+            sever()
+
+    def before_request(self, client: Hashable, retries: int) -> None:
+        """Count an attempt of a client, which makes `retries` more, or retries forever if -1."""
+        if (fault := self._fault) is None:
+            return
+        self._attempts[client] += 1
+        # The attempt that the outage interrupted was not counted.
+        has_given_up = 0 <= retries < self._attempts[client]
+        if (has_given_up and fault.until is Until.ERROR) or self._attempts.total() > ATTEMPTS_MAX:
+            self._end(fault)
+
+    def _end(self, fault: Fault) -> None:
+        if self._fault is fault:
+            self._fault = None
+            self._attempts.clear()
+            self._on_end()

@@ -1,0 +1,71 @@
+"""Correct tests written against 0.7.0, which depend on when functions start and how they pause."""
+
+import time
+
+import pytest
+import redis
+
+import kvctl
+
+pytestmark = pytest.mark.long
+
+WRITES = {
+    "SET": lambda cache: cache.set("k", 1, ex=120),
+    "EXPIRE": lambda cache: cache.incr("k") and cache.expire("k", 120),
+    "MULTI": lambda cache: cache.pipeline().incr("k").expire("k", 120).execute(),
+    "EVAL": lambda cache: cache.eval("return redis.call('setex', KEYS[1], 120, 1)", 1, "k"),
+}
+
+
+@kvctl.simulate(redis=True, faults=[], runs=20)
+def test_a_short_function_starts_before_a_key_expires(sim, port):
+    cache = redis.Redis("127.0.0.1", port)
+
+    def count():
+        for _ in range(50):
+            cache.incr("n")
+            time.sleep(0.2)
+
+    cache.set("k", 1, ex=5)
+    assert sim.run(count, lambda: cache.get("k"))[1].value == b"1"
+
+
+@kvctl.simulate(faults=[], runs=8)
+def test_a_short_function_starts_before_a_key_expires_on_a_cluster(sim):
+    def count(client):
+        for _ in range(50):
+            client.increment("n")
+            time.sleep(0.2)
+
+    sim.client().put("k", "1", ttl_s=5)
+    assert sim.run(count, lambda client: client.get("k").found)[1].value
+
+
+@pytest.mark.parametrize("write", WRITES)
+@kvctl.simulate(redis=True, runs=60)
+def test_a_function_reads_the_key_that_it_has_just_written(sim, port, write):
+    pytest.importorskip("lupa")
+    cache = redis.Redis("127.0.0.1", port)
+
+    def use():
+        WRITES[write](cache)
+        assert cache.get("k")
+
+    sim.run(use, use)
+
+
+@kvctl.simulate(runs=30)
+def test_a_function_reads_the_key_that_it_has_just_written_on_a_cluster(sim):
+    def use(client):
+        client.put("k", "1", ttl_s=120, mode="strict")
+        assert client.get("k", mode="strict").found
+
+    sim.run(use)
+
+
+@kvctl.simulate(redis=True, runs=60)
+def test_a_session_outlives_a_request_that_reads_it_once(sim, port):
+    cache = redis.Redis("127.0.0.1", port)
+    cache.set("session", "ann", ex=120)
+    sim.run(lambda: cache.get("session") and cache.incr("visits"))
+    assert cache.get("session") == b"ann"

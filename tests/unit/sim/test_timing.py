@@ -1,0 +1,135 @@
+"""When the functions of a simulated test start, and which keys a pause outlasts."""
+
+import re
+import threading
+import time
+
+import pytest
+
+import kvctl
+from tests.support.redis_programs import search, store
+from tests.support.simulated import simulate
+
+pytest.importorskip("fakeredis")
+pytest.importorskip("lupa")
+pytestmark = pytest.mark.slow
+
+
+def report_of(*functions, **options):
+    with pytest.raises(AssertionError) as failure:
+        simulate(*functions, **{"redis": True, "runs": 200, **options})
+    return failure.value.__notes__[0]
+
+
+def busy(count=150):
+    for _ in range(count):
+        store.get("other")
+
+
+def transfer(before=lambda: busy(14)):
+    before()
+    store.decr("a")
+    store.incr("b")
+
+
+def audit():
+    assert sum(int(balance or 0) for balance in store.mget("a", "b")) == 0
+
+
+@pytest.mark.parametrize(
+    ("first", "limit_s"),
+    [(busy, 0.1), (lambda: time.sleep(30), 0.1), (lambda: time.sleep(0.04) or busy(), 0.02)],
+)
+def test_a_late_start_is_brief_and_precedes_the_end_of_a_sleep(first, limit_s):
+    @kvctl.simulate(redis=True, faults=[], runs=1, replay="0 2:after:140")
+    def test(sim):
+        store.ping()
+        starts = sim.run(lambda: (time.monotonic(), first())[0], time.monotonic)
+        delays_s.append(starts[1].value - starts[0].value)
+
+    delays_s = []
+    test()
+    assert 0.01 <= delays_s[0] <= limit_s + 1e-6
+
+
+def test_an_idle_thread_does_not_hide_a_race():
+    def start_idle_thread():
+        threading.Thread(target=threading.Event().wait, args=(30,), daemon=True).start()
+        busy(20)
+
+    assert "no faults" in report_of(lambda: transfer(start_idle_thread), audit, faults=[])
+
+
+def test_a_pause_reaches_a_point_that_is_too_late_for_a_start():
+    def poll():
+        for _ in range(4):
+            store.get("other")
+            time.sleep(0.5)
+
+    functions = lambda: transfer(poll), audit
+    report = report_of(*functions, faults=["app-pause"])
+    assert re.search(r"audit pauses for [12]", report)
+    assert "The replayed run" in report_of(*functions, replay=report.split('"')[-2], runs=1)
+
+
+@pytest.mark.parametrize("server", [True, "gateway"])
+def test_a_pause_spares_a_plain_key_of_the_function(server):
+    def use():
+        store.get("settings")
+        store.pipeline().incr("k").expire("k", 120).execute()
+        store.get("settings")
+        assert store.get("k")
+
+    @kvctl.simulate(redis=server, faults=["app-pause"], runs=15)
+    def test(sim):
+        store.set("settings", 1, ex=200)
+        sim.run(use)
+
+    test()
+
+
+@pytest.mark.parametrize(
+    "acquire",
+    [
+        lambda: store.setnx("lock", 1) and store.expire("lock", 60),
+        lambda: store.eval("return redis.call('set', KEYS[1], 1, 'nx', 'ex', 60)", 1, "lock"),
+        lambda: store.eval(
+            "return not redis.call('get', KEYS[1]) and redis.call('setex', KEYS[1], 60, 1)",
+            *(1, "lock"),
+        ),
+    ],
+    ids=["SETNX", "script with NX", "script with a check"],
+)
+def test_a_pause_outlasts_a_lease_however_it_was_taken(acquire):
+    def work():
+        if acquire():
+            time.sleep(1)
+            assert store.get("lock")
+
+    assert "pause_s_max=12" in report_of(work, work, faults=["app-pause"])
+
+
+def test_a_report_names_the_option_that_rules_out_its_long_pause():
+    assert "pause_s_max=12" in search("expired_between_reads")
+    assert search("expired_between_reads", pause_s_max=12, runs=40) is None
+
+
+def test_a_long_pause_is_shortened_if_it_need_not_be_long():
+    def work():
+        store.set("lock", 1, nx=True, ex=200)
+        started_s = time.monotonic()
+        store.get("lock")
+        assert time.monotonic() - started_s < 10
+
+    report = report_of(work, faults=["app-pause"])
+    assert "pauses for 12s" in report
+    assert "pause_s_max" not in report
+
+
+def test_the_limit_applies_to_ordinary_pauses():
+    def measure():
+        store.get("k")
+        return time.monotonic()
+
+    outcomes = simulate(measure, redis=True, faults=["app-pause"], pause_s_max=0.5, runs=30)
+    assert 0.5 < max(outcome.value for outcome in outcomes) < 1
