@@ -30,6 +30,7 @@ The search draws the faults while a run executes, and shrinks a failure by repla
 * `threads`, `locks`, `signals`: their simulated versions.
 * `process_ids`: the process and thread IDs of functions.
 * `finalizers`: the collection of a run's garbage, which must not reach a real server.
+* `earlier_locks`: the search for locks that were created before the test.
 * `network_guard`: detection of real network I/O.
 * `timeline`: the report of a failed run. `locations` and `summaries` fill its columns.
 * `clocks`: simulated time and entropy for application code.

@@ -84,6 +84,7 @@ def _stall_error(stall: TaskStalled, stall_s: float) -> SimulationError:
         f"{stall.name} blocked outside the simulator at {place}: it made no request "
         f"and did not sleep for {stall_s:g} real seconds\n"
         f"  {format_line(path, line)}: {linecache.getline(path, line).strip()}",
-        hint="if that line takes a lock, create the lock or its owner inside the test; do not wait "
-        "with a socket or a busy loop; if the code is only slow, increase `stall_s`",
+        hint="if that line waits for a lock or a queue, create it or its owner inside the test, "
+        "and replace a stored factory with `lambda: threading.Lock()`; do not wait with a socket "
+        "or a busy loop; if the code is only slow, increase `stall_s`",
     )

@@ -11,13 +11,11 @@ import math
 import queue
 import sys
 import threading
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Callable
 from types import FrameType
 from typing import Any
-from unittest import mock
 
-from kvctl.sim.explore.locations import is_application, is_user_code, locate_caller
+from kvctl.sim.explore.locations import is_user_code, locate_caller
 from kvctl.sim.explore.run import Actor, current_actor
 from kvctl.sim.tasks import Signal, TaskThread
 
@@ -60,7 +58,7 @@ class Lock(metaclass=_LockType):
         else:
             is_acquired = not self._waiters and self._real.acquire(False)
             if not is_acquired:
-                self._report_sharing(actor, sys._getframe(1))
+                _report_sharing(actor, self._function, sys._getframe(1))
                 is_acquired = self._wait(actor, math.inf if timeout < 0 else timeout)
         if is_acquired:
             self._has_real_holder = actor is None
@@ -79,17 +77,6 @@ class Lock(metaclass=_LockType):
 
     def _is_reentry(self) -> bool:
         return False
-
-    def _report_sharing(self, actor: Actor, caller: FrameType) -> None:
-        """Warn if the user's code relies on a lock that separate processes would not share."""
-        function = actor.process.number
-        if function and self._function not in (0, function) and is_user_code(caller):
-            actor.report_escape(
-                "lock",
-                f"{actor.task.name} waited for another function's lock at {locate_caller()}, "
-                "but separate processes would not share that lock",
-                "create a lock in each function; to test threads, start them in one function",
-            )
 
     def _wait(self, actor: Actor, timeout_s: float) -> bool:
         clock = actor.run.clock
@@ -135,6 +122,66 @@ class RLock(Lock):
         self._real._acquire_restore(state)
 
 
+class _Items:
+    """The items of a queue, which pose as a lock that is free unless the queue is empty."""
+
+    def __init__(self, items: queue.SimpleQueue[Any]) -> None:
+        self.acquire = lambda *_: not items.empty()
+        self.release = lambda: None
+
+
+class SharedQueue:
+    """The replacement for a `SimpleQueue` from before the search, which other threads may use."""
+
+    def __init__(self, real: queue.SimpleQueue[Any]) -> None:
+        self._real, self._has_item = real, Lock(_Items(real))
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(object.__getattribute__(self, "_real"), name)
+
+    def put(self, item: object, block: bool = True, timeout: float | None = None) -> None:
+        self._real.put(item)
+        self._has_item.release()
+
+    put_nowait = put
+
+    def get(self, block: bool = True, timeout: float | None = None) -> Any:
+        if block and current_actor.get() and (timeout is None or timeout >= 0):
+            self._has_item.acquire(timeout=-1 if timeout is None else timeout)
+            return self._real.get_nowait()
+        return self._real.get(block, timeout)
+
+
+def acquire_semaphore(
+    acquire: Callable[..., bool],
+    actor: Actor,
+    semaphore: threading.Semaphore,
+    blocking: bool = True,
+    timeout: float | None = None,
+) -> bool:
+    """Implement `Semaphore.acquire`, with the warning that a shared lock gets."""
+    state = vars(semaphore)
+    if blocking and not state["_value"]:
+        _report_sharing(actor, state.get("_kvctl_function", 0), sys._getframe(2))
+    if is_acquired := acquire(semaphore, blocking, timeout):
+        state["_kvctl_function"] = actor.process.number
+    return is_acquired
+
+
+def _report_sharing(actor: Actor, holder: int, caller: FrameType) -> None:
+    """Warn if the user's code relies on a lock that separate processes would not share."""
+    if caller.f_code is threading.Condition.__enter__.__code__:
+        caller = caller.f_back or caller
+    function = actor.process.number
+    if function and holder not in (0, function) and is_user_code(caller):
+        actor.report_escape(
+            "lock",
+            f"{actor.task.name} waited for another function's lock at {locate_caller()}, "
+            "but separate processes would not share that lock",
+            "create a lock in each function; to test threads, start them in one function",
+        )
+
+
 def await_real_threads() -> bool:
     """Return whether a thread outside the simulator soon releases a lock that a task waits for."""
     may_change = _waiting and any(map(_is_real, threading.enumerate()))
@@ -152,46 +199,3 @@ def _is_real(thread: threading.Thread) -> bool:
     is_simulated = isinstance(thread, TaskThread) or "_kvctl_thread" in vars(thread)
     is_unmanaged = isinstance(thread, threading._DummyThread)
     return not (is_simulated or is_unmanaged or thread is threading.current_thread())
-
-
-def _namespaces() -> Iterator[Any]:
-    """Yield the modules of the application and its libraries, and the classes that they define."""
-    for name, module in list(sys.modules.items()):
-        if type(module) is type(sys) and is_application(name):
-            yield module
-            for value in list(vars(module).values()):
-                if issubclass(type(value), type) and vars(value).get("__module__") == name:
-                    yield value
-
-
-@contextmanager
-def simulated_locks() -> Iterator[None]:
-    """Simulate new locks, and those that are global variables or class attributes."""
-    simple_queue = vars(queue)["_PySimpleQueue"]
-    factories = {id(threading.Lock): Lock, id(queue.SimpleQueue): simple_queue}
-    wrappers = {id(_thread.LockType): Lock, id(_thread.RLock): RLock}
-    wrapped: dict[int, Any] = {}
-    with ExitStack() as stack:
-        for owner in _namespaces():
-            values = list(vars(owner).values())
-            if factories.keys().isdisjoint(map(id, values)) and wrappers.keys().isdisjoint(
-                map(id, map(type, values))
-            ):
-                continue  # This test is much faster than the loop.
-            for name, value in list(vars(owner).items()):
-                if id(type(value)) in wrappers:
-                    new = wrapped.setdefault(id(value), wrappers[id(type(value))](value))
-                elif (new := factories.get(id(value))) is None:
-                    continue
-                with suppress(TypeError, AttributeError):  # The class is immutable.
-                    setattr(owner, name, new)
-                    stack.callback(_restore, owner, name, new, value)
-        names: dict[str, Any] = {"Lock": Lock, "_allocate_lock": Lock, "_CRLock": RLock}
-        stack.enter_context(mock.patch.multiple(threading, **names))
-        stack.enter_context(mock.patch.object(queue, "SimpleQueue", simple_queue))
-        yield
-
-
-def _restore(owner: object, name: str, replacement: object, original: object) -> None:
-    if vars(owner).get(name) is replacement:
-        setattr(owner, name, original)

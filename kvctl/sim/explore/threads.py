@@ -17,8 +17,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 from unittest import mock
 
+from kvctl.sim.explore.earlier_locks import simulated_locks
 from kvctl.sim.explore.locations import locate_error
-from kvctl.sim.explore.locks import simulated_locks
 from kvctl.sim.explore.patches import Function, observe, wrap
 from kvctl.sim.explore.run import Actor, actor_of, current_actor
 from kvctl.sim.tasks import Signal

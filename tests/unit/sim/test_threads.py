@@ -1,12 +1,16 @@
 """Threads, locks and signals in simulated code."""
 
 import asyncio
+import functools
+import logging
 import os
 import queue
 import signal
 import threading
 import time
+from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import dataclass, field
 from threading import Lock, RLock, Thread
 
 import pytest
@@ -19,10 +23,37 @@ pytestmark = [pytest.mark.filterwarnings("error"), pytest.mark.usefixtures("no_e
 POOL = ThreadPoolExecutor(1)
 EVENT = threading.Event()
 GLOBAL_LOCK = Lock()
+CONDITION = threading.Condition()
+SEMAPHORE = threading.Semaphore()
+SIMPLE_QUEUE = queue.SimpleQueue()
+LOCKS_BY_KEY = defaultdict(Lock)
 
 
 class Registry:
     lock = RLock()
+
+
+@dataclass
+class Account:
+    lock: object = field(default_factory=threading.Lock)
+
+
+class Counter(logging.Handler):
+    """Two ways to make a lost update under a lock of the standard library."""
+
+    def emit(self, record):
+        with kvctl.connect() as client:
+            count = int(client.get("n").value or 0) + 1
+            time.sleep(1)
+            client.put("n", str(count))
+        return count
+
+    @functools.cached_property
+    def count(self):
+        return self.emit(None)
+
+
+HANDLER = Counter()
 
 
 def later(function, *arguments):
@@ -38,6 +69,22 @@ def wait_for_queue(create):
 def wait_for_condition():
     with (condition := threading.Condition()), condition:
         condition.wait_for(lambda: False, 20)
+
+
+def wait_for_notification(condition):
+    def notify():
+        with condition:
+            condition.notify()
+            time.sleep(10)
+
+    threading.Timer(10, notify).start()
+    with condition:
+        condition.wait()
+
+
+def wait_in_vain():
+    with pytest.raises(queue.Empty):
+        SIMPLE_QUEUE.get(timeout=20)
 
 
 def join():
@@ -58,6 +105,9 @@ WAITS = {
     "event from before the run": lambda: EVENT.wait(20),
     "queue": lambda: wait_for_queue(queue.Queue),
     "simple queue": lambda: wait_for_queue(queue.SimpleQueue),
+    "simple queue from before the run": lambda: wait_for_queue(lambda: SIMPLE_QUEUE),
+    "timeout of that queue": wait_in_vain,
+    "condition from before the run": lambda: wait_for_notification(CONDITION),
     "condition": wait_for_condition,
     "semaphore": lambda: threading.Semaphore(0).acquire(timeout=20),
     "join": join,
@@ -81,19 +131,27 @@ def test_waits_take_simulated_time(name):
         assert not thread.is_alive()
 
 
-@pytest.mark.parametrize(
-    "get_lock",
-    [lambda: Lock(), lambda: RLock(), lambda: GLOBAL_LOCK, lambda: Registry.lock],  # noqa: PLW0108
-    ids=["Lock", "RLock", "global", "class attribute"],
-)
-def test_a_lock_can_be_held_across_a_request(get_lock):
+LOCKS = {
+    "Lock": lambda: Lock(),  # noqa: PLW0108
+    "RLock": lambda: RLock(),  # noqa: PLW0108
+    "global": lambda: GLOBAL_LOCK,
+    "class attribute": lambda: Registry.lock,
+    "global condition": lambda: CONDITION,
+    "global semaphore": lambda: SEMAPHORE,
+    "dataclass field": lambda: Account().lock,
+    "defaultdict": lambda: LOCKS_BY_KEY["k"],
+}
+
+
+@pytest.mark.parametrize("name", LOCKS)
+def test_a_lock_can_be_held_across_a_request(name):
     @kvctl.simulate(runs=1, stall_s=2)
     def test(sim):
         def add(client):
             with lock:
                 client.put("n", str(int(client.get("n").value or 0) + 1))
 
-        locks.append(lock := get_lock())
+        locks.append(lock := LOCKS[name]())
         sim.run(add, add, add)
         assert sim.client().get("n").value == b"3"
 
@@ -101,7 +159,22 @@ def test_a_lock_can_be_held_across_a_request(get_lock):
     with pytest.warns(RuntimeWarning, match="waited for another function's lock at test_threads"):
         test()
     with locks[0]:  # It also works after its run.
-        assert type(GLOBAL_LOCK) is type(threading.Lock())
+        assert type(GLOBAL_LOCK) is type(Account().lock) is type(threading.Lock())
+
+
+@pytest.mark.parametrize(
+    "use",
+    [lambda: HANDLER.handle(logging.makeLogRecord({})), lambda: Counter().count],
+    ids=["log handler", "cached_property"],
+)
+def test_a_lock_of_the_standard_library_is_not_shared_by_functions(use):
+    @kvctl.simulate(runs=1, stall_s=2)
+    def test(sim):
+        sim.run(use, use)
+        assert sim.client().get("n").value == b"1"
+
+    test()
+    assert "lock" not in vars(logging.Handler)
 
 
 @pytest.mark.slow
