@@ -142,3 +142,13 @@ def test_file_system_without_locks_is_reported_as_the_cause(
     with pytest.raises(error, match=r"cannot lock .*: No locks available"):
         use(path)
     assert not [file for file in psutil.Process().open_files() if file.path == str(path)]
+
+
+def test_a_starting_node_outwaits_a_command_that_tests_its_lock(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with (tmp_path / "lock").open("w") as probe:
+        fcntl.flock(probe, fcntl.LOCK_EX)
+        monkeypatch.setattr("time.sleep", lambda _: probe.close())
+        os.close(lock_directory(tmp_path))
+    assert (tmp_path / "lock").read_text() == f"{os.getpid()}\n"
