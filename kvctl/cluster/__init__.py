@@ -13,6 +13,7 @@ that kvctl records can be rebuilt.
         keys/                    CURVE keys of the nodes and the client
         lock                     held while a command modifies the cluster (`kvctl.paths.lock`)
         nodes/<n>/               a node's data, logs and exit record
+        lost+found/              what recovery has set aside (`kvctl_node.storage.lost_found`)
 
 `engine` is the entry point, with one method per cluster operation. It takes the lock, loads the
 saved state (`state.locked_state`), and delegates to the other modules. `home` covers all clusters
@@ -37,7 +38,8 @@ The remaining modules:
 * `repair` and `repair_sessions`: hinted handoff and anti-entropy repair.
 * `hint_states`: why a hint queue is or is not draining.
 * `flush_compact`: on-demand flushes and compactions.
-* `permissions`: checks file permissions for `doctor`.
+* `lost_found`: reports what recovery has set aside, and extracts its records.
+* `permissions`: checks file permissions and keys for `doctor`.
 * `env_vars`: builds the variables that point a program at a cluster.
 * `argument_types`: checks the arguments of `Cluster` and `Home` against their annotations.
 

@@ -30,6 +30,7 @@ from kvctl.cluster.lifecycle.sidecars import (
     missing_sidecars,
     start_sidecar,
 )
+from kvctl.cluster.lost_found import lost_found_diagnoses
 from kvctl.cluster.membership.finalize import removable_nodes, resume_change
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.membership.lost_nodes import lost_member_hint
@@ -44,8 +45,10 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.cluster.monitoring.status import write_rejection_warnings
 from kvctl.cluster.permissions import (
+    access_diagnoses,
     collect_findings,
     foreign_diagnosis,
+    key_diagnoses,
     permission_diagnoses,
     shared_home_diagnoses,
 )
@@ -83,13 +86,12 @@ from kvctl.processes.ports import check_ports
 from kvctl.processes.supervisor import RESUME, RUNNING
 from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
-from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import NODES_FOLDER, read_exit_record
 from kvctl_node.errors import ConfigError, StoreError
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
 from kvctl_node.storage.offline_identity import read_offline_identity
+from kvctl_node.storage.salvage import DRAFT_SUFFIX
 
 Processes = Mapping[str, ProcessIdentity]
 
@@ -120,6 +122,9 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
     try:
         registered = registry.read_all()
     except RegistryError as error:
+        if isinstance(error.__cause__, PermissionError):
+            yield Diagnosis("inaccessible", str(registry.path), error.message, error.hint)
+            return
         yield Diagnosis(
             "unreadable_registry",
             str(registry.path),
@@ -220,9 +225,10 @@ def _cluster_diagnoses(
             f"fix the file manually (the data is intact), or run `kvctl -c {name} down --purge` "
             "to delete the cluster and its data"
         )
+        advice = error.hint if isinstance(error.__cause__, PermissionError) else advice
         yield Diagnosis("unreadable_config", name, error.message, advice)
     if config is not None:
-        yield from _key_diagnoses(directory, config)
+        yield from key_diagnoses(directory, config)
         try:
             state = LockedState(directory, config)
         except RegistryError:
@@ -230,17 +236,21 @@ def _cluster_diagnoses(
         state.reject_elsewhere()
         yield from _registry_diagnoses(state, Registry(directory.home).read(name))
         processes = state.processes()
+        yield from access_diagnoses(directory, config.names)
         yield from _process_diagnoses(state, processes)
         yield from _overdue_diagnoses(state, processes)
         yield from _port_diagnoses(state, processes)
         yield from _disk_diagnoses(state)
         yield from _member_diagnoses(state, processes)
+        yield from lost_found_diagnoses(state, is_running=bool(processes))
 
 
 def _leftover_diagnoses(directory: ClusterDirectory) -> Iterator[Diagnosis]:
     """Report files left behind by an interrupted wipe or an interrupted atomic write."""
     for path in sorted((directory.path / NODES_FOLDER).glob(".*.wiped-*")):
         yield _leftover_diagnosis(directory.name, path, "wipe")
+    for path in sorted((directory.path / NODES_FOLDER).glob(f".*{DRAFT_SUFFIX}")):
+        yield _leftover_diagnosis(directory.name, path, "salvage")
     written = (*directory.path.glob(".cluster.json.*"), *directory.path.glob(".format.*"))
     for path in sorted(written):
         yield _leftover_diagnosis(directory.name, path, "write")
@@ -270,25 +280,6 @@ def _half_created_diagnosis(directory: ClusterDirectory) -> Diagnosis:
         "cluster)",
         directory.remove,
     )
-
-
-def _key_diagnoses(directory: ClusterDirectory, config: ClusterConfig) -> Iterator[Diagnosis]:
-    """Report missing encryption keys. A new key works once every node has loaded it."""
-    for name in (*config.names, CLIENT_KEY_NAME):
-        path = key_path(directory.keys, name)
-        if path.exists():
-            continue
-        advice = "generate a new key"
-        if name != CLIENT_KEY_NAME:
-            restart = f"kvctl -c {directory.name} restart --all"
-            advice = f"generate a new key; then run `{restart}` to load it"
-        yield Diagnosis(
-            "missing_key",
-            directory.name,
-            f"encryption key {path} is missing",
-            advice,
-            partial(create_keys, directory.keys, config.names),
-        )
 
 
 def _registry_diagnoses(state: LockedState, registered: ClusterRun) -> Iterator[Diagnosis]:
@@ -496,8 +487,8 @@ def _corruption_diagnosis(cluster: str, node: str, snapshot: NodeSnapshot) -> Di
         advice = "check the node's disk, which needs free space for a copy of the SSTable"
     elif snapshot.quorum.n == 1:
         advice = (
-            f"run `kvctl -c {cluster} salvage {node}` to discard the unreadable records "
-            "permanently and keep the rest"
+            f"run `kvctl -c {cluster} salvage {node}` to keep the readable records, and move "
+            "the corrupt file to lost+found"
         )
     elif reason:
         advice = "start or reconnect the other replicas, from which the node rebuilds the data"

@@ -10,11 +10,13 @@ so any number of engines and processes can manage the same cluster.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.paths import choose_cluster, cluster_directory, open_cluster
+from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -297,6 +299,19 @@ class BuiltinEngine(Engine):
         with self._lock() as state:
             return wipe_nodes(state, nodes, timeout_s=self._ready_timeout_s(wait))
 
+    def has_last_copies(self, *nodes: str) -> bool:
+        """Return True if wiping these nodes may erase data that no other replica has."""
+        from kvctl.cluster.lifecycle.data_safety import has_last_copies
+        from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S
+        from kvctl.cluster.monitoring.ownership import fetch_ring
+
+        state = self._read_state()
+        names, ring = state.select_nodes(nodes), None
+        if state.query_running():
+            with suppress(StoreError):
+                ring = fetch_ring(state.config, lambda: self.connect(timeout_s=RESPONSE_TIMEOUT_S))
+        return has_last_copies(state, names, ring)
+
     def members(self) -> Members:
         from kvctl.cluster.membership.manager import Members
 
@@ -348,9 +363,14 @@ class BuiltinEngine(Engine):
         return self._run_storage_command(COMPACT, nodes, timeout_s)
 
     def salvage(self, *nodes: str, timeout_s: float) -> StorageDocument:
-        """Discard the unreadable records of the nodes, even if no other replica has them."""
+        """Set aside the unreadable records of the nodes, even if no other replica has them."""
+        from kvctl.cluster.lifecycle.salvage import failed_on_corruption, salvage_nodes
         from kvctl_node.protocol.admin_messages import SALVAGE
 
+        if failed_on_corruption(self._read_state(), nodes):
+            with self._lock() as state:
+                if failed_on_corruption(state, nodes):
+                    return salvage_nodes(state, nodes, timeout_s=timeout_s)
         return self._run_storage_command(SALVAGE, nodes, timeout_s)
 
     def _run_storage_command(

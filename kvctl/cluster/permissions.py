@@ -1,4 +1,4 @@
-"""Permission checks for `kvctl doctor`, and the conversion of diagnoses to findings.
+"""Permission and key checks for `kvctl doctor`, and the conversion of diagnoses to findings.
 
 `KVCTL_HOME` may be a shared directory that contains other files, so kvctl never changes its mode.
 The directories that kvctl creates in it are private, and the doctor makes them private again if
@@ -8,6 +8,7 @@ contains foreign files.
 
 from __future__ import annotations
 
+import os
 import stat
 from collections.abc import Iterable, Iterator
 from functools import partial
@@ -20,15 +21,22 @@ from kvctl.engine.inventory import Diagnosis
 from kvctl.engine.reports import DoctorFinding
 from kvctl.paths import ClusterDirectory
 from kvctl.text.escaping import shell_quote
-from kvctl_node.errors import StoreError
+from kvctl_node.config import ClusterConfig
+from kvctl_node.config.permissions import permission_hint
+from kvctl_node.errors import DataDirectoryError, StoreError
+from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, is_corrupt_key, key_path
+from kvctl_node.storage.disk.access import check_access
+from kvctl_node.storage.lost_found import LostFound
 
 
 def collect_findings(diagnoses: Iterable[Diagnosis], fix: bool) -> list[DoctorFinding]:
     """Convert diagnoses to findings. With `fix`, apply each fix before running the next check."""
     findings = []
     for diagnosis in diagnoses:
-        kind, subject, message, advice, apply_fix = diagnosis
-        finding = DoctorFinding(kind, subject, message, advice, fixable=apply_fix is not None)
+        kind, subject, message, advice, apply_fix, informational = diagnosis
+        finding = DoctorFinding(
+            kind, subject, message, advice, apply_fix is not None, informational=informational
+        )
         if fix and apply_fix is not None:
             try:
                 apply_fix()
@@ -74,6 +82,50 @@ def permission_diagnoses(subject: str, paths: list[Path]) -> Iterator[Diagnosis]
                 f"change its mode to {private:o}",
                 partial(path.chmod, private),
             )
+
+
+def access_diagnoses(directory: ClusterDirectory, names: Iterable[str]) -> Iterator[Diagnosis]:
+    """Report the keys, the sidecars' files and the nodes' files that this user cannot open."""
+    needs = dict.fromkeys(directory.keys.glob("*.key"), os.R_OK)
+    needs |= dict.fromkeys(directory.path.glob("*gateway*"), os.R_OK)
+    needs |= dict.fromkeys(directory.path.glob("deferred-*.log"), os.W_OK)
+    for path, mode in sorted(needs.items()):
+        if not os.access(path, mode) and path.exists():
+            message = f"permission denied: {path}"
+            yield Diagnosis("inaccessible", directory.name, message, permission_hint([path]))
+    for name in names:
+        try:
+            check_access(directory.node(name))
+        except DataDirectoryError as error:
+            yield Diagnosis("inaccessible", name, error.message, error.hint)
+
+
+def key_diagnoses(directory: ClusterDirectory, config: ClusterConfig) -> Iterator[Diagnosis]:
+    """Report missing and corrupt encryption keys. A new key works once every node has loaded it."""
+
+    def replace_key(name: str, path: Path) -> None:
+        if path.exists():
+            reason = f"{path.name} was corrupt, and was replaced"
+            LostFound(directory.path).move([path], name, reason, may_be_last_copy=False)
+        create_keys(directory.keys, config.names)
+
+    for name in (*config.names, CLIENT_KEY_NAME):
+        path = key_path(directory.keys, name)
+        if is_corrupt_key(path):
+            state = "corrupt"
+        elif os.access(directory.keys, os.X_OK) or not directory.keys.exists():
+            state = "" if path.exists() else "missing"
+        else:
+            hint = permission_hint([directory.keys])
+            yield Diagnosis("inaccessible", directory.name, f"permission denied: {path}", hint)
+            return
+        advice = "generate a new key"
+        if name != CLIENT_KEY_NAME:
+            advice += f"; then run `kvctl -c {directory.name} restart --all` to load it"
+        if state:
+            message = f"encryption key {path} is {state}"
+            fix = partial(replace_key, name, path)
+            yield Diagnosis(f"{state}_key", directory.name, message, advice, fix)
 
 
 def foreign_diagnosis(directory: ClusterDirectory) -> Diagnosis:

@@ -20,6 +20,7 @@ class Diagnosis(NamedTuple):
     """A description of what `apply_fix` does, or instructions for the user."""
     apply_fix: Callable[[], object] | None = None
     """The function that fixes the problem, or None if it must be fixed manually."""
+    informational: bool = False
 
 
 class Inventory(Protocol):

@@ -137,3 +137,5 @@ class DoctorFinding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Whether `--fix` can fix the problem."""
     fixed: bool = False
     """Whether this command fixed the problem."""
+    informational: bool = False
+    """Whether the finding needs no action, and so does not affect the exit code."""

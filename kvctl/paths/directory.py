@@ -19,6 +19,7 @@ from kvctl_node import VERSION, is_later
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.loader import encode_config, load_config
 from kvctl_node.config.node_layout import DATABASE_FILE, NODES_FOLDER, STDERR_FILE, node_home
+from kvctl_node.config.permissions import hint_if_denied
 from kvctl_node.errors import ConfigError
 from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.migrations import FORMAT_VERSION
@@ -143,6 +144,7 @@ class ClusterDirectory:
                     hint=f"run `kvctl -c {self.name} up` to create it, or `kvctl ls` to list "
                     "clusters",
                 ) from error
+            error.hint = hint_if_denied(error.__cause__, self.config_path) or error.hint
             if is_later(self.written_by()):
                 raise self._newer_format_error() from error
             raise

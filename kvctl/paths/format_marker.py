@@ -23,6 +23,7 @@ from typing import NamedTuple
 
 from kvctl.errors import HomeError
 from kvctl_node.config.parsing import is_integer
+from kvctl_node.config.permissions import hint_if_denied
 from kvctl_node.errors import ConfigError
 from kvctl_node.storage.disk import durable_file
 
@@ -73,7 +74,7 @@ class FormatMarker(NamedTuple):
         except FileNotFoundError:
             return 0
         except (OSError, UnicodeDecodeError) as error:
-            raise HomeError(f"cannot read {self.path}") from error
+            raise HomeError(f"cannot read {self.path}", hint_if_denied(error, self.path)) from error
         if not is_integer(text.strip()):
             raise HomeError(
                 f"{self.path} does not contain a valid format version",
@@ -99,4 +100,6 @@ class FormatMarker(NamedTuple):
                     file.truncate()
                 durable_file.sync_file(self.path)
             except OSError as error:
-                raise HomeError(f"cannot write {self.path}: {error.strerror}") from error
+                raise HomeError(
+                    f"cannot write {self.path}: {error.strerror}", hint_if_denied(error, self.path)
+                ) from error

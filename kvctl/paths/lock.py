@@ -26,6 +26,7 @@ import msgspec
 from kvctl.errors import ClusterNotFoundError, HomeError, LockedError
 from kvctl.text.escaping import shell_join as quoted_command
 from kvctl_node.config.parsing import DECODE_ERRORS
+from kvctl_node.config.permissions import hint_if_denied
 
 _POLL_FIRST_S, _POLL_MAX_S = 0.001, 0.02
 _COMMAND_CHARS_MAX = 200
@@ -158,7 +159,9 @@ def _open(path: Path) -> int:
             f"cluster {path.parent.name!r} does not exist", hint="run `kvctl ls` to list clusters"
         ) from error
     except OSError as error:
-        raise HomeError(f"cannot open lock file {path}: {error.strerror}") from error
+        raise HomeError(
+            f"cannot open lock file {path}: {error.strerror}", hint_if_denied(error, path)
+        ) from error
 
 
 def _is_same_file(descriptor: int, path: Path) -> bool:

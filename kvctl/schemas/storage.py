@@ -24,8 +24,9 @@ class NodeStorage(Document, kw_only=True):
     """Total size of the SSTables."""
     sstable_bytes: int
     """Total size of the SSTables."""
-    discarded_records: int = 0
-    """Number of unreadable records that the node discarded during the command."""
+    discarded_records: int | None = 0
+    """Number of unreadable records that the node discarded during the command. Null after the
+    salvage of a node that could not start, where the number is unknown."""
 
 
 class StorageDocument(Document, kw_only=True):

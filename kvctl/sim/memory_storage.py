@@ -192,6 +192,9 @@ class MemoryStorageEngine:
     ) -> None:
         self._preserved += [PreservedRecord(entry, reason, may_be_last_copy) for entry in entries]
 
+    def settle_loss(self, *, is_recovered: bool) -> None:
+        """Do nothing, because a simulated disk has no files to set aside."""
+
     def scan(
         self,
         start: Position,
@@ -377,7 +380,7 @@ class MemoryStorageEngine:
         self._corrupt |= self._recoverable
 
     def recover_reads(self) -> None:
-        """End `fail_reads`, like a salvage that finds an SSTable intact."""
+        """End `fail_reads`, like a rewrite that finds an SSTable intact."""
         self._corrupt -= self._recoverable
         self._recoverable.clear()
 

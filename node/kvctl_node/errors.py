@@ -153,7 +153,7 @@ class CorruptRecordError(StorageError):
     again only once it has been verified against the other replicas (`Replica.read_for_update`).
 
     The stale-disk check is the one exception, because the node serves nothing while it waits. It
-    skips data that a salvage could not read, and drops an obsolete record without rereading it.
+    skips data that a rewrite could not read, and drops an obsolete record without rereading it.
     """
 
     kind = "corrupt"

@@ -79,6 +79,7 @@ from kvctl_node.runtime.stop_signal import StopSignal, pause_process
 from kvctl_node.runtime.transport.curve_sockets import PortTakenError
 from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
 from kvctl_node.storage.crash_points import CrashPoint
+from kvctl_node.storage.disk.access import translate_os_error
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.flush_compact_commands import StorageCommands
@@ -106,6 +107,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
             options.known_generation, options.known_actor_epoch = 0, identity.actor_epoch
     except StoreError as error:
         return _report_exit(options, error, _exit_code(error))
+    except PermissionError as error:
+        denied = translate_os_error(error, node_home(options.directory, options.name))
+        return _report_exit(options, denied, EXIT_DATA_DIRECTORY)
     except Exception as error:  # noqa: BLE001
         # This is the top-level handler. Print the traceback of the bug, then report it like any
         # other fatal error.
@@ -265,11 +269,14 @@ def _recovery_hint(name: str, error: StoreError) -> str:
 
     The storage engine cannot add the name, because it does not know it.
     """
-    wipe = f"run `kvctl wipe {name}` to erase the node's data and rebuild it from its peers"
+    salvage = (
+        f"run `kvctl salvage {name}` to keep everything that is readable, and rebuild the rest "
+        "from any other replicas"
+    )
     if isinstance(error, CorruptRecordError):
-        return wipe
+        return salvage
     if isinstance(error, DataFormatError):
-        return f"{error.hint}; if the file is corrupt, {wipe}"
+        return f"{error.hint}; if the file is corrupt, {salvage}"
     return error.hint
 
 

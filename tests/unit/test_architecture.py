@@ -26,7 +26,11 @@ PURE_MODULES = (
 )
 """The only libraries that the protocol core may use: none reads a clock or performs I/O."""
 IO_BUILTINS = {"open", "print", "input", "__import__"}
-FILE_LOADERS = ("kvctl_node.config.loader", "kvctl_node.config.node_layout")
+FILE_LOADERS = (
+    "kvctl_node.config.loader",
+    "kvctl_node.config.node_layout",
+    "kvctl_node.config.permissions",
+)
 """Modules that read files for the server and the CLI. They are not part of the core."""
 
 PURE_FOR_KVCTL = (
@@ -40,6 +44,7 @@ PURE_FOR_KVCTL = (
     "kvctl_node.membership.failure_detector.window_ms",
     "kvctl_node.membership.rebuild_reason",
     "kvctl_node.replication.anti_entropy.merkle_pair.hash_children",
+    "kvctl_node.replication.replica.gc_marks.newest_stamp_ms",
     "kvctl_node.replication.replica.merkle_tree.hash_leaf",
     "kvctl_node.ring",
     "kvctl_node.topology",
@@ -47,6 +52,7 @@ PURE_FOR_KVCTL = (
     "kvctl_node.protocol",
     "kvctl_node.runtime.faults.link_delays",
     "kvctl_node.runtime.faults.link_faults",
+    "kvctl_node.storage.load_format",
 )
 """The pure node modules that kvctl may import. `IMPURE_FOR_KVCTL` lists the only others."""
 DURABLE_FILE = "kvctl_node.storage.disk.durable_file"
@@ -59,11 +65,14 @@ IMPURE_FOR_KVCTL = (
     "kvctl_node.runtime.transport.curve_sockets",  # connects to a node, from any process
     "kvctl_node.runtime.transport.poller",  # polls ZeroMQ sockets, in any process
     "kvctl_node.runtime.transport.unix_sockets",  # finds a node's Unix socket, in any process
+    "kvctl_node.storage.damaged_store",  # reads the files in lost+found
+    "kvctl_node.storage.disk.access",  # checks the permissions of a node's files
     "kvctl_node.storage.disk.directory_lock",  # names the lock that reveals a running node
     "kvctl_node.storage.lost_found",  # holds what recovery discards, from any process
     "kvctl_node.storage.migrations",  # upgrades the data format of stopped nodes
     "kvctl_node.storage.offline_identity",  # reads a stopped node's identity from disk
     "kvctl_node.storage.outdated_disks",  # compares the disks of stopped nodes
+    "kvctl_node.storage.salvage",  # replaces the store of a stopped node
 )
 LAYER_TABLES = ("kvctl_node", "kvctl")
 """The packages whose layers CONTRIBUTING.md tabulates, in the order of its tables."""
@@ -356,6 +365,7 @@ def test_curve_keys_has_minimal_imports() -> None:
     assert {module for module in imported if is_within(module, "kvctl_node")} == {
         "kvctl_node.config.NAME_PATTERN",
         "kvctl_node.config.parsing.DECODE_ERRORS",
+        "kvctl_node.config.permissions.hint_if_denied",
         "kvctl_node.errors.ConfigError",
         DURABLE_FILE,
     }

@@ -363,8 +363,9 @@ def doctor(
     """Diagnose problems with clusters; add --fix to repair them.
 
     Checks all clusters for orphaned processes, stale process records, unreadable configuration
-    files, insecure file permissions, and nodes that reject writes. Exits with code 1 if any
-    problem remains. Injected faults are listed but do not count as problems.
+    files, wrong file permissions, nodes that reject writes, and data in lost+found. Exits with
+    code 1 if any problem remains. Injected faults are listed but do not count as problems, nor do
+    entries in lost+found that cannot be the last copy.
 
     Examples:
       kvctl doctor            list problems and what --fix would do
@@ -388,7 +389,8 @@ def doctor(
             faults = Cluster(name=name).network.persisted_faults()
         if faults:  # Injected faults are intentional, but often explain puzzling behavior.
             run.out.note(f"{name}: {hint_with_cluster(active_faults_note(faults), name)}")
-    return ExitCode.DONE if all(finding.fixed for finding in findings) else ExitCode.NO
+    is_healthy = all(finding.fixed or finding.informational for finding in findings)
+    return ExitCode.DONE if is_healthy else ExitCode.NO
 
 
 def _remedy(finding: DoctorFinding) -> str:

@@ -10,10 +10,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated
 
-from kvctl.cli.confirm import confirm_inferred_cluster
+from kvctl.cli.confirm import can_confirm, confirm, confirm_inferred_cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
+from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterNotFoundError, ExitCode
@@ -143,14 +144,15 @@ def wipe(
     everyone: All = False,
     no_wait: NoWait = False,
     force: Annotated[
-        bool, "Wipe a Cassandra node even if it holds the last replica of some data."
+        bool, "Wipe a node without asking, even if it holds the last replica of some data."
     ] = False,
 ) -> ExitCode:
     """Erase all data on the selected nodes and restart them.
 
     Simulates replacing a failed disk: the node keeps its name and its position in the ring.
     Acknowledged writes can be lost if you wipe W (the write quorum) or more nodes before the other
-    replicas have caught up.
+    replicas have caught up. If this may erase the last copy of some data, kvctl asks first on a
+    terminal, and otherwise prints a warning. On Cassandra, it then requires --force.
 
     Examples:
       kvctl wipe n3
@@ -160,6 +162,12 @@ def wipe(
         return ExitCode.NO
     with report_nodes_on_interrupt(run):
         engine = _engine_for_selection(run, nodes, everyone)
+        if not force and isinstance(engine, BuiltinEngine) and engine.has_last_copies(*nodes):
+            consequence = "this may erase the last copy of some data"
+            if not can_confirm(run):
+                run.out.warn(consequence)
+            elif not confirm(run, consequence):
+                return ExitCode.NO
         affected = engine.wipe(*nodes, wait=not no_wait, force=force)
     _show(run, "wiped", affected)
     if affected:

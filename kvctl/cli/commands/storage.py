@@ -72,14 +72,17 @@ def compact(
 
 @command("salvage", needs=Capability.SALVAGE, ignore_broken_pipe=True)
 def salvage(
-    run: Invocation, node: Annotated[str, "NODE", "Node with corrupt SSTables.", known_nodes]
+    run: Invocation, node: Annotated[str, "NODE", "Node with corrupt files.", known_nodes]
 ) -> ExitCode:
-    """Discard a node's unreadable records and keep the rest.
+    """Keep a node's readable records, and move its corrupt files to lost+found.
 
-    A node rebuilds corrupt records from the other replicas automatically. With a replication
-    factor of 1 there are none, so scans, backups and membership changes fail until you accept the
-    loss with this command. The keys of the discarded records then read as missing. Run
-    `kvctl doctor` first to see how many there are.
+    If the node cannot start because its store is corrupt, this builds a new store from everything
+    that is readable, which needs free space for a copy, and starts the node.
+
+    A running node replaces a corrupt SSTable automatically, unless the replication factor is 1.
+    Scans, backups and membership changes then fail until you accept the loss with this command.
+
+    Afterward, `kvctl doctor` shows whether data is missing, and how to get it back.
 
     Examples:
       kvctl salvage n1

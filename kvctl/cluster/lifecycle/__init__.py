@@ -2,6 +2,8 @@
 
 * `up_down`: implements `kvctl up` and `kvctl down`.
 * `nodes`: starts, stops, pauses and wipes the built-in engine's nodes.
+* `data_safety`: checks permissions before a start, and warns of lost data and last copies.
+* `salvage`: replaces the store of a node that cannot start.
 * `reset`: returns a cluster to the state of a new one, without replacing its processes.
 * `scheduled_actions`: undoes an action when its `--for` or `--ttl` expires.
 * `sidecars`: starts and stops the gateways and the autoscaler.

@@ -15,11 +15,13 @@ from __future__ import annotations
 
 import secrets
 import shutil
+import time
 from collections.abc import Sequence
 from functools import partial
 
 from msgspec.structs import replace
 
+from kvctl.cluster.lifecycle.data_safety import check_permissions, prepare_start, warn_of_recovery
 from kvctl.cluster.lifecycle.upgrade import check_disk_space, upgrade_data
 from kvctl.cluster.membership.restore_votes import unblock_stale_disks
 from kvctl.cluster.processes.orphans import stop_displaced
@@ -63,11 +65,12 @@ def start_nodes(
     stop_displaced(state, names)
     reject_incompatible_nodes(state.processes())
     started: list[str] = []
+    began_ms = time.time_ns() // 1_000_000
     while True:
         processes = state.processes()
         started += _start_missing(state, names, processes)
         if timeout_s is None:
-            return tuple(started)
+            break
         try:
             delay_s = _PROGRESS_DELAY_S if len(started) <= _QUICK_START_NODES_MAX else 0.0
             with state.caller.progress(delay_s) as show_progress:
@@ -89,7 +92,9 @@ def start_nodes(
                 raise
         else:
             state.record_snapshots(snapshots)
-            return tuple(started)
+            break
+    warn_of_recovery(state, began_ms)
+    return tuple(started)
 
 
 def _start_missing(
@@ -103,6 +108,7 @@ def _start_missing(
     reject_paused(names, processes)
     if down:
         check_open_files(state.config)
+        prepare_start(state, down)
         upgrade_data(state, down)
     check_ports([state.config.node(name) for name in down])
     state.record_desired_state(names, RUNNING)
@@ -161,6 +167,7 @@ def restart_nodes(
     reject_incompatible_nodes(
         state.processes(name for name in state.config.names if name not in names)
     )
+    check_permissions(state, names)
     check_disk_space(state.directory, names)
     stop_nodes(state, names)
     return start_nodes(state, names, timeout_s=timeout_s)
@@ -189,7 +196,7 @@ def wipe_nodes(
 ) -> tuple[str, ...]:
     """Delete the nodes' data, restart those that were running or dead, and return all names.
 
-    Dead nodes are restarted because wiping is the fix for a disk that is too corrupt to start from.
+    Dead nodes are restarted because wiping replaces a disk that is too corrupt to start from.
     """
     names = state.select_nodes(selectors)
     reject_incompatible_nodes(

@@ -46,6 +46,7 @@ from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import STDERR_FILE
 from kvctl_node.runtime.curve_keys import create_keys
 from kvctl_node.storage.disk import durable_file
+from kvctl_node.storage.lost_found import LostFound
 
 _PAUSE_TIMEOUT_S = 2.0
 _POLL_INTERVAL_S = 0.002
@@ -61,6 +62,7 @@ def erase_cluster(state: LockedState, quorum: QuorumConfig | None) -> None:
         _release_directories(state)
         for name in state.config.names:
             _empty_directory(state, name)
+        _erase_lost_found(state)
     config = replace(state.config, members_changed=False)
     if quorum is not None:
         n = config.quorum.n  # It follows the number of members in a small cluster.
@@ -128,6 +130,15 @@ def _release_directories(state: LockedState) -> None:
         nodes[name] = replace(nodes.get(name, NodeRun()), wanted=RUNNING, **process._asdict())
     run = replace(state.run, nodes=nodes, faults={}, faults_made=0)
     state.run = Registry(state.directory.home).update(state.directory.name, lambda _: run)
+
+
+def _erase_lost_found(state: LockedState) -> None:
+    path = LostFound(state.directory.path).path
+    try:
+        if path.exists():
+            shutil.rmtree(path)
+    except OSError as error:
+        raise HomeError(f"cannot erase {path}: {error.strerror}") from error
 
 
 def _empty_directory(state: LockedState, name: str, keep: Iterable[str] = (STDERR_FILE,)) -> None:

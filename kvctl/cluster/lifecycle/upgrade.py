@@ -16,10 +16,12 @@ import msgspec
 from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import HomeError, NodeStartError
-from kvctl.paths import ClusterDirectory, MadeAt
+from kvctl.paths import ClusterDirectory, MadeAt, write_private_file
 from kvctl.processes.discovery import find_nodes
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import StorageError
+from kvctl_node.config.node_layout import EXIT_FILE, EXIT_STORAGE, ExitRecord
+from kvctl_node.errors import CorruptRecordError, StorageError
+from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.storage.migrations import FORMAT_VERSION, v4
 from kvctl_node.storage.migrations.runner import (
     data_bytes,
@@ -61,19 +63,29 @@ def upgrade_data(state: LockedState, names: Sequence[str]) -> None:
                 owner=f"{cluster_id} {name}",
                 reap_grace_ms=state.config.repair.reap_grace_ms,
                 on_progress=progress.advance,
+                lost_found=LostFound(state.directory.path),
             )
         except StorageError as error:
-            raise NodeStartError(
-                f"cannot upgrade the data on {name} to storage format {FORMAT_VERSION}: "
-                f"{error.message}",
-                hint=error.hint
-                or f"run `kvctl -c {state.directory.name} wipe {name}` to erase the node and "
-                "rebuild it from its peers",
-            ) from error
+            raise _migration_failure(state.directory, name, error) from error
     state.caller.notify(
         f"upgraded the data on {', '.join(older)} from storage format {min(older.values())} to "
         f"{FORMAT_VERSION}"
     )
+
+
+def _migration_failure(
+    directory: ClusterDirectory, name: str, error: StorageError
+) -> NodeStartError:
+    """Return the error to raise. Corruption also leaves the exit record that `salvage` needs."""
+    message = (
+        f"cannot upgrade the data on {name} to storage format {FORMAT_VERSION}: {error.message}"
+    )
+    if not isinstance(error, CorruptRecordError):
+        return NodeStartError(message, error.hint)
+    hint = f"run `kvctl -c {directory.name} salvage {name}` to keep everything that is readable"
+    record = ExitRecord(code=EXIT_STORAGE, kind=error.kind, message=message, hint=hint)
+    write_private_file(directory.node(name) / EXIT_FILE, msgspec.json.encode(record))
+    return NodeStartError(message, hint)
 
 
 def _outdated_formats(directory: ClusterDirectory, names: Sequence[str]) -> dict[str, int]:

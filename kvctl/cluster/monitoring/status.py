@@ -47,6 +47,7 @@ from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.ring.ownership import replica_shares
+from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.topology.initial import initial_topology
 
 _HEALTH_WARNINGS = {
@@ -55,6 +56,7 @@ _HEALTH_WARNINGS = {
 }
 """Messages for the degraded states that a serving node can report (`kvctl_node.core.admin`)."""
 _OTHER_VERSION = "still running kvctl {}; run `kvctl restart --all` to switch versions"
+_LOSS_WARNING = "may have lost data; run `kvctl doctor` for details"
 _NO_WRITES = "rejecting writes because its disk is full or it cannot flush"
 
 
@@ -107,7 +109,7 @@ def run_health_check(
     shares = replica_shares(initial.old.rows)
     epochs = [snapshot.ring_epoch for snapshot in snapshots.values()]
     epochs = epochs or [run.node(name).ring_epoch for name in config.names]
-
+    losses = _loss_warnings(directory)
     repairs = node_progress(snapshots, config.partitions)
     streaming = {repair.nodes[0]: repair for repair in repairs if repair.is_active}
 
@@ -117,7 +119,7 @@ def run_health_check(
         if process is not None and snapshot is not None and snapshot.nonce != process.nonce:
             snapshot = None  # a different process responded
         health, reason = _node_health(directory, name, run, state, snapshot)
-        notes = [reason, ELSEWHERE if name in elsewhere else ""]
+        notes = [reason, ELSEWHERE if name in elsewhere else "", losses.get(name, "")]
         if snapshot is not None and name in streaming:
             notes.append(str(streaming[name]))
         if name in outdated:
@@ -147,6 +149,15 @@ def run_health_check(
         nodes=tuple(map(node_status, config.nodes)),
         linearizable=config.linearizable,
     )
+
+
+def _loss_warnings(directory: ClusterDirectory) -> dict[str, str]:
+    """Return a warning for each node that has a loss in `lost+found`, by node name."""
+    try:
+        entries = LostFound(directory.path).entries()
+    except OSError:
+        return {}  # `up` and `doctor` report this.
+    return {note.node: _LOSS_WARNING for _, note in entries if note.is_loss}
 
 
 def write_rejection_warnings(snapshots: Snapshots) -> dict[str, str]:

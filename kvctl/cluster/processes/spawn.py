@@ -37,6 +37,7 @@ from kvctl.processes.discovery import (
     track_child,
 )
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE, ExitRecord, read_exit_record
+from kvctl_node.config.permissions import hint_if_denied
 
 FORKED_NODES_MIN = 3
 """The smallest number of nodes to fork. Forking saves each node the cost of its imports."""
@@ -236,6 +237,11 @@ def spawn_detached(
         with stderr_path.open("wb") as stderr:
             return start_session(_command(module, arguments), working_directory, stderr=stderr).pid
     except OSError as error:
+        if error.filename == str(stderr_path):
+            raise NodeStartError(
+                f"cannot start {description}: {error.strerror}: {stderr_path}",
+                hint_if_denied(error, stderr_path),
+            ) from error
         raise NodeStartError(f"cannot start {description}: {error.strerror}") from error
 
 

@@ -41,6 +41,7 @@ from kvctl.processes.discovery import ProcessIdentity
 from kvctl.processes.supervisor import STOPPED, ScheduledAction
 from kvctl_node import VERSION
 from kvctl_node.config.parsing import DECODE_ERRORS
+from kvctl_node.config.permissions import hint_if_denied
 
 REGISTRY_NAME = "registry.sqlite"
 _TABLE = "run_state"
@@ -220,7 +221,8 @@ class Registry:
         except OSError as error:
             raise RegistryError(
                 f"cannot open lock file {path}: {error.strerror}",
-                hint="make the directory writable, or set KVCTL_HOME to another directory",
+                hint=hint_if_denied(error, path)
+                or "make the directory writable, or set KVCTL_HOME to another directory",
             ) from error
         with _defer_suspension(), hold_lock(path, wait_s=self.lock_wait_s, subject=subject):
             yield
@@ -235,6 +237,7 @@ class Registry:
             )
         if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
             hint = "free some disk space, then try again"
+        hint = hint_if_denied(error, self.path) or hint
         return RegistryError(f"cannot use registry {self.path}: {error}", hint=hint)
 
 

@@ -493,7 +493,7 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl_node.storage.metadata": {"checksum_of": "metadata_checksum"},
     "kvctl_node.storage.migrations.runner": {
         "Advance": "ProgressCallback",
-        "LOST_RECORDS": "kvctl_node.membership.rebuild_reason:RebuildReason.CORRUPT_IN_MIGRATION",
+        "LOST_RECORDS": "kvctl_node.membership.rebuild_reason:RebuildReason.SOME_CORRUPT",
         "bring_up_to_date": "run_migration",
         "format_of": "read_format_version",
         "is_older": "needs_migration",

@@ -19,7 +19,7 @@ class RebuildReason(StrEnum):
     INTERRUPTED_REBUILD = "its machine went down during a rebuild"
     TABLE_DISCARDED = "a damaged table was given up"
     TOO_MANY_CORRUPT = "too many of its records were damaged"
-    CORRUPT_IN_MIGRATION = "some of its records were damaged"
+    SOME_CORRUPT = "some of its records were damaged"
     UNKNOWN = "it lost data"
     """A stored reason that this release does not know."""
 

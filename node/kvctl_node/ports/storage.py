@@ -178,6 +178,12 @@ class StorageEngine(Protocol):
         `reason` is a clause that tells the user why they were dropped. Tombstones are not saved.
         """
 
+    def settle_loss(self, *, is_recovered: bool) -> None:
+        """Record in `lost+found` whether other replicas had the data that this node lost.
+
+        This applies, with the turn's commit, to the losses that have not been settled yet.
+        """
+
     def scan(
         self,
         start: Position,
@@ -215,9 +221,9 @@ class StorageEngine(Protocol):
         """Discard corrupt data, so that its keys read as missing and scans can proceed.
 
         The caller must have raised the actor epoch and marked `partitions` as rebuilding, in this
-        turn or earlier. Readable data is kept. The operation takes effect after the turn's commit,
-        and is skipped if `corrupt_partitions` includes any other partition. It is complete when
-        `stats().corrupt_sstables` is empty.
+        turn or earlier. Readable data is kept, and the corrupt files go to `lost+found`.
+        The operation takes effect after the turn's commit, and is skipped if `corrupt_partitions`
+        includes any other partition. It is complete when `stats().corrupt_sstables` is empty.
         """
 
     def accepts_writes(self) -> bool:

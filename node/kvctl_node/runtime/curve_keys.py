@@ -35,12 +35,14 @@ from zmq.utils import z85
 
 from kvctl_node.config import NAME_PATTERN
 from kvctl_node.config.parsing import DECODE_ERRORS
+from kvctl_node.config.permissions import hint_if_denied
 from kvctl_node.errors import ConfigError
 from kvctl_node.storage.disk import durable_file
 
 CLIENT_KEY_NAME = "client"
 KEY_SUFFIX = ".key"
 KEY_FILE_BYTES_MAX = 4096
+_REPLACE_HINT = "run `kvctl doctor --fix` to replace it"
 _Z85_KEY_CHARS = 40
 
 
@@ -134,13 +136,14 @@ def load_public_key(path: Path) -> CurveKey:
     except OSError as error:
         raise ConfigError(
             f"cannot read key file {path}: {error.strerror}",
-            hint="run `kvctl doctor --fix` to regenerate missing keys",
+            hint=hint_if_denied(error, path)
+            or "run `kvctl doctor --fix` to regenerate missing keys",
         ) from error
     exposed = stat.S_IMODE(mode) & 0o077
     try:
         key = _DECODER.decode(document)
     except DECODE_ERRORS as error:
-        raise ConfigError(f"{path} is not a valid key file") from error
+        raise ConfigError(f"{path} is not a valid key file", _REPLACE_HINT) from error
     if exposed and key.secret:
         raise ConfigError(
             f"secret key file {path} is accessible to other users",
@@ -152,13 +155,24 @@ def load_public_key(path: Path) -> CurveKey:
     return key
 
 
+def is_corrupt_key(path: Path) -> bool:
+    """Return whether a key file can be read, but holds no key or two halves that do not match."""
+    try:
+        key = load_public_key(path)
+    except ConfigError as error:
+        return error.hint == _REPLACE_HINT
+    return bool(key.secret) and zmq.curve_public(key.secret.encode()) != key.public.encode()
+
+
 def _validate_z85_key(path: Path, text: str) -> None:
     """Raise `ConfigError` unless `text` is 32 bytes in Z85, so libzmq never sees a bad key."""
     try:
         if len(text) != _Z85_KEY_CHARS or len(_decode_z85(text)) != 32:
             raise ValueError("wrong length")
     except (ValueError, KeyError, struct.error) as error:
-        raise ConfigError(f"{path} does not contain a Z85-encoded CURVE key") from error
+        raise ConfigError(
+            f"{path} does not contain a Z85-encoded CURVE key", _REPLACE_HINT
+        ) from error
 
 
 def read_keys(keys_dir: Path) -> tuple[dict[str, CurveKey], list[ConfigError]]:

@@ -74,7 +74,7 @@ class CommitLog:
             self._deleted_through = min(first - 1, self.released_sequence)
         for sequence, segment, batch in read_log(self._database, self.released_sequence):
             self.last_sequence = sequence
-            yield sequence, segment, decode_batch(batch, _DECODER)
+            yield sequence, segment, decode_entries(batch)
             self.segment_bytes += len(batch)
 
     def write(self, segment: int) -> None:
@@ -119,14 +119,29 @@ def read_log(database: Database, after: int) -> Iterator[tuple[int, int, bytes]]
     for sequence, segment, checksum, batch in database.execute(_REPLAY, (after,)):
         if sequence != expected:
             raise CorruptRecordError(f"the commit log has a gap before batch {sequence}")
-        if not isinstance(batch, bytes) or _batch_checksum(segment, sequence, batch) != checksum:
-            raise CorruptRecordError(f"checksum mismatch in commit log batch {sequence}")
-        yield sequence, segment, batch
+        yield sequence, segment, verify_batch(sequence, segment, checksum, batch)
         expected += 1
+
+
+def verify_batch(sequence: int, segment: object, checksum: object, batch: object) -> bytes:
+    """Return the batch of a row of the log. Raises `CorruptRecordError`."""
+    if (
+        isinstance(batch, bytes)
+        and isinstance(segment, int)
+        and min(segment, sequence) >= 0
+        and _batch_checksum(segment, sequence, batch) == checksum
+    ):
+        return batch
+    raise CorruptRecordError(f"checksum mismatch in commit log batch {sequence}")
 
 
 def _batch_checksum(segment: int, sequence: int, batch: bytes | bytearray) -> int:
     return crc32(batch, crc32(_LOG_POSITION.pack(segment, sequence)))
+
+
+def decode_entries(batch: bytes) -> list[LogEntry]:
+    """Decode a batch in the current format. Raises `CorruptRecordError`."""
+    return decode_batch(batch, _DECODER)
 
 
 def decode_batch(batch: bytes, decoder: msgspec.msgpack.Decoder[Content]) -> Content:

@@ -13,18 +13,18 @@ SSTable is never assigned a lower tier than a newer one.
 key is streamed to the output, so memory is bounded by a few blocks per SSTable. Removal markers are
 discarded if the run includes the oldest SSTable, because nothing older is left for them to hide.
 
-*Salvage*: a corrupt SSTable is rewritten as a run of one. Readable records are kept
+*Rewrite*: a corrupt SSTable is compacted as a run of one. Readable records are kept
 (`sstable.scanner`), and each unreadable span is a *hole*. For every key of an older SSTable that
-falls into a hole and matches the corrupt SSTable's Bloom filter, the output gets a removal marker.
-Otherwise, overwritten versions and removed keys would reappear. With the default settings, one in
-600 of the other keys is hidden unnecessarily, and is restored from other replicas. The older
-SSTables are not modified. The output may replace the corrupt SSTable only after the node has
-abandoned the lost data (`maintenance`).
+falls into a hole and that the corrupt SSTable may have had, the output gets a removal marker.
+Otherwise, overwritten versions and removed keys would reappear. If the key index is unreadable too,
+only the Bloom filter can tell, and one in 600 of the other keys is hidden unnecessarily. The hidden
+records are therefore copied to `lost+found`. The older SSTables are not modified. The output may
+replace the corrupt SSTable only after the node has abandoned the lost data (`maintenance`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from itertools import accumulate, groupby
 from operator import itemgetter
 from pathlib import Path
@@ -47,6 +47,8 @@ class CompactionResult(NamedTuple):
     lost_partitions: frozenset[int]
     """Token ranges in which part of the run was unreadable."""
     lost_records: int
+    hidden: Set[bytes]
+    """The sort keys of the older SSTables' records that the holes hide."""
 
 
 def size_tier(file_bytes: int, base_bytes: int, fanout: int) -> int:
@@ -84,7 +86,7 @@ def compact(
 ) -> CompactionResult:
     """Merge a run of SSTables, ordered newest first, into a new SSTable.
 
-    For a salvage, `older_tables` lists the SSTables that are older than the corrupt one. Raises
+    For a rewrite, `older_tables` lists the SSTables that are older than the corrupt one. Raises
     `sqlite3.Error` or `OSError`.
     """
     newest, oldest = run[0].description, run[-1].description
@@ -99,7 +101,27 @@ def compact(
         directory, table_id, span, batches, bloom, job_name="compaction", on_step=on_step
     )
     lost = frozenset[int]().union(*(scanner.lost_partitions for scanner in scanners))
-    return CompactionResult(run, table, lost, sum(scanner.unread_records for scanner in scanners))
+    unread = sum(scanner.unread_records for scanner in scanners)
+    return CompactionResult(run, table, lost, unread, scanners[0].hidden)
+
+
+def copy_records(
+    directory: Path,
+    tables: Sequence[SSTable],
+    sort_keys: Set[bytes],
+    table_id: int,
+    on_step: OnStep,
+) -> None:
+    """Write the newest records of some keys to an SSTable that no manifest will list."""
+
+    def batches() -> Iterator[EntryBatch]:
+        scanners = [TableScanner(table) for table in reversed(tables)]
+        for batch in merge(scanners, [], keep_markers=False):
+            entries = [entry for entry in zip(*batch, strict=True) if entry[0] in sort_keys]
+            yield [sort_key for sort_key, _ in entries], [payload for _, payload in entries]
+
+    span, bloom = SegmentSpan(0, 0, 0), BloomFilter.for_keys(len(sort_keys), 8)
+    build_table(directory, table_id, span, batches(), bloom, job_name="compaction", on_step=on_step)
 
 
 def merge(
@@ -119,6 +141,7 @@ def merge(
             sort_key for scanner in older_scanners for sort_key, _ in scanner.take(bound)
         )
         newest = dict.fromkeys(filter(scanners[0].may_have_lost, older_keys), DROPPED_PAYLOAD)
+        scanners[0].hidden.update(newest)
         for scanner in scanners:
             newest.update(scanner.take(bound))
         sort_keys = sorted(newest)

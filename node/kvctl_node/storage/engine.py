@@ -16,13 +16,14 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from kvctl_node.config import StorageConfig
-from kvctl_node.config.node_layout import DATABASE_FILE
+from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY
 from kvctl_node.errors import CorruptRecordError, DataDirectoryError, StorageError
-from kvctl_node.ports import Position, Record, ScanPage, StoredEntry
+from kvctl_node.ports import Position, Record, ScanPage
 from kvctl_node.protocol.status import StorageStats
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.storage.commit_log import CommitLog
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
+from kvctl_node.storage.disk.access import check_access, translate_os_error
 from kvctl_node.storage.disk.commit_marker import MARKER_INODE_KEY, CommitMarker
 from kvctl_node.storage.disk.directory_lock import lock_directory
 from kvctl_node.storage.disk.durable_file import make_directory, sync_directory, sync_file
@@ -33,11 +34,12 @@ from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.storage.maintenance import Maintenance
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.metadata import ConflictedKeys, Metadata
+from kvctl_node.storage.recovery import Recovery
 from kvctl_node.storage.scan import ReadableRecords, ScanSource, scan_page
 from kvctl_node.storage.space_reclaimer import SpaceReclaimer
 from kvctl_node.storage.sqlite_database import Database, translate_error, translate_open_error
 from kvctl_node.storage.sstable.record_codec import ABSENT
-from kvctl_node.storage.sstable.table_set import TABLES_DIRECTORY, TableSet
+from kvctl_node.storage.sstable.table_set import TableSet
 
 SEGMENT_BYTES_FACTOR = 4
 """A log segment is closed at this multiple of the memtable limit even if its memtable is small, so
@@ -60,7 +62,7 @@ class SqliteStorageEngine:
         marker: CommitMarker,
         database: Database,
         *,
-        lost_found: LostFound,
+        recovery: Recovery,
         free_bytes: Callable[[], int],
         on_step: OnStep | None,
     ) -> None:
@@ -69,9 +71,8 @@ class SqliteStorageEngine:
         self._resources = ExitStack()
         """Resources to release when the engine closes."""
         self._free_bytes = free_bytes
-        self._node, self._lost_found = directory.name, lost_found
-        self._preserved: list[tuple[Sequence[StoredEntry], str, bool]] = []
-        """The arguments of this turn's calls to `preserve`."""
+        self._recovery = recovery
+        self.preserve, self.settle_loss = recovery.preserve, recovery.settle_loss
         self.commit_marker = marker
         """The commit marker, which also detects that the data directory was moved or deleted."""
         self.database = database
@@ -98,6 +99,7 @@ class SqliteStorageEngine:
             self.tables,
             free_bytes=free_bytes,
             on_step=self._notify_step,
+            on_abandoned=recovery.on_abandoned,
         )
         self.corrupt_partitions = self.maintenance.corrupt_partitions
         self.discard_quarantined = self.maintenance.discard_quarantined
@@ -144,9 +146,10 @@ class SqliteStorageEngine:
         space) are hooks for tests and fault injection. `lost_found` defaults to a subdirectory.
 
         Raises `DataDirectoryError` if the directory is in use, inaccessible or in a newer format,
-        `CorruptRecordError` if the database is corrupt and the node must be rebuilt, or another
+        `CorruptRecordError` if the database is corrupt and must be salvaged, or another
         `StorageError`.
         """
+        check_access(directory)
         try:
             make_directory(directory / TABLES_DIRECTORY)
             directory.chmod(0o700)
@@ -159,7 +162,10 @@ class SqliteStorageEngine:
             try:
                 marker = CommitMarker.open(directory)
                 resources.callback(marker.close)
-                set_aside_leftover_wal(directory, marker, lost_found or LostFound(directory))
+                lost_found = lost_found or LostFound(directory)
+                set_aside_leftover_wal(directory, marker, lost_found)
+                recovery = Recovery(directory, lost_found)
+                recovery.before_open()
                 database = Database(directory / DATABASE_FILE, config.durability)
                 resources.callback(database.close)
                 engine = cls(
@@ -167,19 +173,17 @@ class SqliteStorageEngine:
                     config,
                     marker,
                     database,
-                    lost_found=lost_found or LostFound(directory),
+                    recovery=recovery,
                     free_bytes=free_bytes or (lambda: free_disk_bytes(directory)),
                     on_step=on_step,
                 )
                 engine._check_partition_count(partitions)
-                engine.tables.remove_unlisted()
+                recovery.after_open(engine.tables, engine.stale_disk_reason)
                 sync_directory(directory)
             except (sqlite3.Error, UnicodeDecodeError, TypeError) as error:
                 raise translate_open_error(error, directory) from error
             except OSError as error:
-                raise StorageError(
-                    f"cannot access data directory {directory}: {error.strerror}"
-                ) from error
+                raise translate_os_error(error, directory) from error
             engine._resources = resources.pop_all()
         return engine
 
@@ -272,29 +276,11 @@ class SqliteStorageEngine:
         self._pending.extend(zip(placed.partitions, placed.keys, records, strict=True))
 
     def drop(self, partition: int, key: bytes) -> None:
-        with suppress(CorruptRecordError):  # Salvage releases the space of corrupt records.
+        with suppress(CorruptRecordError):  # A rewrite releases the space of corrupt records.
             if (record := self.get(partition, key)) is not None:
                 self._reclaimer.on_drop(key, record)
         self._active.put(partition, key, None)
         self._pending.append((partition, key, None))
-
-    def preserve(
-        self, entries: Sequence[StoredEntry], reason: str, *, may_be_last_copy: bool
-    ) -> None:
-        self._preserved.append((tuple(entries), reason, may_be_last_copy))
-
-    def _save_preserved(self) -> None:
-        try:
-            for entries, reason, is_last in self._preserved:
-                self._lost_found.save_records(entries, self._node, reason, may_be_last_copy=is_last)
-        except OSError as error:
-            self._failed = True
-            raise StorageError(
-                f"cannot write to {self._lost_found.path}: {error.strerror}",
-                hint="check its permissions and free space, then restart the node; no records "
-                "were dropped",
-            ) from error
-        self._preserved.clear()
 
     def sync(self) -> None:
         self._needs_sync = True
@@ -305,8 +291,8 @@ class SqliteStorageEngine:
         Raises `StorageError` on failure. The engine then rejects further commits, because memory
         and disk have diverged and only a restart reconciles them.
         """
-        if self._preserved:
-            self._save_preserved()
+        if self._recovery.pending:
+            self._recovery.commit()
         statements = self.database.pending_statements
         if not (self._pending or statements or self._needs_sync):
             return

@@ -42,7 +42,7 @@ AGE_MAX_MS = 7 * 24 * 3600 * 1000
 BYTES_MAX = 1 << 30
 
 
-class Note(msgspec.Struct, frozen=True, kw_only=True):
+class Note(msgspec.Struct, frozen=True):
     """The content of `note.json`."""
 
     node: str
@@ -50,6 +50,13 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
     """What happened, as a clause such as "data.sqlite was missing"."""
     may_be_last_copy: bool
     at_ms: int
+    awaits_rebuild: bool = False
+    """Whether the node's rebuild can still show that the other replicas have the data."""
+
+    @property
+    def is_loss(self) -> bool:
+        """Whether the cluster may lack data that no rebuild will bring back."""
+        return self.may_be_last_copy and not self.awaits_rebuild
 
 
 class Entry(NamedTuple):
@@ -76,22 +83,26 @@ class LostFound:
         self.path = cluster_directory / LOST_FOUND_FOLDER
         self._record_entries: dict[tuple[str, str, bool], Path] = {}
 
-    def add(self, node: str, reason: str, *, may_be_last_copy: bool) -> Path:
+    def add(
+        self, node: str, reason: str, *, may_be_last_copy: bool, awaits_rebuild: bool = False
+    ) -> Path:
         """Create an entry that holds only its note, and return its directory."""
         self.expire()
         durable_file.make_directory(self.path)
         now = time.time()
         prefix = f"{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(now))}-{node}-"
         entry = Path(tempfile.mkdtemp(prefix=prefix, dir=self.path))
-        at_ms = int(now * 1000)
         try:
-            note = Note(node=node, reason=reason, may_be_last_copy=may_be_last_copy, at_ms=at_ms)
-            write_note(entry, note)
+            write_note(entry, Note(node, reason, may_be_last_copy, int(now * 1000), awaits_rebuild))
         except OSError:
             shutil.rmtree(entry, ignore_errors=True)
             raise
         durable_file.sync_directory(self.path)
         return entry
+
+    def add_loss(self, node: str, reason: str) -> Path:
+        """Create an entry for data that the node has lost, and will try to rebuild."""
+        return self.add(node, reason, may_be_last_copy=True, awaits_rebuild=True)
 
     def move(
         self, paths: Iterable[Path], node: str, reason: str, *, may_be_last_copy: bool
@@ -153,6 +164,19 @@ def move_into(entry: Path, path: Path) -> None:
         if error.errno != errno.EXDEV:
             raise
         shutil.move(path, entry / path.name, copy_function=copy_durably)
+
+
+def link_into(entry: Path, path: Path) -> None:
+    """Add an immutable file to an entry before it is unlinked, unless it is missing."""
+    target = entry / path.name
+    target.unlink(missing_ok=True)
+    try:
+        target.hardlink_to(path)
+    except FileNotFoundError:
+        return
+    except OSError:  # The entry is on another disk, or on one without hard links.
+        copy_durably(path, target)
+    durable_file.sync_directory(entry)
 
 
 def copy_durably(source: Path | str, target: Path | str) -> None:

@@ -29,11 +29,11 @@ compaction in the same way: Balmau et al., "SILK: Preventing Latency Spikes in L
 Key-Value Stores", USENIX ATC 2019.
 
 **Corruption.** A corrupt SSTable is quarantined, and only newer SSTables are still compacted. It is
-*salvaged* (rewritten) immediately, which reveals the unreadable parts and proves that there is
+*rewritten* immediately, which reveals the unreadable parts and proves that there is
 space for the result. If data was lost, the result is discarded and `corrupt_partitions` reports the
 affected token ranges. Once the node has stopped counting as authoritative for those ranges, it
-abandons the lost data (`discard_quarantined`). The SSTable is then salvaged again, and this time
-replaced.
+abandons the lost data (`discard_quarantined`). The SSTable is then rewritten again. This time
+it is replaced, and goes to `lost+found` (`recovery`).
 """
 
 from __future__ import annotations
@@ -41,6 +41,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Collection, Sequence
+from contextlib import ExitStack
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
@@ -49,9 +50,10 @@ from kvctl_node.config import StorageConfig
 from kvctl_node.errors import StorageFullError
 from kvctl_node.storage.background_jobs import BackgroundJobs
 from kvctl_node.storage.commit_log import CommitLog
-from kvctl_node.storage.compaction import CompactionResult, choose_run, compact
+from kvctl_node.storage.compaction import CompactionResult, choose_run, compact, copy_records
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
-from kvctl_node.storage.disk.durable_file import sync_file
+from kvctl_node.storage.disk.durable_file import make_directory, sync_file
+from kvctl_node.storage.lost_found import link_into
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.sqlite_database import Database
 from kvctl_node.storage.sstable.reader import SSTable
@@ -85,6 +87,7 @@ class Maintenance:
         *,
         free_bytes: Callable[[], int],
         on_step: OnStep,
+        on_abandoned: Callable[[SSTable], None],
     ) -> None:
         self.jobs = BackgroundJobs()
         """Background jobs, which create and delete SSTable files."""
@@ -97,6 +100,7 @@ class Maintenance:
         self._tables = tables
         self._free_bytes = free_bytes
         self._on_step = on_step
+        self._on_abandoned = on_abandoned
         self._quiet_at_s = float("-inf")
         self._compact_through = 0
         """The last segment of a requested compaction that has not started, or 0."""
@@ -192,13 +196,13 @@ class Maintenance:
 
     @property
     def compaction_due(self) -> bool:
-        """Whether a compaction or salvage is running, or will start without further writes."""
-        return self.is_merging or bool(self._due_salvage() or self._due_run(1))
+        """Whether a compaction or rewrite is running, or will start without further writes."""
+        return self.is_merging or bool(self._due_rewrite() or self._due_run(1))
 
     @property
     def is_merging(self) -> bool:
-        """Whether a compaction or salvage is running."""
-        return self.jobs.is_running("compaction") or self.jobs.is_running("salvage")
+        """Whether a compaction or rewrite is running."""
+        return self.jobs.is_running("compaction") or self.jobs.is_running("rewrite")
 
     def _due_run(self, backlog_factor: int) -> Sequence[SSTable]:
         """Return the next run of SSTables to compact, or an empty sequence."""
@@ -231,31 +235,47 @@ class Maintenance:
         return run if len(run) > 1 and not any(table.corruption for table in run) else []
 
     def _start_merge(self, *, eager: bool) -> None:
-        """Start a salvage or a compaction, unless either is already running.
+        """Start a rewrite or a compaction, unless either is already running.
 
-        A salvage has priority, but intact SSTables are compacted between failed attempts.
+        A rewrite has priority, but intact SSTables are compacted between failed attempts.
         """
-        corrupt = self._due_salvage()
+        corrupt = self._due_rewrite()
         if corrupt is not None and not self.is_merging:
             tables = self._tables.newest_first
             older_tables = (
                 tables[tables.index(corrupt) + 1 :] if corrupt.abandoned_partitions else []
             )
-            salvage = partial(self._salvage, corrupt, older_tables)
-            self.jobs.submit("salvage", salvage, self._on_salvaged)
+            rewrite = partial(self._rewrite, corrupt, older_tables)
+            self.jobs.submit("rewrite", rewrite, self._on_rewritten)
         is_quiet = eager or time.monotonic() >= self._quiet_at_s
         run = self._requested_run() or self._due_run(1 if is_quiet else COMPACTION_BACKLOG_FACTOR)
         self._compact_through = 0
         if run and not self.is_merging:
             self.jobs.submit("compaction", partial(self._merge, run, []), self._on_merged)
 
-    def _salvage(self, corrupt: SSTable, older_tables: Sequence[SSTable]) -> CompactionResult:
+    def _rewrite(self, corrupt: SSTable, older_tables: Sequence[SSTable]) -> CompactionResult:
         """Locate the intact blocks, which needs no disk space, and rewrite the SSTable."""
         if not corrupt.intact_blocks:
             corrupt.intact_blocks = sorted(
                 (block.header.sort_keys[0], block.row_id) for block in read_intact_blocks(corrupt)
             )
-        return self._merge([corrupt], older_tables)
+        result = self._merge([corrupt], older_tables)
+        if result.lost_partitions and corrupt.lost_found_entry is not None:
+            with ExitStack() as cleanup:
+                cleanup.callback(result.table.path.unlink)
+                self._set_aside(corrupt.lost_found_entry, result, older_tables)
+                cleanup.pop_all()
+        return result
+
+    def _set_aside(
+        self, entry: Path, result: CompactionResult, older_tables: Sequence[SSTable]
+    ) -> None:
+        """Save a corrupt SSTable and the records that its replacement hides."""
+        make_directory(entry)  # The user may have emptied `lost+found`.
+        link_into(entry, result.run[0].path)
+        if result.hidden:
+            table_id = result.table.description.table_id
+            copy_records(entry, older_tables, result.hidden, table_id, self._on_background_step)
 
     def _merge(self, run: Sequence[SSTable], older_tables: Sequence[SSTable]) -> CompactionResult:
         """Merge SSTables if the disk has space for the output. Runs in a background thread."""
@@ -295,8 +315,8 @@ class Maintenance:
 
     # ------------------------------------------------------------ corruption
 
-    def _due_salvage(self) -> SSTable | None:
-        """Return the next corrupt SSTable to salvage, if any.
+    def _due_rewrite(self) -> SSTable | None:
+        """Return the next corrupt SSTable to rewrite, if any.
 
         An SSTable is due if its holes are still unknown, or if the node has abandoned the data in
         them.
@@ -309,7 +329,7 @@ class Maintenance:
     def _is_abandoned(self, table: SSTable) -> bool:
         """Return whether `table` is the oldest corrupt SSTable whose lost data has been abandoned.
 
-        The oldest is salvaged first, because a hole can hide the keys of an older SSTable only if
+        The oldest is rewritten first, because a hole can hide the keys of an older SSTable only if
         those keys are readable.
         """
         return (
@@ -317,7 +337,7 @@ class Maintenance:
             and table is self._tables.quarantined_tables()[0]
         )
 
-    def _on_salvaged(self, merged: CompactionResult) -> None:
+    def _on_rewritten(self, merged: CompactionResult) -> None:
         [corrupt] = merged.run
         corrupt.open()  # Retry, in case a transient error prevented opening it at startup.
         corrupt.corrupt_partitions = merged.lost_partitions
@@ -345,6 +365,7 @@ class Maintenance:
         if all(table.corrupt_partitions <= abandoned for table in examined):
             for table in examined:
                 table.abandoned_partitions = abandoned
+                self._on_abandoned(table)
 
 
 def _total_bytes(tables: Sequence[SSTable]) -> int:

@@ -37,10 +37,9 @@ from kvctl_node.errors import (
     StorageError,
     StorageFullError,
 )
-from kvctl_node.storage.disk.wal_tail import has_unreplayed_commits
+from kvctl_node.storage.disk.wal_tail import PAGE_BYTES, has_unreplayed_commits
 from kvctl_node.storage.migrations import FORMAT_VERSION, READABLE_FORMATS
 
-PAGE_BYTES = 4096
 WAL_SUFFIX = "-wal"
 WAL_BYTES_KEPT = 16 * 1024 * 1024
 TRANSACTION_OVERHEAD_BYTES = 2 * PAGE_BYTES
@@ -64,7 +63,7 @@ HINTS_TABLE = """CREATE TABLE hints (
     since_ms   INTEGER NOT NULL,
     PRIMARY KEY (target, number)
 ) WITHOUT ROWID, STRICT"""
-_SCHEMA = f"""
+SCHEMA = f"""
 {HINTS_TABLE};
 CREATE TABLE metadata (
     name     TEXT PRIMARY KEY,
@@ -170,7 +169,7 @@ class Database:
                 "but kvctl never writes such a header"
             )
         if is_new:
-            schema = adapt_table_sql(_SCHEMA)
+            schema = adapt_table_sql(SCHEMA)
             self.connection.executescript(
                 f"BEGIN IMMEDIATE; {schema} PRAGMA user_version = {FORMAT_VERSION}; COMMIT;"
             )

@@ -24,7 +24,7 @@ def flip_bit(path: Path, offset: int) -> None:
     path.write_bytes(content)
 
 
-def test_corrupt_database_is_reported_everywhere_and_wipe_recovers_it(
+def test_corrupt_database_is_reported_everywhere_and_salvage_recovers_it(
     two_nodes: Cluster, eventually: Eventually, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     expected = {f"k{number}": f"{number}" * 500 for number in range(200)}
@@ -36,7 +36,7 @@ def test_corrupt_database_is_reported_everywhere_and_wipe_recovers_it(
     flip_bit(two_nodes.directory.node("n1") / "data.sqlite", offset=4099)
     with pytest.raises(NodeStartError, match="is corrupt") as caught:
         two_nodes.start("n1")
-    recovery = f"kvctl -c {two_nodes.name} wipe n1"
+    recovery = f"kvctl -c {two_nodes.name} salvage n1"
     assert f"`{recovery}`" in caught.value.hint
     status = two_nodes.status().node("n1")
     assert status.state == "dead"
@@ -48,6 +48,8 @@ def test_corrupt_database_is_reported_everywhere_and_wipe_recovers_it(
     monkeypatch.setenv("KVCTL_HOME", str(two_nodes.home))
     assert Command(monkeypatch)(*recovery.split()[1:]).code == 0
     eventually(lambda: not client.status("n1").rebuilding)
+    [finding] = Home(two_nodes.home).doctor()
+    assert (finding.kind, finding.informational) == ("lost_found", True), "n2 had the data"
     two_nodes.kill("n2")
     for key, value in expected.items():
         assert client.get(key, via="n1", r=1).value == value.encode(), "n1 has the data"

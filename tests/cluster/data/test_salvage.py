@@ -2,36 +2,112 @@
 
 from __future__ import annotations
 
+import os
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
 import pytest
 
 import kvctl
 from kvctl.errors import ExitCode
 from tests.cli.cli_run import Command
+from tests.old_formats.stores import unpack
 
 
-def test_one_corrupt_byte_costs_one_record(monkeypatch: pytest.MonkeyPatch) -> None:
-    with kvctl.Cluster(nodes=1) as cluster:
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[kvctl.Cluster]:
+    with kvctl.Cluster(nodes=1, linearizable=["lock"]) as cluster:
         monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
-        run = Command(monkeypatch)
-        with cluster.client() as client:
-            for number in range(30):
-                client.put(f"k{number}", f"value-{number:02}")
-        cluster.flush()
-        cluster.stop("n1")
-        [table] = (cluster.directory.node("n1") / "sstables").iterdir()
-        with table.open("r+b") as file:
-            file.seek(table.read_bytes().index(b"value-07"))
-            file.write(b"V")
-        cluster.start("n1")
-        intact = {f"k{number}" for number in range(30)} - {"k7"}
+        monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
+        yield cluster
 
-        assert set(run("scan", "--partial", "--keys-only").text.split()) == intact
-        assert run("dump").code == ExitCode.UNAVAILABLE
-        doctor = run("doctor", "--fix")
-        assert doctor.code == ExitCode.NO
-        assert "salvage n1" in doctor.text
 
-        [node] = run("salvage", "n1", "-o", "json").document["nodes"]
-        assert node["discarded_records"] == 1
-        assert set(run("scan", "--keys-only").text.split()) == intact
-        assert run("doctor").code == ExitCode.DONE
+def test_one_corrupt_byte_costs_one_record(
+    cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run = Command(monkeypatch)
+    with cluster.client() as client:
+        for number in range(30):
+            client.put(f"k{number}", f"value-{number:02}")
+    cluster.flush()
+    cluster.stop("n1")
+    [table] = (cluster.directory.node("n1") / "sstables").iterdir()
+    with table.open("r+b") as file:
+        file.seek(table.read_bytes().index(b"value-07"))
+        file.write(b"V")
+    cluster.start("n1")
+    intact = {f"k{number}" for number in range(30)} - {"k7"}
+
+    assert set(run("scan", "--partial", "--keys-only").text.split()) == intact
+    assert run("dump").code == ExitCode.UNAVAILABLE
+    doctor = run("doctor", "--fix")
+    assert doctor.code == ExitCode.NO
+    assert "salvage n1" in doctor.text
+
+    [node] = run("salvage", "n1", "-o", "json").document["nodes"]
+    assert node["discarded_records"] == 1
+    assert set(run("scan", "--keys-only").text.split()) == intact
+
+    doctor = run("doctor", "--fix")
+    assert doctor.code == ExitCode.NO
+    [entry] = re.findall("`rm -r (.*?)`", doctor.text)
+    assert (Path(entry) / table.name).exists()
+    shutil.rmtree(entry)
+    assert run("doctor").code == ExitCode.DONE
+
+
+def test_recovered_records_overwrite_nothing_newer_and_wipe_asks_first(
+    cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run = Command(monkeypatch)
+    for key in ("lost", "lock", "rewritten", "deleted"):
+        run("put", key, "old")
+    cluster.flush()
+    cluster.stop("n1")
+    (cluster.directory.node("n1") / "data.sqlite").unlink()
+    with monkeypatch.context() as patch:
+        patch.setattr("kvctl.cluster.lifecycle.data_safety.geteuid", lambda: os.geteuid() + 1)
+        warnings = run("start", "n1").stderr
+    assert "data.sqlite was missing" in warnings
+    assert "run kvctl as that user" in warnings
+    for key in ("rewritten", "deleted"):
+        run("put", key, "new")
+    run("del", "deleted")
+    [records] = re.findall("load (.*?)`", run("doctor", "--fix").text)
+    assert run("load", records).code == ExitCode.DONE
+    expected = {"lost": "old", "lock": "old", "rewritten": "new"}
+    assert {line["key"]: line["value"] for line in run("dump").lines} == expected
+
+    assert run("wipe", "n1", terminal=True, typed=b"no\n").code == ExitCode.NO
+    assert run("get", "lost").text == "old"
+    scripted = run("wipe", "n1")
+    assert (scripted.code, "last copy" in scripted.stderr) == (ExitCode.DONE, True)
+    assert run("get", "lost").code == ExitCode.NO
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("data_format", [4, 5])
+def test_a_store_that_cannot_be_migrated_can_be_salvaged(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, data_format: int
+) -> None:
+    run, dumps = Command(monkeypatch), []
+    for is_corrupt in (False, True):
+        home = unpack(data_format, tmp_path / str(is_corrupt))
+        monkeypatch.setenv("KVCTL_HOME", str(home))
+        try:
+            if is_corrupt:
+                for database in home.glob("clusters/shop/nodes/*/data.sqlite"):
+                    database.write_bytes(b"X" + database.read_bytes()[1:])
+                    for wal in database.parent.glob("*-wal"):
+                        wal.write_bytes(b"X" + wal.read_bytes()[1:])
+                for _ in range(3):
+                    [name] = re.findall(r"salvage (n\d)", run("-c", "shop", "up").stderr)
+                    assert run("-c", "shop", "salvage", name).code == ExitCode.DONE
+            assert run("-c", "shop", "up").code == ExitCode.DONE
+            assert run("-c", "shop", "wait", "converged").code == ExitCode.DONE
+            dumps.append(run("-c", "shop", "scan", "-r", "all").text)
+        finally:
+            run("-c", "shop", "down", "--purge")
+    assert dumps[0] == dumps[1] != ""

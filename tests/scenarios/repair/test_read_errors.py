@@ -128,7 +128,7 @@ def test_read_error_during_a_disk_check_resurrects_no_value(name, with_records):
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"], ids=["witness", "restored"])
-def test_disk_check_does_not_wait_for_a_failing_salvage(name, monkeypatch):
+def test_disk_check_does_not_wait_for_a_failing_rewrite(name, monkeypatch):
     cluster = make_gc_cluster(2, n=2, r=1, w=2, partitions=8)
     cluster.put("n2", "k", "v")
     images = backup_disks(cluster, "n2")
@@ -140,7 +140,7 @@ def test_disk_check_does_not_wait_for_a_failing_salvage(name, monkeypatch):
     cluster.start("n2")
     authority = cluster.node("n2").parts.authority
     assert not cluster.run_until(lambda: not authority.needs_disk_check, 5)
-    failing = replace(storage.stats(), background_error="salvage failed: not enough disk space")
+    failing = replace(storage.stats(), background_error="rewrite failed: not enough disk space")
     monkeypatch.setattr(storage, "stats", lambda: failing)
     assert cluster.run_until(lambda: not authority.needs_disk_check, 5)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import CORRUPTION_HINT, UnavailableError
@@ -70,3 +71,13 @@ def test_salvage_is_rejected_while_another_replica_may_have_the_record():
         cluster.command("n2", SALVAGE)
     cluster.run_for(1)
     assert cluster.hosts["n2"].storage.stats().corrupt_sstables
+
+
+def test_revisions_keep_growing_after_a_salvage():
+    config = SimulatedCluster(1, n=1, r=1, w=1).config
+    cluster = SimulatedCluster(config=replace(config, linearizable=("lock",)))
+    last = max(cluster.put("n1", "lock", "owner").revision for _ in range(5))
+    corrupt_keys(cluster, "n1", "lock")
+    salvage(cluster, "n1")
+    cluster.run_for(1)
+    assert cluster.put("n1", "lock", "next").revision > last

@@ -120,7 +120,7 @@ def test_a_page_still_opens_under_its_earlier_name(name: str) -> None:
     ("name", "fact"),
     [
         ("autoscale", "80 minutes"),
-        ("disks", "| Full disk |"),
+        ("disks", "| The disk is full |"),
         ("events", "| `hint_stored` |"),
         ("example-service", "def test_"),  # This follows a comment that looks like a heading.
         ("exit-codes", "| 124 |"),

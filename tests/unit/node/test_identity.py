@@ -236,7 +236,7 @@ def test_unknown_stored_reason_counts_as_a_loss() -> None:
     ("unfinished", "lost", "doubt", "complete"),
     [
         (b"", None, RebuildReason.OLD_COPY, {0, 1, 2, 3}),
-        (b"", None, RebuildReason.CORRUPT_IN_MIGRATION, set()),
+        (b"", None, RebuildReason.SOME_CORRUPT, set()),
         (RebuildReason.LOST_COMMITS.encode(), None, None, {0, 1, 2, 3}),
         (RebuildReason.TABLE_DISCARDED.encode(), [1], RebuildReason.OLD_COPY, {0, 2, 3}),
         (RebuildReason.OLD_COPY.encode(), None, None, set()),

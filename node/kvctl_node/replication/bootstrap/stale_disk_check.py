@@ -30,7 +30,7 @@ one.
 A verdict can be wrong, for example if the witness missed a write whose other copies were lost.
 Every record therefore goes to `lost+found` before it is dropped.
 
-A read error may be transient, so the check and its witness both wait until the salvage finishes or
+A read error may be transient, so the check and its witness both wait until the rewrite finishes or
 fails. If the record is still unreadable, the check skips it, and a witness reports it as not
 obsolete.
 """
@@ -57,7 +57,7 @@ from kvctl_node.replication.bootstrap.verdicts import (
     may_be_reaped,
     predates_watermarks,
 )
-from kvctl_node.replication.bootstrap.witness import is_salvaging
+from kvctl_node.replication.bootstrap.witness import is_rewriting
 from kvctl_node.replication.bootstrap.witness_roster import WitnessRoster
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
@@ -66,7 +66,7 @@ from kvctl_node.topology.active_ring import ActiveRing
 
 PAGE_KEYS = 256
 PAGE_BYTES_MAX = 4 * 1024 * 1024
-SALVAGE_POLL_S = 0.2
+REWRITE_POLL_S = 0.2
 WITNESS_POLL_S = 0.5
 _DISK_AGE = "scrub_disk_age"
 """Metadata key: the encoded `DiskAge` of an unfinished check, or empty."""
@@ -176,7 +176,7 @@ class StaleDiskCheck:
             while candidates:
                 yield from self._find_witnesses({candidate.partition for candidate in candidates})
                 candidates = yield from self._check_candidates(candidates)
-            yield self._runner.now.monotonic_s + (SALVAGE_POLL_S if cursor == start else 0)
+            yield self._runner.now.monotonic_s + (REWRITE_POLL_S if cursor == start else 0)
         self._finish()
         self._outbox.record("screening_finished", dropped=self.dropped)
 
@@ -217,7 +217,7 @@ class StaleDiskCheck:
     def _read_candidates(self, cursor: Position) -> tuple[list[_Candidate], Position | None]:
         """Return a page of records and the next position.
 
-        Unreadable records are skipped, but the position does not advance past one during a salvage.
+        Unreadable records are skipped, but the position does not advance past one during a rewrite.
         """
         page = self._storage.scan(
             cursor,
@@ -226,7 +226,7 @@ class StaleDiskCheck:
             bytes_max=PAGE_BYTES_MAX,
             skip_corrupt=True,
         )
-        if page.unreadable and is_salvaging(self._storage):
+        if page.unreadable and is_rewriting(self._storage):
             return [], cursor
         return list(map(_Candidate.from_entry, page.entries)), page.next
 

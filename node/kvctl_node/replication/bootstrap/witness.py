@@ -26,10 +26,10 @@ from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.topology.active_ring import ActiveRing
 
 
-def is_salvaging(storage: StorageEngine) -> bool:
+def is_rewriting(storage: StorageEngine) -> bool:
     """Return whether the storage engine is about to determine which unreadable data is lost.
 
-    A salvage that fails, for example for lack of space, may never finish.
+    A rewrite that fails, for example for lack of space, may never finish.
     """
     return storage.corrupt_partitions() is None and not storage.stats().background_error
 
@@ -75,14 +75,14 @@ class Witness(msgspec.Struct, frozen=True):
     def _is_obsolete(
         self, key: bytes, stale: CausalContext, query: WitnessQuery, marks: GcMarks
     ) -> bool:
-        """Return whether the record is obsolete. Raise `CorruptRecordError` during a salvage."""
+        """Return whether the record is obsolete. Raise `CorruptRecordError` during a rewrite."""
         replica, partition = self.replica, self.ring.map.partition_of(key)
         if key in replica.authority.unverified_keys:
             return False
         try:
             record = replica.storage.get(partition, key)
         except CorruptRecordError:
-            if is_salvaging(replica.storage):
+            if is_rewriting(replica.storage):
                 raise
             return False
         evidence = Evidence(

@@ -21,12 +21,18 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import BinaryIO, NamedTuple
 
+PAGE_BYTES = 4096
+"""The page size of every database that kvctl creates."""
 _HEADER = struct.Struct(">8xI4xII8x")
 _FRAME = struct.Struct(">IIII8x")
+_CHECKSUM = struct.Struct(">II")
 _PAGE_BYTES_MAX = 65536
+_PAGES_MISSING = 1 << 18
+"""How many pages a database may have lost before a page number counts as corrupt."""
 
 
 class Frame(NamedTuple):
@@ -42,6 +48,56 @@ def has_unreplayed_commits(path: Path, replayed_frames: int) -> bool:
     """Return whether complete transactions follow the replayed frames. Raises `OSError`."""
     ends = [frame.ends_transaction for frame in read_frames(path, skip=replayed_frames)]
     return any(ends[:-1])
+
+
+def has_corrupt_commits(path: Path) -> bool:
+    """Return whether the WAL has a complete commit frame that SQLite will not reach.
+
+    Unlike `has_unreplayed_commits`, this works before SQLite has opened the WAL, and includes a
+    last frame that a crash has torn. Raises `OSError`.
+    """
+    with suppress(FileNotFoundError), path.open("rb") as file:
+        header = file.read(_HEADER.size).ljust(_HEADER.size)
+        order = ">" if header[3] & 1 else "<"
+        checksum = _checksum(header[:24], order, (0, 0))
+        is_intact = _CHECKSUM.pack(*checksum) == header[24:]
+        for frame in _own_frames(file, header):
+            if is_intact:
+                checksum = _checksum(frame[:8] + frame[_FRAME.size :], order, checksum)
+                is_intact = frame[8 : _FRAME.size] == header[16:24] + _CHECKSUM.pack(*checksum)
+            if not is_intact and _FRAME.unpack_from(frame)[1]:
+                return True
+    return False
+
+
+def apply_frames(path: Path, database: Path) -> None:
+    """Write the WAL's committed pages into a copy of its database, even if they are corrupt."""
+    with suppress(FileNotFoundError), path.open("rb") as file, database.open("r+b") as target:
+        pages_max = (database.stat().st_size + path.stat().st_size) // PAGE_BYTES + _PAGES_MISSING
+        uncommitted: dict[int, bytes] = {}
+        for frame in _own_frames(file, file.read(_HEADER.size)):
+            page_number, database_pages, *_ = _FRAME.unpack_from(frame)
+            if 0 < page_number <= pages_max:
+                uncommitted[page_number] = frame[_FRAME.size :]
+            while database_pages and uncommitted:
+                page_number, page = uncommitted.popitem()
+                target.seek((page_number - 1) * PAGE_BYTES)
+                target.write(page)
+
+
+def _own_frames(file: BinaryIO, header: bytes) -> Iterator[bytes]:
+    """Yield the complete frames that have at least one of the two salts, which may be corrupt."""
+    while len(frame := file.read(_FRAME.size + PAGE_BYTES)) == _FRAME.size + PAGE_BYTES:
+        if frame[8:12] == header[16:20] or frame[12:16] == header[20:24]:
+            yield frame
+
+
+def _checksum(data: bytes, byte_order: str, start: tuple[int, int]) -> tuple[int, int]:
+    first, second = start
+    for even, odd in struct.iter_unpack(f"{byte_order}II", data):
+        first = (first + even + second) & 0xFFFFFFFF
+        second = (second + odd + first) & 0xFFFFFFFF
+    return first, second
 
 
 def read_frames(path: Path, skip: int = 0) -> Iterator[Frame]:

@@ -19,7 +19,7 @@ data that the earlier releases wrote (`tests/unit/node/storage/test_migrations.p
 names that the manifest does not list. A single transaction then switches the database to the
 current format and to the new SSTables. If the process is killed before that transaction commits,
 the directory keeps its old format and the next attempt starts over. If it is killed afterward, only
-unlisted files are left, and the node deletes them at startup.
+unlisted files are left, and the node sets them aside at startup.
 """
 
 FORMAT_VERSION = 8

@@ -12,7 +12,7 @@ from struct import Struct
 import msgspec
 
 from kvctl_node.config import StorageConfig
-from kvctl_node.config.node_layout import DATABASE_FILE
+from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY
 from kvctl_node.errors import CorruptRecordError, DataDirectoryError
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.ports import Record
@@ -20,8 +20,9 @@ from kvctl_node.storage.commit_log import LogEntry, decode_batch, read_log
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.disk.commit_marker import MARKER_INODE_KEY
 from kvctl_node.storage.disk.directory_lock import lock_directory
-from kvctl_node.storage.disk.wal_tail import read_frames
+from kvctl_node.storage.disk.wal_tail import PAGE_BYTES, read_frames
 from kvctl_node.storage.hint_queues import SqliteHintQueues
+from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.metadata import Metadata
 from kvctl_node.storage.migrations import FORMAT_VERSION, READABLE_FORMATS, v4
@@ -31,9 +32,9 @@ from kvctl_node.storage.migrations.v5_hints import (
     attach_hint,
     read_legacy_hints,
 )
+from kvctl_node.storage.recovery import Recovery
 from kvctl_node.storage.sqlite_database import (
     HINTS_TABLE,
-    PAGE_BYTES,
     WAL_SUFFIX,
     Database,
     adapt_table_sql,
@@ -41,10 +42,9 @@ from kvctl_node.storage.sqlite_database import (
 )
 from kvctl_node.storage.sstable.manifest import update_manifest
 from kvctl_node.storage.sstable.reader import SSTable
-from kvctl_node.storage.sstable.table_set import TABLES_DIRECTORY, TableSet
+from kvctl_node.storage.sstable.table_set import TableSet
 from kvctl_node.storage.sstable.writer import flush
 
-"""Stale-disk reason that makes the node repair its data from the other replicas."""
 BLOOM_BITS_PER_KEY = StorageConfig().bloom_bits_per_key
 MEMTABLE_BYTES = StorageConfig().memtable_bytes
 _VERSION_OFFSET = 60
@@ -53,7 +53,7 @@ _VERSION = Struct(">I")
 
 _OldBatch = tuple[list[LogEntry], list[tuple[str, bytes, LegacyHint | None]]]
 """A commit log batch in formats 4 and 5: records and hints. A hint is None if it was removed."""
-_BATCH_DECODER = msgspec.msgpack.Decoder(_OldBatch)
+_BATCH_DECODER: msgspec.msgpack.Decoder[_OldBatch] = msgspec.msgpack.Decoder(_OldBatch)
 ProgressCallback = Callable[[int], object]
 
 
@@ -86,6 +86,11 @@ def needs_migration(version: int) -> bool:
     return v4.SOURCE_FORMAT <= version < min(READABLE_FORMATS)
 
 
+def decode_old_batch(batch: bytes) -> _OldBatch:
+    """Decode a commit log batch of format 4 or 5. Raises `CorruptRecordError`."""
+    return decode_batch(batch, _BATCH_DECODER)
+
+
 def data_bytes(home: Path) -> int:
     """Return the total size of the directory's database and SSTable files. Raises `OSError`."""
     files = [*home.glob(f"{DATABASE_FILE}*"), *home.glob(f"{TABLES_DIRECTORY}/*.sqlite")]
@@ -93,7 +98,12 @@ def data_bytes(home: Path) -> int:
 
 
 def run_migration(
-    home: Path, *, owner: str, reap_grace_ms: int, on_progress: ProgressCallback
+    home: Path,
+    *,
+    owner: str,
+    reap_grace_ms: int,
+    on_progress: ProgressCallback,
+    lost_found: LostFound | None = None,
 ) -> None:
     """Migrate a stopped node's directory to the current format, unless it is already current.
 
@@ -107,6 +117,7 @@ def run_migration(
     try:
         if needs_migration(read_format_version(home)):
             last_write_ms = _last_write_ms(home)
+            Recovery(home, lost_found or LostFound(home)).before_open()
             formats = range(v4.SOURCE_FORMAT, FORMAT_VERSION + 1)
             with closing(Database(home / DATABASE_FILE, "fsync", formats)) as database:
                 # An interrupted migration may have committed only to the write-ahead log.
@@ -149,19 +160,21 @@ class _Migration:
 
     def run(self, owner: str, reaped_through_ms: int) -> None:
         """Run the entire migration in one transaction."""
+        rewritten = self._tables.newest_first[::-1] if self._is_v4 else []
         with self._database.transaction():
             self._migrate_metadata(owner, reaped_through_ms)
-            if self._is_v4:
-                for old in reversed(self._tables.newest_first):
-                    table_id = next(self._tables.new_ids)
-                    self._install(v4.migrate_table(old, table_id, self._on_progress), [old])
+            for old in rewritten:
+                table_id = next(self._tables.new_ids)
+                self._install(v4.migrate_table(old, table_id, self._on_progress), [old])
             changes = self._replay_log()
             self._migrate_hints(changes)
             self._flush()
             self._database.execute(f"PRAGMA user_version = {FORMAT_VERSION}")
             self._on_progress(0)
         self._on_progress(0)
-        self._tables.remove_unlisted()
+        for old in rewritten:
+            if not old.corruption:  # Otherwise, the node moves it to `lost+found`.
+                old.path.unlink()
         self._tables.close()
 
     def _migrate_metadata(self, owner: str, reaped_through_ms: int) -> None:
@@ -191,7 +204,7 @@ class _Migration:
         changes: HintChanges = {}
         for sequence, _, batch in read_log(self._database, self._sequence):
             self._sequence = sequence
-            entries, hints = decode_batch(batch, _BATCH_DECODER)
+            entries, hints = decode_old_batch(batch)
             for partition, key, record in entries:
                 self._put(partition, key, None if record is None else self._migrate_record(record))
             changes.update({(target, key): hint for target, key, hint in hints})
@@ -235,7 +248,7 @@ class _Migration:
             return self._tables.find(hint.partition, hint.key)
         except CorruptRecordError:
             # The hint's object replaces the corrupt record and may be older, so force a repair.
-            self._metadata.set(MARKER_INODE_KEY, RebuildReason.CORRUPT_IN_MIGRATION.encode())
+            self._metadata.set(MARKER_INODE_KEY, RebuildReason.SOME_CORRUPT.encode())
             return None
 
     def _on_step(self, point: CrashPoint) -> None:

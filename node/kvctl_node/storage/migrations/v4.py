@@ -64,19 +64,24 @@ def marker_times_ns(home: Path, recorded: bytes | None) -> tuple[int, int]:
 def migrate_table(old: SSTable, table_id: int, on_progress: Callable[[int], object]) -> SSTable:
     """Write a copy of an SSTable in format 5, and return it unopened.
 
-    `on_progress` is called with the size of each block. Raises `sqlite3.Error` or `OSError`.
+    `old` is quarantined if it is partly unreadable. `on_progress` is called with the size of each
+    block. Raises `sqlite3.Error` or `OSError`.
     """
     description = msgspec.structs.replace(old.description, table_id=table_id)
     path = old.path.with_name(description.file_name)
     path.unlink(missing_ok=True)
+    intact_records = 0
     with closing(sqlite3.connect(path, isolation_level=None)) as database:
         database.executescript(CREATE_SSTABLE_SQL)
         for block in read_intact_blocks(old):
+            intact_records += len(block.payloads() or ())
             header, records = _migrate_block(block)
             row = (block.header.sort_keys[0], header_checksum(table_id, header), header, records)
             database.execute("INSERT INTO blocks VALUES (?, ?, ?, ?)", row)
             on_progress(len(header) + len(block.records))
         database.execute("COMMIT")
+    if intact_records < description.row_count:
+        old.quarantine("some records are unreadable")
     sync_file(path)
     sync_directory(path.parent)
     description = msgspec.structs.replace(description, file_bytes=path.stat().st_size)

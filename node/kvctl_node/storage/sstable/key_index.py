@@ -119,6 +119,13 @@ def find_by_prefix(
     return matches
 
 
+def contains_key(connection: sqlite3.Connection, table_id: int, row_count: int, key: bytes) -> bool:
+    """Return whether the SSTable has a key. Raises an error if the index is missing or corrupt."""
+    runs = range(math.ceil(row_count / RUN_KEYS))
+    rows = (_read_row(connection, table_id, run, key) for run in runs)
+    return any(key in map(extract_key, row.sort_keys) for row in rows)
+
+
 def _read_row(connection: sqlite3.Connection, table_id: int, run: int, key: bytes) -> _Row:
     checksum, content = connection.execute(_SELECT_ROW, (run, key)).fetchone()
     if header_checksum(table_id, content) != checksum:

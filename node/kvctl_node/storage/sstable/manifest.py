@@ -1,8 +1,8 @@
 """The manifest, which lists the live SSTables and thereby defines where log replay starts.
 
-An SSTable is live from the moment that the manifest lists it. An unlisted file is left over from a
-crash. Each entry has the data needed to validate the file (size, row count, lowest and highest key)
-and the Bloom filter, so the keys that a lost file *may* have held are still known.
+An SSTable is live from the moment that the manifest lists it. Each entry has the data needed to
+validate the file (size, row count, lowest and highest key) and the Bloom filter, so the keys that a
+lost file *may* have held are still known.
 
 Invariants, checked on load: every entry and filter matches its checksum, and the entries cover the
 log segments from 1 onward without gaps or overlaps. A lost entry is therefore detected.
@@ -33,7 +33,7 @@ def load_manifest(directory: Path, database: Database) -> list[SSTable]:
     # Earlier releases wrote the filter before the manifest entry, and could crash in between.
     database.execute("DELETE FROM bloom WHERE table_id NOT IN (SELECT table_id FROM manifest)")
     descriptions = sorted(
-        map(_decode_entry, database.execute("SELECT * FROM manifest")),
+        map(decode_entry, database.execute("SELECT * FROM manifest")),
         key=lambda description: description.first_segment,
     )
     segment = 0
@@ -83,7 +83,7 @@ def _encode_entry(description: TableDescription) -> tuple[int | bytes | None, ..
     return (*fields[:7], *low, *high, *fields[9:], crc32(_encode(description)))
 
 
-def _decode_entry(row: Sequence[int | bytes | None]) -> TableDescription:
+def decode_entry(row: Sequence[int | bytes | None]) -> TableDescription:
     """Decode and verify a manifest row. Raises `CorruptRecordError`."""
     low, high = (None if row[column] is None else row[column : column + 2] for column in (7, 9))
     fields = zip(_FIELDS, (*row[:7], low, high, *row[11:13]), strict=True)

@@ -22,7 +22,7 @@ import os
 import sqlite3
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from operator import itemgetter
 from pathlib import Path
@@ -65,6 +65,7 @@ CORRUPTION_ERRORS = (sqlite3.Error, TypeError, UnicodeDecodeError, msgspec.Decod
 """Errors that reading a corrupt page can raise: SQLite's own errors, a column of an unexpected
 type, an SQLite error message that quotes invalid UTF-8, and an undecodable header.
 """
+_NOT_CORRUPTION = (errno.EACCES, errno.EPERM, errno.EMFILE, errno.ENFILE, errno.ENOMEM)
 
 
 class TableDescription(msgspec.Struct, frozen=True, kw_only=True):
@@ -98,6 +99,19 @@ def table_file_name(table_id: int) -> str:
     return f"{table_id:08d}.sqlite"
 
 
+def connect_immutable(path: Path) -> sqlite3.Connection:
+    """Open a file for reading, even if it is truncated. Raises one of `CORRUPTION_ERRORS`."""
+    uri = f"{path.absolute().as_uri()}?mode=ro&immutable=1"
+    connection = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False)
+    with ExitStack() as cleanup:
+        cleanup.callback(connection.close)
+        # Without the first pragma, SQLite rejects a file that is shorter than its header says.
+        for pragma in ("writable_schema = ON", f"cache_size = -{PAGE_CACHE_KIB}", "mmap_size = 0"):
+            connection.execute(f"PRAGMA {pragma}")
+        cleanup.pop_all()
+    return connection
+
+
 class SSTable:
     """One SSTable file. It must be opened by the thread that reads from it."""
 
@@ -110,15 +124,17 @@ class SSTable:
         the reads that it can verify.
         """
         self.corrupt_partitions = frozenset[int]()
-        """Token ranges with unreadable data. Empty until a salvage has identified them."""
+        """Token ranges with unreadable data. Empty until a rewrite has identified them."""
         self.unreadable_records = 0
-        """Number of records that the salvage could not read."""
+        """Number of records that the rewrite could not read."""
         self.intact_blocks: Sequence[tuple[bytes, int]] = ()
-        """The first sort key and row ID of each block that the salvage could read. Reads use these
-        where SQLite's index is corrupt, so that they see every record that the salvage will keep.
+        """The first sort key and row ID of each block that the rewrite could read. Reads use these
+        where SQLite's index is corrupt, so that they see every record that the rewrite will keep.
         """
         self.abandoned_partitions = frozenset[int]()
         """Token ranges in which the node has abandoned this SSTable's unreadable data."""
+        self.lost_found_entry: Path | None = None
+        """The directory that receives the file once its unreadable data has been abandoned."""
         self.low = b"" if description.low is None else encode_sort_key(*description.low)
         self.high = b"" if description.high is None else encode_sort_key(*description.high)
         self._connection: sqlite3.Connection | None = None
@@ -134,21 +150,16 @@ class SSTable:
         self.corruption = self.corruption or reason
 
     def connect(self) -> sqlite3.Connection | None:
-        """Return a new connection. If the file cannot be opened, quarantine it and return None.
+        """Return a new connection. If the file is missing or bad, quarantine it and return None.
 
-        Raises `OSError` if file descriptors are exhausted, which does not indicate corruption.
+        Raises `OSError` if a permission or a resource is lacking, which is not corruption.
         """
         try:
             with self.path.open("rb") as file:
                 size = os.fstat(file.fileno()).st_size
-            uri = f"{self.path.absolute().as_uri()}?mode=ro&immutable=1"
-            connection = sqlite3.connect(
-                uri, uri=True, isolation_level=None, check_same_thread=False
-            )
-            connection.execute(f"PRAGMA cache_size = -{PAGE_CACHE_KIB}")
-            connection.execute("PRAGMA mmap_size = 0")
+            connection = connect_immutable(self.path)
         except (OSError, *CORRUPTION_ERRORS) as error:
-            if isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE):
+            if isinstance(error, OSError) and error.errno in _NOT_CORRUPTION:
                 raise
             self.quarantine(f"cannot open the file ({error})")
             return None
@@ -157,7 +168,7 @@ class SSTable:
         return connection
 
     def open(self) -> None:
-        """Open the file, unless it is open. Raises `OSError` if file descriptors are exhausted."""
+        """Open the file, unless it is open. Raises `OSError` as `connect` does."""
         self._connection = self._connection or self.connect()
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""Sequential reading of an entire SSTable, for compaction and salvage.
+"""Sequential reading of an entire SSTable, for compactions and rewrites.
 
 Only verified data is returned. As in a get, a block is trusted only if its header's checksum
 matches and it follows the previous block, and each record has its own checksum. Rows are fetched
@@ -16,8 +16,9 @@ import sqlite3
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 
+from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ring.partitioner import hash_of
 from kvctl_node.storage.memtable import BATCH_ROWS, EntryBatch
 from kvctl_node.storage.sstable.block import (
@@ -27,6 +28,7 @@ from kvctl_node.storage.sstable.block import (
     extract_key,
     header_checksum,
 )
+from kvctl_node.storage.sstable.key_index import contains_key
 from kvctl_node.storage.sstable.reader import COLUMNS, CORRUPTION_ERRORS, SSTable
 
 READ_AHEAD_ROWS = BATCH_ROWS // 4
@@ -42,6 +44,8 @@ class TableScanner:
         """Token ranges in which unreadable data has been found so far."""
         self.unread_records = table.description.row_count
         """Number of records not read so far. After the scan, these are the unreadable ones."""
+        self.hidden: set[bytes] = set()
+        """Sort keys that a merge has removed from its output because of `may_have_lost`."""
         self.sort_keys: list[bytes] = []
         """Buffered sort keys that have not been taken yet, in ascending order."""
         self._payloads: list[bytes] = []
@@ -73,15 +77,25 @@ class TableScanner:
         return taken
 
     def may_have_lost(self, sort_key: bytes) -> bool:
-        """Return whether `sort_key` falls into a hole and matches the SSTable's Bloom filter.
+        """Return whether `sort_key` falls into a hole, and the SSTable may have had the key.
 
-        Pass sort keys in ascending order, and only those that the scan has already reached.
+        The key index decides where it is readable, and the Bloom filter elsewhere. Pass sort keys
+        in ascending order, and only those that the scan has already reached.
         """
         holes = self._holes
         while holes and holes[0][1] < sort_key:
             holes.popleft()
-        may_hold = self._table.bloom.may_contain
-        return bool(holes) and holes[0][0] <= sort_key and may_hold(hash_of(extract_key(sort_key)))
+        if not holes or sort_key < holes[0][0]:
+            return False
+        key = extract_key(sort_key)
+        return self._table.bloom.may_contain(hash_of(key)) and not self._index_rules_out(key)
+
+    def _index_rules_out(self, key: bytes) -> bool:
+        table = self._table.description
+        if (connection := self._table.connect()) is not None:
+            with closing(connection), suppress(CorruptRecordError, *CORRUPTION_ERRORS):
+                return not contains_key(connection, table.table_id, table.row_count, key)
+        return False
 
     def _read(self) -> Iterator[EntryBatch]:
         """Yield every verified record in ascending order, one block at a time."""
@@ -125,21 +139,22 @@ def read_intact_blocks(table: SSTable) -> Iterator[Block]:
     """Yield every block that SQLite can read and whose header is intact.
 
     A corrupt file cannot report its number of blocks, so the number of records serves as an upper
-    bound. Raises `OSError` if file descriptors are exhausted.
+    bound. Raises `OSError` as `SSTable.connect` does.
     """
     connection = table.connect()
     if connection is None:
         return  # The entire SSTable is one hole.
     with closing(connection):
         for number in range(1, table.description.row_count + 1):
-            block = _read_block(connection, table.description.table_id, number)
+            block = read_block(connection, table.description.table_id, number)
             if block is not None:
                 yield block
                 if block.header.sort_keys[-1] == table.high:
                     return
 
 
-def _read_block(connection: sqlite3.Connection, table_id: int, number: int) -> Block | None:
+def read_block(connection: sqlite3.Connection, table_id: int, number: int) -> Block | None:
+    """Return the block in a row, or None if the row is missing or its header is corrupt."""
     try:
         _, checksum, header, records = connection.execute(_SELECT_ROW, (number,)).fetchone()
         if header_checksum(table_id, header) == checksum:

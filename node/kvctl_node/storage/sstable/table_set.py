@@ -22,8 +22,6 @@ from kvctl_node.storage.sstable.reader import SSTable
 from kvctl_node.storage.sstable.record_codec import ABSENT
 from kvctl_node.storage.sstable.row_cache import RowCache
 
-TABLES_DIRECTORY = "sstables"
-
 
 class TableSet:
     """All SSTables in the manifest, open for reading on the event loop thread."""
@@ -128,12 +126,15 @@ class TableSet:
         """Return the quarantined SSTables, oldest first."""
         return [table for table in reversed(self.newest_first) if table.corruption]
 
-    def remove_unlisted(self) -> None:
-        """Delete files that are not in the manifest. Never call this while writing an SSTable."""
-        listed = [table.path for table in self.newest_first]
-        for path in self.directory.iterdir():
-            if path not in listed:
-                path.unlink()
+    def remove_unfinished(self) -> None:
+        """Delete the partial output of flushes and compactions. Call this only at startup."""
+        for path in self.directory.glob("[0-9]*.tmp"):
+            path.unlink()
+
+    def unlisted_files(self) -> list[Path]:
+        """Return the files that are not in the manifest."""
+        listed = {table.path for table in self.newest_first}
+        return sorted(set(self.directory.iterdir()) - listed)
 
     def close(self) -> None:
         """Close all SSTables."""

@@ -87,5 +87,5 @@ def test_corrupt_node_is_reported_with_a_recovery_hint(directory: ClusterDirecto
     database.close()
     with pytest.raises(NodeStartError, match="cannot upgrade the data on n1") as caught:
         upgrade_data(locked_state(directory, []), NODES)
-    assert "kvctl -c shop wipe n1" in caught.value.hint
+    assert "kvctl -c shop salvage n1" in caught.value.hint
     assert read_format_version(directory.node("n1")) == 4

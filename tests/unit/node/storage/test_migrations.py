@@ -323,7 +323,7 @@ def test_hint_migration_uses_bounded_memory(nodes: Path, monkeypatch: pytest.Mon
 
 def test_hint_replacing_corrupt_record_marks_disk_stale(nodes: Path) -> None:
     corrupt_record(nodes / "n3", b"both")
-    assert stale_reason(nodes / "n3") == RebuildReason.CORRUPT_IN_MIGRATION
+    assert stale_reason(nodes / "n3") == RebuildReason.SOME_CORRUPT
 
 
 def test_corrupt_commit_log_aborts_migration_and_keeps_old_format(nodes: Path) -> None:

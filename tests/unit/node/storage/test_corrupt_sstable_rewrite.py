@@ -1,4 +1,4 @@
-"""Tests that a partial scan and a salvage keep exactly the records that a get can read."""
+"""Tests that a partial scan and a rewrite keep exactly the records that a get can read."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from kvctl.processes.polling import poll
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
-from kvctl_node.replication.bootstrap.witness import is_salvaging
+from kvctl_node.replication.bootstrap.witness import is_rewriting
 from kvctl_node.storage.sstable.block import encode_sort_key
 from tests.unit.node.storage.stores import (
     PARTITIONS,
@@ -101,9 +101,9 @@ def test_only_unreadable_records_are_skipped_and_discarded(tmp_path: Path, corru
     engine.discard_quarantined(engine.corrupt_partitions())
     engine.commit()
     assert wait_until_idle(engine, 30)
-    salvaged, _ = scan(engine)
-    assert readable.items() <= salvaged.items() <= newest.items()
-    assert salvaged.items() <= listed.items()
+    rewritten, _ = scan(engine)
+    assert readable.items() <= rewritten.items() <= newest.items()
+    assert rewritten.items() <= listed.items()
     stats = engine.stats()
     assert (stats.unreadable_records, stats.discarded_records) == (0, pending)
     engine.close()
@@ -117,9 +117,9 @@ def read_block_index(path: Path) -> tuple[bytes, list[bytes]]:
     return path.read_bytes()[4096 * (page - 1) : 4096 * page], firsts
 
 
-@pytest.mark.parametrize("free_bytes", [1 << 40, 0], ids=["salvaged", "no-space-to-salvage"])
+@pytest.mark.parametrize("free_bytes", [1 << 40, 0], ids=["rewritten", "no-space-to-rewrite"])
 def test_a_partial_scan_needs_no_block_index(tmp_path: Path, free_bytes) -> None:
-    """Otherwise, a salvage would bring back records that the stale-disk check has not seen."""
+    """Otherwise, a rewrite would bring back records that the stale-disk check has not seen."""
 
     def corrupt(content):
         page, _ = read_block_index(max((tmp_path / "sstables").iterdir()))
@@ -131,7 +131,7 @@ def test_a_partial_scan_needs_no_block_index(tmp_path: Path, free_bytes) -> None
     assert get_each(engine)[0] == {}
     for _ in poll(30, every_s=0.001):
         engine.maintain()
-        if not is_salvaging(engine):
+        if not is_rewriting(engine):
             break
     assert get_each(engine) == (newest, {key_position(77)})
     assert scan(engine, skip_corrupt=True) == (newest, {key_position(77)[0]})
@@ -156,7 +156,7 @@ def test_a_large_block_is_read_despite_a_wrong_entry_in_the_block_index(tmp_path
     engine.close()
 
 
-def test_an_sstable_that_failed_to_open_is_readable_once_it_has_been_salvaged(tmp_path) -> None:
+def test_an_sstable_that_failed_to_open_is_readable_once_it_has_been_rewritten(tmp_path) -> None:
     newest = write_corrupt_overwrites(tmp_path, lambda data: data.replace(b"t-00577", b"t-90577"))
     del newest[key_position(77)]
     path = max((tmp_path / "sstables").iterdir())

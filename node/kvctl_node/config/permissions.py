@@ -1,0 +1,25 @@
+"""The remedy for a permission error on one of kvctl's own files."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+
+
+def permission_hint(paths: Sequence[Path]) -> str:
+    """Return a hint with a command that gives this user access to all of these paths."""
+    target = Path(os.path.commonpath(paths))
+    while not os.path.lexists(target):  # The file could not be created, or not even looked up.
+        target = target.parent
+    quoted = shlex.quote(str(target))
+    culprit = paths[0] if os.path.lexists(paths[0]) else target
+    if culprit.lstat().st_uid != os.geteuid():
+        return f"run `sudo chown -R {os.geteuid()} {quoted}`"
+    return f"run `chmod -R u+rwX {quoted}`" if target.is_dir() else f"run `chmod u+rw {quoted}`"
+
+
+def hint_if_denied(error: BaseException | None, path: Path) -> str:
+    """Return the `permission_hint` for a `PermissionError`, and "" for any other error."""
+    return permission_hint([path.absolute()]) if isinstance(error, PermissionError) else ""

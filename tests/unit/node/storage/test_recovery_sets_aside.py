@@ -1,0 +1,178 @@
+"""Tests that recovery from missing, unreadable and corrupt files destroys nothing."""
+
+from __future__ import annotations
+
+import random
+import shutil
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from kvctl_node.config import StorageConfig
+from kvctl_node.errors import DataDirectoryError
+from kvctl_node.storage.damaged_store import DamagedStore
+from kvctl_node.storage.disk.wal_tail import has_corrupt_commits
+from kvctl_node.storage.lost_found import LostFound
+from tests.support.unprivileged import file_permissions_enforced
+from tests.unit.node.storage.stores import (
+    PARTITIONS,
+    fill,
+    flush,
+    has_records,
+    key,
+    key_position,
+    open_engine,
+    record,
+    wait_until_idle,
+    write_tables,
+)
+
+WAL = "data.sqlite-wal"
+
+
+def readable(directory: Path) -> set[int]:
+    """Return the numbers of the keys that can be read, after checking their records."""
+    with DamagedStore(directory) as store:
+        records = {int(entry.key[4:]): entry.record for entry in store.records()}
+    assert all(found == record(number) for number, found in records.items())
+    return set(records)
+
+
+def flip(path: Path, offset: int) -> None:
+    content = bytearray(path.read_bytes())
+    content[offset] ^= 0x21
+    path.write_bytes(content)
+
+
+@pytest.fixture
+def crashed(tmp_path: Path) -> Path:
+    """A store whose 30 records are all in the write-ahead log."""
+    with closing(open_engine(tmp_path / "running")) as engine:
+        fill(engine, range(30))
+        return shutil.copytree(tmp_path / "running", tmp_path / "n1")
+
+
+@pytest.mark.parametrize("name", ["sstables/00000001.sqlite", "sstables", "data.sqlite"])
+def test_a_permission_error_names_the_file_and_changes_nothing(tmp_path: Path, name: str) -> None:
+    write_tables(tmp_path, range(20))
+    (tmp_path / name).chmod(0)
+    with file_permissions_enforced(), pytest.raises(DataDirectoryError) as caught:
+        open_engine(tmp_path).close()
+    assert str(tmp_path / name) in caught.value.message
+    assert "chmod" in caught.value.hint
+    (tmp_path / name).chmod(0o700)
+    with closing(open_engine(tmp_path)) as engine:
+        assert has_records(engine, range(20))
+
+
+def test_a_permission_error_in_a_running_node_is_not_corruption(tmp_path: Path) -> None:
+    first, _ = write_tables(tmp_path, range(20), range(20, 40))
+    with file_permissions_enforced(), closing(open_engine(tmp_path)) as engine:
+        first.chmod(0)
+        engine.maintenance.request_compaction(engine.last_written_segment)
+        engine.maintain()
+        assert wait_until_idle(engine, 30)
+        assert not engine.stats().corrupt_sstables
+        assert first.name in engine.stats().background_error
+        assert has_records(engine, range(40))
+
+
+@pytest.mark.parametrize("is_recovered", [True, False])
+def test_the_sstables_of_a_missing_database_are_the_last_copy_until_rebuilt(
+    tmp_path: Path, is_recovered: bool
+) -> None:
+    write_tables(tmp_path, range(20), range(20, 40))
+    (tmp_path / "data.sqlite").unlink()
+    with closing(open_engine(tmp_path)) as engine:
+        [(path, note)] = LostFound(tmp_path).entries()
+        assert note.may_be_last_copy
+        assert readable(path) == set(range(40))
+        engine.settle_loss(is_recovered=is_recovered)
+        engine.settle_loss(is_recovered=True)
+        engine.commit()
+    assert LostFound(tmp_path).entries()[0].note.may_be_last_copy is not is_recovered
+
+
+def test_a_peer_with_a_loss_of_its_own_proves_nothing(tmp_path: Path) -> None:
+    found = LostFound(tmp_path)
+    found.add("n2", "it lost the same data", may_be_last_copy=True)
+    found.add_loss("n1", "it lost data")
+    with closing(open_engine(tmp_path / "n1", lost_found=found)) as engine:
+        engine.settle_loss(is_recovered=True)
+        engine.commit()
+    assert [note.is_loss for _, note in found.entries()] == [True, True]
+
+
+def test_the_log_of_a_missing_database_is_set_aside(crashed: Path) -> None:
+    (crashed / "data.sqlite").unlink()
+    open_engine(crashed).close()
+    [entry] = LostFound(crashed).entries()
+    assert readable(entry.path) == set(range(30))
+
+
+@pytest.mark.parametrize("offset", [0, 9, 17, 25, 32 + 4120 * 12 + 9, -4120 * 5, -2000])
+def test_writes_after_a_bad_byte_in_the_log_are_set_aside(crashed: Path, offset: int) -> None:
+    assert not has_corrupt_commits(crashed / WAL)
+    flip(crashed / WAL, offset)
+    open_engine(crashed).close()
+    [entry] = LostFound(crashed).entries()
+    assert entry.note.may_be_last_copy
+    assert len(readable(entry.path)) >= 29
+
+
+def test_a_commit_that_a_crash_tore_is_no_loss(tmp_path: Path) -> None:
+    with closing(open_engine(tmp_path / "n1")) as engine:
+        fill(engine, range(3))
+        wal = (tmp_path / "n1" / WAL).read_bytes()
+        database = (tmp_path / "n1" / "data.sqlite").read_bytes()
+    (tmp_path / "n1" / "data.sqlite").write_bytes(database)
+    (tmp_path / "n1" / WAL).write_bytes(wal + wal[-4120:-4096] + bytes(4096))
+    assert has_corrupt_commits(tmp_path / "n1" / WAL)
+    open_engine(tmp_path / "n1").close()
+    assert LostFound(tmp_path / "n1").entries() == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["data.sqlite", "sstables/00000001.sqlite"])
+def test_one_bad_byte_anywhere_costs_at_most_its_page(
+    tmp_path: Path, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl_node.storage.damaged_store.BAD_ROWS_MAX", 200)
+    write_tables(tmp_path, range(150))
+    with closing(open_engine(tmp_path)) as engine:
+        fill(engine, range(150, 300))
+    intact = (tmp_path / name).read_bytes()
+    sample = random.Random(1).sample(range(len(intact)), 25)
+    for offset in (0, 16, 21, 29, 47, 100, intact.index(b"CREATE TABLE") + 3, *sample):
+        flip(tmp_path / name, offset)
+        assert len(readable(tmp_path)) >= 300 - 70, offset
+        (tmp_path / name).write_bytes(intact)
+
+
+@pytest.mark.parametrize("has_index", [True, False])
+def test_a_hole_hides_other_keys_only_without_an_index_and_they_are_set_aside(
+    tmp_path: Path, has_index: bool
+) -> None:
+    old, new = range(2000), range(2000, 2020)
+    config = StorageConfig(bloom_bits_per_key=4)
+    with closing(open_engine(tmp_path, config)) as engine:
+        for numbers in (old, new):
+            for number in numbers:
+                engine.put(*key_position(number), record(number))
+            flush(engine)
+    newest = max((tmp_path / "sstables").iterdir())
+    content = newest.read_bytes()
+    newest.write_bytes(content.replace(key(2011), b"bad-02011", 1) if has_index else b"")
+    with closing(open_engine(tmp_path, config)) as engine:
+        engine.tables.newest_first[0].quarantine("a read failed")
+        assert wait_until_idle(engine, 30)
+        engine.discard_quarantined(range(PARTITIONS))
+        engine.commit()
+        assert wait_until_idle(engine, 30)
+        assert engine.stats().discarded_records == len(new)
+        hidden = {number for number in old if not has_records(engine, [number])}
+    assert bool(hidden) is not has_index
+    [entry] = LostFound(tmp_path).entries()
+    assert (entry.path / newest.name).exists()
+    assert readable(entry.path) == hidden
