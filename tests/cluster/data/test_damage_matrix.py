@@ -1,0 +1,240 @@
+"""Every kind of file in a home, damaged in every way, followed by kvctl's own advice.
+
+The method is that of Ganesan et al., "Redundancy Does Not Imply Fault Tolerance", FAST 2017. Files
+of one kind are damaged together, on one replica or on all.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+from collections.abc import Callable, Iterator
+from fnmatch import fnmatch
+from pathlib import Path
+
+import pytest
+
+from kvctl.errors import ExitCode
+from kvctl.paths import directory
+from kvctl_node.config import node_layout
+from tests.cli.cli_run import Command, CommandResult
+from tests.support.unprivileged import file_permissions_enforced
+
+NODE_FILES = {
+    "database": ("data.sqlite",),
+    "wal": ("data.sqlite-wal",),
+    "sstable": ("sstables/*.sqlite",),
+    "marker": ("disk.mark", "disk.seal"),
+    "logs": (
+        *("node.log*", "events.jsonl*", "traces.jsonl*", "stderr.log"),
+        *("exit.json", "exit.room", "lock", "faults.json", "faults.damaged"),
+    ),
+}
+SHARED_FILES = {
+    "config": ("cluster.json",),
+    "format": ("format", "version", "engine"),
+    "keys": ("keys/*.key",),
+    "locks": ("lock", "faults.lock", "foreground", "../../registry.lock"),
+    "registry": ("../../registry.sqlite*", "../../registry.unreadable"),
+    "sidecars": ("*gateway*", "autoscale.json", "deferred-*.log"),
+    "lost+found": ("lost+found/*/*",),
+}
+"""Patterns relative to the cluster's directory."""
+DATA_KINDS = ("database", "wal", "sstable")
+VALUES = {f"k{number}": f"value-{number:02}-{'.' * 200}-end" for number in range(60)}
+FLUSHED, OLDER = 40, 20
+"""The number of keys in SSTables, and the number that an older version of a file knows."""
+ADVICE_ROUNDS = 8
+
+
+def change_one_byte(path: Path, _: bytes) -> None:
+    content = bytearray(path.read_bytes())
+    values = [found.start() for found in re.finditer(rb"value-[35]0", content)]
+    if content:
+        content[max(values, default=len(content) // 2)] ^= 0x21
+    path.write_bytes(content)
+
+
+DAMAGES: dict[str, Callable[[Path, bytes], object]] = {
+    "missing": lambda path, _: path.unlink(),
+    "unreadable": lambda path, _: path.chmod(0),
+    "read-only": lambda path, _: path.chmod(0o400),
+    "truncated": lambda path, _: path.write_bytes(path.read_bytes()[: path.stat().st_size // 3]),
+    "byte": change_one_byte,
+    "older": lambda path, older: path.write_bytes(older),
+}
+CASES = [
+    pytest.param(kind, damage, nodes, damaged, id=f"{kind}-{damage}-{damaged}of{nodes}")
+    for kind in (*NODE_FILES, *SHARED_FILES)
+    for damage in DAMAGES
+    for nodes, damaged in ([(1, 1), (3, 1), (3, 3)] if kind in NODE_FILES else [(1, 1)])
+]
+
+
+class User:
+    """A user of one cluster, who does what kvctl says but never agrees to delete anything."""
+
+    def __init__(self, run: Command, home: Path) -> None:
+        self._run, self.home, self.cluster = run, home, home / "clusters" / "default"
+        self.transcript = ""
+        self.config_backup = b""
+
+    def __call__(self, *arguments: str, stdin: bytes = b"") -> CommandResult:
+        result = self._run(*arguments, stdin=stdin)
+        self.transcript += f"$ kvctl {shlex.join(arguments)}\n{result.text[:900]}{result.stderr}\n"
+        assert "internal error" not in result.text + result.stderr, self.transcript
+        return result
+
+    def must(self, *arguments: str, stdin: bytes = b"") -> CommandResult:
+        result = self(*arguments, stdin=stdin)
+        assert result.code == ExitCode.DONE, self.transcript
+        return result
+
+    def put(self, start: int, stop: int) -> None:
+        records = "".join(f"{key}\t{VALUES[key]}\n" for key in list(VALUES)[start:stop]).encode()
+        self.must("load", "--no-header", "-w", "all", "--in-flight", "1", stdin=records)
+
+    def files(self, kind: str, nodes: int) -> list[Path]:
+        if kind in SHARED_FILES:
+            patterns = list(SHARED_FILES[kind])
+        else:
+            patterns = [f"nodes/n[1-{nodes}]/{name}" for name in NODE_FILES[kind]]
+        return sorted({path.resolve() for name in patterns for path in self.cluster.glob(name)})
+
+    def check_that_every_file_has_a_kind(self) -> None:
+        known = {path for kind in (*NODE_FILES, *SHARED_FILES) for path in self.files(kind, 3)}
+        files = {path.resolve() for path in self.home.rglob("*") if path.is_file()}
+        assert {path for path in files - known if "lost+found" not in path.parts} == set()
+
+    def follow(self, advice: str) -> None:
+        if "restore cluster.json" in advice or "fix the file" in advice:
+            (self.cluster / "cluster.json").write_bytes(self.config_backup)
+            (self.cluster / "cluster.json").chmod(0o600)
+        for program, *arguments in map(shlex.split, re.findall("`(.*?)`", advice)):
+            assert "wipe" not in arguments, self.transcript
+            if program == "chmod":
+                subprocess.run([program, *arguments], check=True)
+            elif program == "kvctl" and "--purge" not in arguments:
+                self(*arguments)
+
+    def recover(self) -> list[dict]:
+        """Follow the advice of `up` and `doctor` until it is exhausted. Return the findings."""
+        followed: set[str] = set()
+        for _ in range(ADVICE_ROUNDS):
+            up = self("up", "-o", "json", "--timeout", "20s")
+            if up.code != ExitCode.DONE:
+                self.follow(up.error["hint"])
+            else:  # With one replica, a corrupt SSTable waits for `salvage`.
+                self.settle()
+            doctor = self("doctor", "--fix", "-o", "json")
+            findings = doctor.document["findings"] if doctor.stdout else []
+            unfixed = [finding for finding in findings if not finding["fixed"]]
+            advice = {finding["fix"] for finding in findings} - followed
+            if not doctor.stdout:
+                advice = {doctor.error["hint"]}
+            if up.code == ExitCode.DONE and not advice:
+                return unfixed
+            followed |= advice
+            for text in sorted(advice):
+                self.follow(text)
+        pytest.fail(f"the advice leads to a dead end:\n{self.transcript}")
+
+    def settle(self) -> None:
+        """Read everything, so that the nodes notice any corruption, and let them repair it."""
+        for _ in range(2):
+            is_readable = self("scan", "-r", "all", "--keys-only").code == ExitCode.DONE
+            if len(list(self.cluster.glob("nodes/n*"))) > 1:
+                self.must("wait", "converged", "--timeout", "60s")
+            if is_readable:
+                return
+
+
+@pytest.fixture
+def user(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[User]:
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path / "home"))
+    user = User(Command(monkeypatch), tmp_path / "home")
+    try:
+        with file_permissions_enforced():
+            yield user
+    finally:
+        subprocess.run(["chmod", "-R", "u+rwX", user.home], check=True)
+        user("down", "--purge")
+
+
+def fill_and_stop(user: User, kind: str, nodes: int, *, needs_older: bool) -> dict[Path, bytes]:
+    """Leave a stopped cluster with two SSTables and a commit log. Return older file contents."""
+    user.must("up", "-n", str(nodes))
+    user.config_backup = (user.cluster / "cluster.json").read_bytes()
+    if kind == "logs":
+        user.must("disk", "n1", "--delay", "1ms")
+    elif kind == "sidecars":
+        user.must("gateway", "redis", "--port", "0")
+    elif kind == "lost+found":
+        (user.cluster / "nodes/n1/sstables/copy.sqlite").write_text("an unlisted file")
+        user.must("restart", "--all")
+    user.put(0, OLDER)
+    user.must("flush")
+    if needs_older and kind == "database":
+        user.must("restart", "--all")  # This moves the data out of the write-ahead log.
+    older = {path: path.read_bytes() for path in user.files(kind, nodes)}
+    user.put(OLDER, FLUSHED)
+    user.must("flush")
+    user.put(FLUSHED, len(VALUES))
+    user.must(*(("kill", "--all") if kind == "wal" else ("down",)))
+    return older
+
+
+def keys_in(paths: list[Path]) -> set[str]:
+    content = b"".join(path.read_bytes() for path in paths if path.is_file())
+    return {key for key, value in VALUES.items() if value.encode() in content}
+
+
+@pytest.mark.slow
+@pytest.mark.sample(
+    "sstable-unreadable-1of1", "database-missing-1of1", "database-byte-3of3", "wal-byte-1of1"
+)
+@pytest.mark.parametrize(("kind", "damage", "nodes", "damaged"), CASES)
+def test_advice_recovers_what_survived(
+    user: User, kind: str, damage: str, nodes: int, damaged: int
+) -> None:
+    older = fill_and_stop(user, kind, nodes, needs_older=damage == "older")
+    user.check_that_every_file_has_a_kind()
+    targets = user.files(kind, damaged)
+    assert targets
+    for path in targets:
+        # An SSTable has no older version, so its predecessor takes its place.
+        DAMAGES[damage](path, older.get(path, next(iter(older.values()), b"")))
+    is_intact = damage in ("unreadable", "read-only") or kind not in DATA_KINDS or damaged < nodes
+    survivors = set(VALUES)
+    if not is_intact:
+        log = keys_in([*user.files("database", nodes), *user.files("wal", nodes)])
+        survivors = keys_in(user.files("sstable", nodes)) | (log - set(list(VALUES)[:FLUSHED]))
+
+    findings = user.recover()
+
+    found = {line["key"]: line["value"] for line in user.must("dump").lines}
+    lost = VALUES.keys() - found.keys()
+    assert found.items() <= VALUES.items()
+    if lost:
+        assert lost & survivors <= keys_in(list(user.cluster.glob("lost+found/**/*")))
+    assert len(lost) <= (0 if is_intact else 1 if damage == "byte" else len(VALUES))
+    assert not (lost & survivors and damage == "missing"), "intact files are fully recovered"
+    problems = {finding["kind"] for finding in findings if not finding["informational"]}
+    if lost:
+        assert problems == {"lost_found"}, user.transcript
+        assert "may have lost data" in user.must("status").text
+        assert "may have lost data" in user.must("up").stderr
+    else:
+        assert problems <= (set() if is_intact and kind != "lost+found" else {"lost_found"})
+    user.check_that_every_file_has_a_kind()
+
+
+def test_every_file_name_in_the_layout_has_a_kind() -> None:
+    """Optional files, such as those of the gateways, do not occur in every case of the matrix."""
+    node_files = {value for name, value in vars(node_layout).items() if name.endswith("_FILE")}
+    folders = {"keys", node_layout.NODES_FOLDER, directory.REMOVED_FOLDER}
+    for names, kinds in ((node_files, NODE_FILES), (directory._KVCTL_ENTRIES, SHARED_FILES)):
+        patterns = [pattern for group in kinds.values() for pattern in group]
+        unlisted = {name for name in names if not any(fnmatch(name, each) for each in patterns)}
+        assert unlisted <= folders
