@@ -1,11 +1,11 @@
 """Field-by-field comparison of a configuration file with an existing cluster.
 
 Every field that the file spells out is compared, including those of sections and nodes, so no
-change is silently ignored. An omitted field keeps the cluster's value. There are three kinds of
-change:
+change is silently ignored. An omitted field is never a conflict. There are three kinds of change:
 
 * **Applied at startup** (`APPLIED_AT_START`): settings that may differ between nodes and that
-  existing data does not depend on. They are saved only while no node is running.
+  existing data does not depend on. They are saved only while no node is running, and one that the
+  file omits then returns to its default.
 * **Applied live** by `kvctl config set`: R, W and the quorum mode.
 * **Rejected**: all other fields, because data on disk or guarantees to clients depend on them.
   Examples are the number of token ranges, the nodes, and the retry window.
@@ -160,7 +160,7 @@ def apply_at_start(
     These settings cannot change while the cluster is `running`. In that case, raises
     `ContradictionError`, which names the first change.
     """
-    differences = _differences(config, requested, written)
+    differences = _differences(config, requested, written if running else None)
     changes = [change for change in differences if change.field in APPLIED_AT_START]
     if changes and running:
         raise (

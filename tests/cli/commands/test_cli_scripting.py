@@ -227,6 +227,7 @@ def test_up_compares_only_what_the_file_spells_out(
     repair = replace(config.repair, keys_per_s=7)
     shop.save(replace(config, quorum=QuorumConfig(3, 2, 3), repair=repair, members_changed=True))
     changed = shop.load()
+    with_defaults = replace(changed, repair=config.repair)
 
     def open_only(engine: BuiltinEngine, options: Any, *, wait: bool) -> None:
         open_existing(shop, options, Caller())
@@ -237,7 +238,7 @@ def test_up_compares_only_what_the_file_spells_out(
     file.write_text("".join(f'[[nodes]]\nname = "n{n}"\n' for n in (2, 3, 4, 5, 1)) + extra)
     outcome = kvctl("up", "--config", str(file))
     assert (outcome.code, error in outcome.stderr) == (2 if error else 130, True)
-    assert shop.load() == changed
+    assert shop.load() == (changed if error else with_defaults)
 
 
 # ------------------------------------------------------------------ scan -0
