@@ -132,7 +132,6 @@ class KvctlApp(App[None]):
         super().__init__(ansi_color=True if "NO_COLOR" in os.environ else None)
         ascii = ascii or limited_encoding() is not None
         self._adapt_to_terminal(ascii=ascii)
-        self.set_class(narration is not None, "-told")
         self.narration = narration
         self._paints_per_s = paints_per_s
         self._k_notice_shown = False

@@ -12,12 +12,11 @@ from textual.containers import VerticalScroll
 from textual.geometry import Size
 from textual.screen import ModalScreen, Screen
 
-WIDE_WIDTH, VAST_WIDTH = 100, 150
-"""The minimum widths, in columns, for the CSS classes `-wide` and `-vast`."""
+from kvctl.dashboard.model.overview_layout import HIGH_HEIGHT, TALL_HEIGHT, VAST_WIDTH, WIDE_WIDTH
+
 WIDTHS = [(0, "-tiny"), (72, "-narrow"), (WIDE_WIDTH, "-wide"), (VAST_WIDTH, "-vast")]
-HIGH_HEIGHT, TALL_HEIGHT = 16, 50
-"""The minimum heights, in lines, for the CSS classes `-high` and `-tall`."""
 HEIGHTS = [(0, "-low"), (HIGH_HEIGHT, "-high"), (TALL_HEIGHT, "-tall")]
+"""The CSS class for each minimum width and height."""
 
 DialogResult = TypeVar("DialogResult")
 

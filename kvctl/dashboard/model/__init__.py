@@ -6,7 +6,7 @@
 * `hint_queues`: the depth of each hint queue, and why it is or is not draining.
 * `log_repeats`: runs of log entries that differ only in their numbers.
 * `outages`: how to bring back a node that is down or paused.
-* `overview_layout`: the height of each pane of the overview page.
+* `overview_layout`: the size of each pane of the overview page.
 * `partition_plan`: a network partition that the user is editing.
 * `quorum_summary`: the quorum sizes at the cluster's consistency level.
 * `rebalance_progress`: how much data remains to be streamed during a topology change.

@@ -1,8 +1,9 @@
-"""How the panes of the overview page share the height of the screen.
+"""The layout of the overview page. This module decides every size, and the page only applies them.
 
-The node table, the gossip matrix, the recent requests and the three summaries are stacked, next to
-the ring on a wide screen and below it otherwise. Lines are granted in order of importance, so the
-recent requests are the first to give way, and the summaries shrink to one line each.
+The node table, the gossip matrix, the faults and the recent requests are stacked, next to the ring
+on a wide screen and below it otherwise. The three summaries are at the bottom. Lines are granted in
+order of importance, so the recent requests are the first to give way, and the summaries shrink to
+one line each.
 """
 
 from __future__ import annotations
@@ -16,6 +17,26 @@ SUMMARY_LINES = 3
 """The height of the summaries if each is a single line."""
 SUMMARY_BOX_MIN, SUMMARY_BOX_USUAL, SUMMARY_BOX_MAX = 5, 7, 13
 """The heights of the summaries if they are boxes, side by side."""
+WIDE_WIDTH, VAST_WIDTH = 100, 150
+"""The minimum widths of a screen that has boxed panes, and of one that has room for details."""
+HIGH_HEIGHT, TALL_HEIGHT = 16, 50
+"""The minimum heights of a screen that has pane titles, and of one that has room for more."""
+STRIP_HEIGHT = 2
+RING_SIZE, LARGE_RING_SIZE = (40, 24), (64, 32)
+LARGE_RING_SHARE_MAX = 0.28
+TABLES_WIDTH = 78
+"""The width of the tables if the node details are next to them."""
+LINES_PER_FAULT = 7
+"""The page height that allows the list of faults one more line."""
+
+
+class Columns(NamedTuple):
+    """The widths of the panes above the summaries."""
+
+    ring: int
+    """0 if the ring is a strip above the tables."""
+    tables: int
+    details: int
 
 
 class Space(NamedTuple):
@@ -40,6 +61,68 @@ class TableSize(NamedTuple):
     @property
     def full(self) -> int:
         return self.frame + max(1, self.rows)
+
+
+class OverviewLayout(NamedTuple):
+    """The layout for one size of the screen and of the page."""
+
+    width: int
+    height: int
+    page_height: int
+    has_details: bool = True
+
+    @property
+    def columns(self) -> Columns:
+        if self.width < WIDE_WIDTH:
+            return Columns(0, self.width, 0)
+        ring = RING_SIZE[0]
+        if self._has_large_ring:
+            ring = min(LARGE_RING_SIZE[0], int(self.width * LARGE_RING_SHARE_MAX))
+        rest = self.width - ring
+        tables = TABLES_WIDTH if self.has_details and self.width >= VAST_WIDTH else rest
+        return Columns(ring, tables, rest - tables)
+
+    @property
+    def table_width(self) -> int:
+        """The width inside a table's border."""
+        return self.columns.tables - 2 * self._is_wide
+
+    @property
+    def has_fault_box(self) -> bool:
+        return self._is_wide and self.height >= TALL_HEIGHT
+
+    @property
+    def fault_lines_max(self) -> int:
+        return self.page_height // LINES_PER_FAULT
+
+    @property
+    def _is_wide(self) -> bool:
+        return self.width >= WIDE_WIDTH
+
+    @property
+    def _has_large_ring(self) -> bool:
+        return self.width >= VAST_WIDTH and self.height >= TALL_HEIGHT
+
+    def table_size(self, rows: int, is_too_wide: bool) -> TableSize:
+        """Return the lines that a table could use. One that is too wide has a scroll bar."""
+        frame = 1 if self.height < HIGH_HEIGHT else 3 if self._is_wide else 2
+        return TableSize(frame + is_too_wide, rows)
+
+    def heights(
+        self, tables: Mapping[str, TableSize], used: int, focused: str, narrated: str | None
+    ) -> dict[str, int]:
+        """Return the heights of the panes to show, given the lines `used` by faults and notes.
+
+        A narrated page shows only the table that the step is about, and the other one if it fits.
+        """
+        lines = self.page_height - used - (0 if self._is_wide else STRIP_HEIGHT)
+        if narrated is not None:
+            both = {name: tables[name].full for name in (NODES, GOSSIP)}
+            main = GOSSIP if narrated == GOSSIP else NODES
+            return both if sum(both.values()) <= lines else {main: min(both[main], max(1, lines))}
+        _, ring_height = LARGE_RING_SIZE if self._has_large_ring else RING_SIZE
+        below_ring = self.page_height - ring_height if self._is_wide else None
+        return share_lines(Space(lines, below_ring), tables, focused)
 
 
 def share_lines(space: Space, tables: Mapping[str, TableSize], focused: str) -> dict[str, int]:

@@ -16,16 +16,16 @@ from kvctl.dashboard.model.overview_layout import (
     GOSSIP,
     NODES,
     REQUESTS,
+    STRIP_HEIGHT,
     SUMMARIES,
     SUMMARY_BOX_MIN,
-    Space,
+    Columns,
+    OverviewLayout,
     TableSize,
-    share_lines,
 )
 from kvctl.dashboard.model.sibling_clocks import PROMPT_RESCAN_KEYS_MAX, scan_fingerprint
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.screens import HIGH_HEIGHT, TALL_HEIGHT, VAST_WIDTH, WIDE_WIDTH
 from kvctl.dashboard.widgets.fault_pane import FaultPane
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key
@@ -51,9 +51,6 @@ if TYPE_CHECKING:
 OUTAGES_EXPLAINED_MAX = 2
 """The maximum number of node outages that this page's help explains."""
 NO_REQUESTS = "no requests since the dashboard started"
-LINES_PER_FAULT = 7
-"""The page height that allows the list of faults one more line."""
-STRIP_HEIGHT, RING_HEIGHT, LARGE_RING_HEIGHT = 2, 24, 32
 EXPAND_HINT = " (press Tab to expand)"
 RESCAN_MIN_MS, RESCAN_IDLE_MS, RESCAN_MS_PER_KEY = 5000, 120_000, 10
 """The interval between scans for siblings while their number stays the same."""
@@ -72,17 +69,8 @@ class OverviewPage(Page):
     LISTS_NODES = True
     SCOPED_CSS = False
     DEFAULT_CSS = """
-    OverviewPage #ring { height: 2; }
     OverviewPage #overview-top, OverviewPage #overview-tables { height: 1fr; }
-    OverviewPage #overview-detail { display: none; }
     OverviewPage #summaries.-boxes { layout: horizontal; }
-    .-wide OverviewPage #overview-top, .-vast OverviewPage #overview-top { layout: horizontal; }
-    .-wide OverviewPage #ring, .-vast OverviewPage #ring { width: 40; height: 100%; }
-    .-wide OverviewPage #overview-tables { width: 1fr; }
-    .-vast OverviewPage #overview-tables { width: 78; }
-    .-vast OverviewPage #overview-detail { display: block; width: 1fr; height: 100%; }
-    .-vast.-tall OverviewPage #ring { width: 64; max-width: 28%; }
-    .-told OverviewPage #operations, .-told OverviewPage #summaries { display: none; }
     OverviewPage .-collapsed { overflow: hidden hidden; }
     OverviewPage .-title-only {
         border-top: solid $rule;
@@ -92,6 +80,7 @@ class OverviewPage(Page):
 
     def __init__(self) -> None:
         super().__init__()
+        self._columns: Columns | None = None
         self.located_key = ""
         """The key whose replicas the ring shows, or "" to show the latest request."""
 
@@ -205,7 +194,6 @@ class OverviewPage(Page):
     def _paint_summaries(self, context: RenderContext, height: int) -> None:
         panes, width = self.query(SummaryPane), self.app.size.width
         is_boxed = height >= SUMMARY_BOX_MIN
-        self.query_one(f"#{SUMMARIES}").set_class(is_boxed, "-boxes")
         self.query_one(RepairSummary).selected_node = self.selected_node
         for pane in panes:
             if is_boxed:
@@ -218,49 +206,55 @@ class OverviewPage(Page):
         if other.cursor_key != self.table.cursor_key:
             other.move_to(self.table.cursor_key)
 
-    def _fit_tables_to_narration(self, subject: str, room: int) -> None:
-        """Hide the table that the step is not about, unless both fit in `room` lines."""
-        tables = [self.query_one(name, FixedTable) for name in ("#nodes", "#gossip")]
-        main, other = reversed(tables) if subject == "gossip" else tables
-        needed = sum(table.styles.gutter.height + 1 + len(table.rows) for table in tables)
-        had_focus = other.has_focus
-        main.display, other.display = True, needed <= room
-        main.styles.max_height = other.styles.max_height = max(room, 1)
-        if had_focus and not other.display:
-            self.screen.set_focus(main)
+    def on_mount(self) -> None:
+        self._arrange_columns()
 
-    def lay_out(self, context: RenderContext) -> int:
-        """List the active faults, and share the other lines. Return the height of the summaries.
+    def _arrange_columns(self) -> OverviewLayout:
+        """Place the ring, the tables and the node details, and return the layout.
 
         This does not rely on the page's own size, which is 0 when the user has just switched to it.
         """
-        screen, height = self.app.size, self.query_ancestor("#pages", Container).size.height
-        is_wide, is_tall = screen.width >= WIDE_WIDTH, screen.height >= TALL_HEIGHT
-        faults = self.query_one(FaultPane).set_class(is_wide and is_tall, "panel")
-        lines = height - faults.paint(context, self.selected_node, height // LINES_PER_FAULT)
-        lines -= (0 if is_wide else STRIP_HEIGHT) + self.count_note_lines()
-        if self.host.narration is not None:
-            self._fit_tables_to_narration(self.host.narration.subject, lines)
-            return 0
-        stack = self.query_one("#overview-tables")
-        tables = {table.id or "": table for table in stack.query_children(FixedTable)}
-        width = (stack.outer_size.width or screen.width) - 2 * is_wide
-        ring_height = LARGE_RING_HEIGHT if is_tall and screen.width >= VAST_WIDTH else RING_HEIGHT
-        frame = 1 if screen.height < HIGH_HEIGHT else 3 if is_wide else 2
+        details = self.query(NodeDetail)
+        page_height = self.query_ancestor("#pages", Container).size.height
+        layout = OverviewLayout(*self.app.size, page_height, has_details=bool(details))
+        columns, ring = layout.columns, self.query_one(RingPane)
+        if columns != self._columns:
+            self._columns = columns
+            self.query_one("#overview-top").styles.layout = (
+                "horizontal" if columns.ring else "vertical"
+            )
+            ring.styles.width = columns.ring or layout.width
+            ring.styles.height = "100%" if columns.ring else STRIP_HEIGHT
+            self.query_one("#overview-tables").styles.width = columns.tables
+            details.set(display=columns.details > 0).set_styles(
+                width=columns.details, height="100%"
+            )
+        return layout
+
+    def lay_out(self, context: RenderContext) -> int:
+        """List the active faults, and size all panes. Return the height of the summaries."""
+        layout, narration = self._arrange_columns(), self.host.narration
+        faults = self.query_one(FaultPane).set_class(layout.has_fault_box, "panel")
+        used = faults.paint(context, self.selected_node, layout.fault_lines_max)
+        stack = self.query_one("#overview-tables").query_children(FixedTable)
+        tables = {table.id or "": table for table in stack}
         sizes = {
-            name: TableSize(frame + table.is_wider_than(width), len(table.rows))
+            name: layout.table_size(len(table.rows), table.is_wider_than(layout.table_width))
             for name, table in tables.items()
         }
-        heights = share_lines(
-            Space(lines, height - ring_height if is_wide else None),
-            sizes,
-            next((name for name, table in tables.items() if table.has_focus), NODES),
-        )
+        focused = next((name for name, table in tables.items() if table.has_focus), NODES)
+        subject = None if narration is None else narration.subject
+        heights = layout.heights(sizes, used + self.count_note_lines(), focused, subject)
         for name, table in tables.items():
-            _set_height(table, heights[name], sizes[name])
-        summaries = self.query_one(f"#{SUMMARIES}")
-        summaries.display, summaries.styles.height = heights[SUMMARIES] > 0, heights[SUMMARIES]
-        return heights[SUMMARIES]
+            table.display = name in heights
+            if table.display:
+                _set_height(table, heights[name], sizes[name])
+        if focused not in heights:
+            self.screen.set_focus(tables[next(iter(heights))])
+        summaries, height = self.query_one(f"#{SUMMARIES}"), heights.get(SUMMARIES, 0)
+        summaries.display, summaries.styles.height = height > 0, height
+        summaries.set_class(height >= SUMMARY_BOX_MIN, "-boxes")
+        return height
 
     def count_note_lines(self) -> int:
         """Return the height of any text that a subclass shows outside the panes."""

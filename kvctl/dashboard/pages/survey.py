@@ -47,10 +47,7 @@ class SurveyOverviewPage(OverviewPage):
 
     SUMMARY = "ring, nodes, gossip and pending hints"
     KEYS = tuple(key for key in OverviewPage.KEYS if not key.modifies_cluster)  # type: ignore[assignment]
-    DEFAULT_CSS = """
-    .-vast SurveyOverviewPage #overview-tables { width: 1fr; }
-    SurveyOverviewPage #summaries FixedTable { height: 100%; }
-    """
+    DEFAULT_CSS = "SurveyOverviewPage #summaries FixedTable { height: 100%; }"
 
     def compose(self) -> ComposeResult:
         with Container(id="overview-top"):
