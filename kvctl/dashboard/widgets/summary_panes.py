@@ -243,7 +243,8 @@ class HintSummary(SummaryPane):
                 return []
             age = format_onset(Onset(max(q.history.at_ms for q in delivered)), context.now_ms)
             outcome = f"delivered to {format_names({q.target for q in delivered})} {age} ago"
-            return [*map(Text, self.empty_lines(context)), Text(outcome, OK)][:height]
+            return [*_wrapped(self.empty_lines(context), width, ""), Text(outcome, OK)][:height]
+        notes = _wrapped(self._notes(context), width)
         listed = queues if len(queues) <= height else queues[: height - 1]
         pairs = [_pair_text(context, queue, f" {ARROW} ") for queue in listed]
         pair_width = max(pair.cell_len for pair in pairs)
@@ -260,7 +261,13 @@ class HintSummary(SummaryPane):
         if others := [queue.pending for queue in queues[len(listed) :]]:
             more = f"and {pluralize(sum(others), 'hint')} in {pluralize(len(others), 'more queue')}"
             lines.append(Text(more, DIM))
-        return lines
+        return [*lines, *notes][:height]
+
+    def _notes(self, context: RenderContext) -> list[str]:
+        """Say whose hints are unknown. The queues last seen on those nodes are listed as stale."""
+        if not context.view.hints_total:
+            return self.empty_lines(context)
+        return [f"unknown on {format_names(context.view.silent)}"] if context.view.silent else []
 
 
 def _pair_text(context: RenderContext, queue: QueueStatus, arrow: str) -> Text:

@@ -98,7 +98,7 @@ def read_screen(app: KvctlApp) -> dict[str, Any]:
             for name, (_, _, state, owns, _, _, keys, hints, *_) in table(app, "#nodes").items()
         },
         "gossip": {
-            name: [cell.split()[0] for cell in cells[1:]]
+            name: [cell.split()[0].replace("●", "up") for cell in cells[1:]]
             for name, cells in table(app, "#gossip").items()
         },
         "faults": sorted(present_lines(app.query_one("#faults"))),
@@ -127,7 +127,8 @@ class Session:
         self.reset_ms = 0
 
     async def cli(self, line: str) -> CommandResult:
-        result = await asyncio.to_thread(self.command, "-o", "json", *line.split())
+        output = () if " -o " in line else ("-o", "json")
+        result = await asyncio.to_thread(self.command, *output, *line.split())
         assert "usage" not in result.stderr, result.stderr
         return result
 
@@ -188,7 +189,7 @@ class Session:
             assert not is_partial or "no keys have siblings" not in screen["conflicts"]
             assert not is_partial or "converged" not in screen["repair"]
             return
-        conflicts = (await self.cli("conflicts")).lines
+        conflicts = (await self.cli("conflicts -o jsonl")).lines
         siblings = sum(len(conflict["siblings"]) for conflict in conflicts)
         assert f"conflicts {len(conflicts)} " in screen["header"]
         assert len(screen["conflicts"]) == (siblings or 1), screen["conflicts"]
