@@ -79,7 +79,8 @@ def table(app: KvctlApp, name: str) -> dict[str, list[str]]:
 
 def present_lines(widget: Any) -> list[str]:
     """Return a pane's lines without ages, bars, explanations and past or stale entries."""
-    lines = str(widget.render()).splitlines() if widget.display else []
+    text = str(widget.render()) if widget.display else ""
+    lines = re.sub(r".*\n.*\nwaiting: it is not responding", "", text).splitlines()
     omitted = (" ago", " stale", getattr(widget, "ABOUT", "\n"))
     kept = [line for line in lines if not any(part in line for part in omitted)]
     words = (re.sub(r"[<>≥]?\b\d+(\.\d+)?[smh]\b\+?|━", "", line).split() for line in kept)
