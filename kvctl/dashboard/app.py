@@ -49,7 +49,7 @@ from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, is_typing
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.terminal_encoding import UTF8, limited_encoding, use_terminal_encoding
-from kvctl.dashboard.termination import quit_on_termination
+from kvctl.dashboard.termination import ignore_needless_resumes, quit_on_termination
 from kvctl.dashboard.themes import (
     css_variables,
     has_16_colors,
@@ -275,6 +275,8 @@ class KvctlApp(App[None]):
             self.run_worker(look_up_forever(self.lookups, self.navigator), name="lookups")
         if self.is_web:
             exit_with_server()
+        elif not (IN_BROWSER or self.is_headless):
+            ignore_needless_resumes()
         self.page.focus_main_widget()
         self.monitor.warn_if_truncated()
         self.call_after_refresh(self.paint)

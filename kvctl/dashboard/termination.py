@@ -1,4 +1,4 @@
-"""Handling of SIGTERM and SIGHUP as a normal quit, which restores the terminal and cleans up."""
+"""Handling of SIGTERM and SIGHUP as a normal quit, which restores the terminal, and of SIGCONT."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ import os
 import signal
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import FrameType
 
 _OUTPUTS = (1, 2)
+_LOCAL_MODES = 3
+"""The index of `c_lflag` in the result of `tcgetattr`."""
 
 
 @contextmanager
@@ -46,3 +48,29 @@ def quit_on_termination(exit_app: Callable[[], object]) -> Iterator[None]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
+
+
+def ignore_needless_resumes() -> None:
+    """Ignore a SIGCONT that finds the terminal as the dashboard left it, as after `kill -STOP`.
+
+    Textual starts another input thread on every SIGCONT, and then waits for a key when it quits.
+    """
+    import termios  # noqa: PLC0415 - not in a browser
+
+    resume = signal.getsignal(signal.SIGCONT)
+
+    def handle(number: int, frame: FrameType | None) -> None:
+        with suppress(OSError, termios.error):  # The terminal has been closed.
+            if not termios.tcgetattr(0)[_LOCAL_MODES] & termios.ICANON and not _is_in_background():
+                return
+        if callable(resume):
+            resume(number, frame)
+
+    signal.signal(signal.SIGCONT, handle)
+
+
+def _is_in_background() -> bool:
+    try:
+        return os.tcgetpgrp(0) != os.getpgrp()
+    except OSError:  # The terminal does not control this process.
+        return False

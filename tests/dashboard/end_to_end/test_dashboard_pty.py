@@ -100,6 +100,19 @@ def start_traffic(terminal: Terminal, cluster: Cluster) -> None:
 
 
 @pytest.mark.long
+def test_quitting_after_sigstop_and_sigcont_restores_the_terminal(cluster: Cluster) -> None:
+    with open_dashboard(cluster) as terminal:
+        terminal.until(shows_all_up)
+        terminal.process.send_signal(signal.SIGSTOP)
+        terminal.process.send_signal(signal.SIGCONT)
+        terminal.press("4")
+        terminal.until(lambda text: "no pending hints" in text and "HOLDER" in text)
+        terminal.process.terminate()
+        assert terminal.wait_for_exit() == 0
+        assert terminal.settings == terminal.settings_before
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP"])
 def test_a_termination_signal_is_a_normal_quit(cluster: Cluster, name: str) -> None:
     with open_dashboard(cluster) as terminal:
