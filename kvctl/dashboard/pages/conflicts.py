@@ -177,7 +177,7 @@ class ConflictsPage(Page):
             ]
             reachable = "reachable " if scan and scan.gaps else ""
             empty_message = context.empty_message(f"no {reachable}keys have siblings")
-            if scan is None:
+            if scan is None or (self._failure and not scan.keys):
                 status = "no results yet" if self._failure else "scanning for keys with siblings..."
                 empty_message = context.empty_message(
                     status, "the recording has no sibling data up to this point"

@@ -51,6 +51,7 @@ if TYPE_CHECKING:
 OUTAGES_EXPLAINED_MAX = 2
 """The maximum number of node outages that this page's help explains."""
 NO_REQUESTS = "no requests since the dashboard started"
+NO_REQUESTS_SINCE_RESET = "no requests since the reset"
 EXPAND_HINT = " (press Tab to expand)"
 RESCAN_MIN_MS, RESCAN_IDLE_MS, RESCAN_MS_PER_KEY = 5000, 120_000, 10
 """The interval between scans for siblings while their number stays the same."""
@@ -180,7 +181,8 @@ class OverviewPage(Page):
             OPERATION_COLUMNS,
             operation_rows(context, last_size(requests).width),
             context.empty_message(
-                NO_REQUESTS + ("; press T to start traffic" if self.host.can_start_traffic else "")
+                (NO_REQUESTS_SINCE_RESET if context.view.resets else NO_REQUESTS)
+                + ("; press T to start traffic" if self.host.can_start_traffic else "")
             ),
         )
         self._paint_summaries(context, self.lay_out(context))

@@ -12,6 +12,7 @@ Page content:
 
 * `ring_pane`: the token ring. `ring_picture` chooses its content, and `ring_legend` has its legend.
 * `summary_panes`: the overview's conflicts, hint queues and repairs.
+* `convergence_text`: whether the replicas agree, and what repairs them.
 * `request_rows`: rows for the recent requests.
 * `activity_pane`: the latest events about one topic.
 * `node_rows`: rows for the node table and the gossip matrix.

@@ -232,12 +232,9 @@ def run_steps(
 
 
 @pytest.mark.slow
-def test_missed_writes_and_a_reset(monkeypatch: pytest.MonkeyPatch) -> None:
-    steps = (
-        "hints hold; kill n3; put a 1 --via n1; put a 2 --blind --via n2; start n3",
-        "reset --purge; kill n2",
-    )
-    run_steps(monkeypatch, lambda _: steps, ("",) * 3)
+def test_a_node_that_missed_a_conflict(monkeypatch: pytest.MonkeyPatch) -> None:
+    step = "hints hold; kill n3; put a 1 --via n1; put a 2 --blind --via n2; start n3"
+    run_steps(monkeypatch, lambda _: [step], ("",) * 3)
 
 
 @pytest.mark.long
@@ -246,6 +243,6 @@ def test_consistency_levels(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(1))
+@pytest.mark.parametrize("seed", [1])
 def test_random_commands(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     run_steps(monkeypatch, lambda cluster: random_steps(seed, cluster))

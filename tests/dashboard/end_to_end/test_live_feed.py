@@ -23,6 +23,7 @@ from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.api import Cluster
 from kvctl.cluster.processes import version_skew
+from kvctl.dashboard.feeds import live
 from kvctl.dashboard.feeds.base import FeedError
 from kvctl.dashboard.feeds.live import LiveFeed, ProcessInfo
 from kvctl.dashboard.feeds.polling_rate import PollSchedule
@@ -139,6 +140,44 @@ def test_running_node_is_not_reported_silent_after_one_missed_poll(
         await watcher.until(is_all_up)
         assert polled == set(cluster.nodes)
         assert not any(isinstance(item, NodeSilent) for item in watcher.observed)
+
+    watch(cluster, scenario)
+
+
+def test_a_stall_of_the_feed_is_not_blamed_on_the_nodes(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    encode, stalls_s = live.encode_frame, [live.DEADLINE_S + 0.1]
+
+    def stall_and_encode(requests: Any) -> bytes:
+        time.sleep(stalls_s.pop() if stalls_s else 0)
+        return encode(requests)
+
+    async def scenario(watcher: Watcher) -> None:
+        watcher.observed.clear()
+        monkeypatch.setattr(live, "encode_frame", stall_and_encode)
+        await watcher.until(
+            lambda _: not stalls_s and all(map(watcher.response_count, cluster.nodes))
+        )
+        assert not any(isinstance(item, NodeSilent) for item in watcher.observed)
+        assert any(
+            isinstance(item, NodeResponse) and item.rtt_ms is None for item in watcher.observed
+        )
+
+    watch(cluster, scenario)
+
+
+def test_a_reset_clears_the_history_and_later_events_arrive(cluster: Cluster) -> None:
+    def faults_set(view: ClusterView) -> set[str]:
+        return {event.node for event in view.events if event.kind == "fault_set"}
+
+    async def scenario(watcher: Watcher) -> None:
+        await asyncio.to_thread(cluster.disk, "n1", delay="1ms")
+        await watcher.until(lambda view: "n1" in faults_set(view))
+        await asyncio.to_thread(cluster.reset)
+        await asyncio.to_thread(cluster.disk, "n2", delay="1ms")
+        await watcher.until(lambda view: faults_set(view) == {"n2"})
+        await asyncio.to_thread(cluster.heal)
 
     watch(cluster, scenario)
 

@@ -64,7 +64,7 @@ def test_descending_differences_leads_to_differing_key(cluster):
 @pytest.mark.parametrize(
     ("command", "arguments"),
     [
-        ("merkle_hashes", {"peer": "n1", "level": 0}),
+        ("merkle_hashes", {"peer": "n9", "level": 0}),
         ("merkle", {"peer": "n9"}),
         ("merkle_hashes", {"peer": "n2"}),
         ("merkle_hashes", {"peer": "n2", "level": 4}),
