@@ -6,7 +6,7 @@ therefore read from a scratch copy, with all frames applied and the first page r
 
 The commit log and the manifest order the versions of a key. An SSTable that no readable manifest
 entry lists has no known age, so its records are merged causally with the others. Its removal
-markers are ignored, which can bring back a key whose tombstone was collected.
+markers are ignored, so the result can include a key whose tombstone was collected.
 """
 
 from __future__ import annotations

@@ -21,6 +21,7 @@ from kvctl_node.config.node_layout import KEPT_BY_WIPE
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.ports import StoredEntry
+from kvctl_node.replication.bootstrap.stale_disk_check import assume_missed_rounds
 from kvctl_node.storage.damaged_store import DamagedStore
 from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.disk.commit_marker import MARKER_INODE_KEY
@@ -71,6 +72,7 @@ def _copy_readable(source: Path, target: Path, config: ClusterConfig) -> int:
         for name, value in store.metadata.items():
             engine.set_metadata(name, value)
         engine.set_metadata(MARKER_INODE_KEY, RebuildReason.SOME_CORRUPT.encode())
+        assume_missed_rounds(engine)  # An old record may have outlived its removal marker.
         engine.sync()
         _commit(engine)
     return kept

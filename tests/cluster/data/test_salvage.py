@@ -5,13 +5,20 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import sqlite3
+import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 import kvctl
 from kvctl.errors import ExitCode
+from kvctl_node.config.loader import load_config
+from kvctl_node.replication.replica.gc_marks import GcMarkStore
+from kvctl_node.ring.partitioner import partition_of
+from kvctl_node.storage.engine import SqliteStorageEngine
 from tests.cli.cli_run import Command
 from tests.old_formats.stores import unpack
 
@@ -85,6 +92,31 @@ def test_recovered_records_overwrite_nothing_newer_and_wipe_asks_first(
     scripted = run("wipe", "n1")
     assert (scripted.code, "last copy" in scripted.stderr) == (ExitCode.DONE, True)
     assert run("get", "lost").code == ExitCode.NO
+
+
+def test_salvage_resurrects_no_reaped_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    run = Command(monkeypatch)
+    with kvctl.Cluster(nodes=2) as cluster:
+        monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+        monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
+        for key in ("kept", "reaped"):
+            run("put", key, "old", "-w", "all")
+        cluster.flush()
+        cluster.stop("n1", "n2")
+        config = load_config(cluster.directory.path / "cluster.json")
+        reaped_ms = int(time.time() * 1000)
+        for path in map(cluster.directory.node, config.names):
+            store = SqliteStorageEngine.open(path, config.storage, partitions=config.partitions)
+            with closing(store):
+                store.drop(partition_of(b"reaped", config.partitions), b"reaped")
+                GcMarkStore(store).advance_reap_watermark(reaped_ms)
+                store.commit()
+        with closing(sqlite3.connect(cluster.directory.node("n1") / "data.sqlite")) as database:
+            database.executescript("UPDATE manifest SET checksum = checksum + 1")
+        assert "salvage n1" in run("up").stderr
+        for arguments in (("salvage", "n1"), ("up",), ("wait", "converged")):
+            assert run(*arguments).code == ExitCode.DONE
+        assert run("scan", "--keys-only", "-r", "all").text.split() == ["kept"]
 
 
 @pytest.mark.long

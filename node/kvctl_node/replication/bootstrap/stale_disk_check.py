@@ -47,7 +47,7 @@ from kvctl_node.causality.dvvset import StoredObject, decode_object, encode_cont
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.feature_gate import FeatureGate
-from kvctl_node.ports import Instant, Position, Record, StoredEntry
+from kvctl_node.ports import Instant, Position, Record, StorageEngine, StoredEntry
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import WitnessQuery, WitnessReply
 from kvctl_node.protocol.status import NodeSnapshot
@@ -72,6 +72,11 @@ _DISK_AGE = "scrub_disk_age"
 """Metadata key: the encoded `DiskAge` of an unfinished check, or empty."""
 _REAPED = "its disk was out of date, and the other replicas reported these keys as deleted"
 _PRUNED = "its disk was out of date, and these values may have been overwritten since"
+
+
+def assume_missed_rounds(storage: StorageEngine) -> None:
+    """Make the next check treat the disk as older than every GC round, whatever its marks say."""
+    storage.set_metadata(_DISK_AGE, msgspec.msgpack.encode(DiskAge(0, 0, predates_clock_gc=True)))
 
 
 class _Candidate(NamedTuple):
