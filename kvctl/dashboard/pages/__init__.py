@@ -35,19 +35,21 @@ _NEEDS = {
     "timeline": Capability.EVENTS,
     "logs": Capability.LOGS,
 }
-"""The pages that require a capability. Each of the others also has a version that shows surveys."""
+"""The pages that require a capability. Without it, they only say that they are not available."""
+_SURVEYED = ("overview", "nodes", "hints", "merkle", "load")
+"""The pages that `survey` replaces for an engine without events."""
 
 
 def page_class(name: str, engine: Engine | None = None) -> type[Page]:
     """Import and return the class of the page called `name`, as far as `engine` can support it."""
-    needed = _NEEDS.get(name, Capability.EVENTS)
-    if engine is None or needed in engine.capabilities:
+    needed = Capability.EVENTS if name in _SURVEYED else _NEEDS.get(name)
+    if engine is None or needed is None or needed in engine.capabilities:
         module = import_module(f"{__name__}.{name}")
         found: type[Page] = getattr(module, f"{name.capitalize()}Page")
         return found
     from kvctl.dashboard.pages import survey  # noqa: PLC0415 - fast startup
 
-    if name not in _NEEDS:
+    if name in _SURVEYED:
         return survey.SURVEY_PAGES[name]
     problem = engine.unsupported(needed.value).message
     return survey.notice_page(name, f"{problem[0].upper()}{problem[1:]}.")

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import re
+import sys
 from collections.abc import Awaitable, Callable
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -20,6 +22,8 @@ from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.feeds import survey as feed
 from kvctl.dashboard.feeds.base import FeedError
 from kvctl.dashboard.model.surveyed_view import SurveyedView, with_survey
+from kvctl.dashboard.pages import page_class
+from kvctl.dashboard.pages.base import Page
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.node_survey import (
     NodeReport,
@@ -70,6 +74,15 @@ def view_of(*surveys: Survey) -> SurveyedView:
     for item in surveys:
         view = with_survey(view, item, NOW_MS - 1)
     return view
+
+
+def test_a_new_page_works_on_an_engine_without_events(monkeypatch: pytest.MonkeyPatch) -> None:
+    class SketchPage(Page):
+        NAME = "sketch"
+
+    module = SimpleNamespace(SketchPage=SketchPage)
+    monkeypatch.setitem(sys.modules, "kvctl.dashboard.pages.sketch", module)
+    assert page_class("sketch", CassandraEngine(BY_URL)) is SketchPage
 
 
 def run(scenario: Callable[[Dashboard], Awaitable[None]], *, is_local: bool) -> None:
