@@ -851,8 +851,8 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.dashboard.dialogs.help_text": {"explanations_of": "collect_explanations"},
     "kvctl.dashboard.dialogs.partition": {
-        "HEAD_HEIGHT": "HEADER_HEIGHT",
-        "IN_GROUPS": "GROUP_COLUMN",
+        "HEAD_HEIGHT": "kvctl.dashboard.dialogs.plan_pane:HEADER_HEIGHT",
+        "IN_GROUPS": "kvctl.dashboard.dialogs.plan_pane:GROUP_COLUMN",
     },
     "kvctl.dashboard.export": {"without_outside_fonts": "strip_web_fonts"},
     "kvctl.dashboard.feeds.live": {

@@ -26,7 +26,7 @@ from kvctl.analysis.request_model import (
 from kvctl.schemas.faults import ClusterOutlook, SideOutlook
 from kvctl.text.node_names import format_names, natural_order
 from kvctl_node.config import QuorumConfig
-from kvctl_node.protocol.link_fault import Link, LinkFault
+from kvctl_node.protocol.link_fault import LinkFault
 
 Ranges = tuple[RangeAvailability, ...]
 """The availability of each range of the ring."""
@@ -106,31 +106,30 @@ def request_model(
     view: ClusterView,
     *,
     without: Collection[str] = (),
-    cut: frozenset[Link] = frozenset(),
     faults: Iterable[LinkFault] = (),
     quorum: QuorumConfig | None = None,
 ) -> RequestModel | None:
     """Return the model of the cluster in `view`, or None if the ring is not known yet.
 
-    To preview a change, pass the nodes to remove (`without`), additional links to `cut`, additional
-    `faults` or a different `quorum`.
+    To preview a change, pass the nodes to remove (`without`), additional `faults` or a different
+    `quorum`.
     """
     if view.ring is None:
         return None
     impairments = Impairments.from_reports(
         {name: view.nodes[name].snapshot for name in serving_nodes(view) if name not in without},
         (*view.faults.values(), *faults),
-        view.lost_links | cut,
+        view.lost_links,
         view.replica_timeout_ms,
     )
     return RequestModel(view.ring, quorum or view.quorum, impairments, view.is_last_write_wins)
 
 
 def predict_availability(
-    view: ClusterView, *, cut: frozenset[Link] = frozenset()
+    view: ClusterView, *, faults: Iterable[LinkFault] = ()
 ) -> ClusterOutlook | None:
-    """Return the availability if the links `cut` broke too, or None if the ring is unknown."""
-    model = request_model(view, cut=cut)
+    """Return the availability with additional `faults`, or None if the ring is unknown."""
+    model = request_model(view, faults=faults)
     return None if model is None else cluster_outlook(model)
 
 

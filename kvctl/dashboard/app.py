@@ -30,6 +30,7 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard import keymap
 from kvctl.dashboard.actions.action import Action
 from kvctl.dashboard.actions.controller import ActionRunner, EngineActionRunner, ReplayActionRunner
+from kvctl.dashboard.actions.example_conflict import create_conflict
 from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
 from kvctl.dashboard.export import save_screenshot
@@ -407,6 +408,19 @@ class KvctlApp(App[None]):
 
     def action_act(self, command: str) -> None:
         self.shortcuts.submit_command(command)
+
+    def action_follow(self, advice: str) -> None:
+        """Press the key or run the `:command` that the user has clicked."""
+        if advice.startswith(":"):
+            self.interpreter.run(advice[1:])
+        else:
+            self.simulate_key(advice)
+
+    async def action_on_page(self, action: str) -> None:
+        await self.run_action(action, default_namespace=self.page)
+
+    def action_create_conflict(self) -> None:
+        self.actions.submit(create_conflict(self.view))
 
     def action_to_node(self, command: str) -> None:
         self.shortcuts.run_on_selected_node(command)

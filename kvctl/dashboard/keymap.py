@@ -43,6 +43,7 @@ GLOBAL_KEYS = (
     cluster_key(
         "F", "repair", "to_node('repair')", "Run anti-entropy repair on the selected node."
     ),
+    cluster_key("C", "conflict", "create_conflict", "Create a conflict on a new example key."),
     cluster_key("A", "add node", "add_node", "Add a node and stream its share of the data to it."),
     cluster_key("D", "remove node", "to_node('node rm')", "Decommission the selected node."),
     cluster_key("W", "wipe disk", "to_node('wipe')", "Erase the selected node's data."),
@@ -93,10 +94,14 @@ def global_footer_keys(*, can_act: bool, names: Sequence[str] = FOOTER_KEYS) -> 
 
 
 def active_keys(page: Page, *, can_act: bool, is_replay: bool = False) -> tuple[Key, ...]:
-    """Return the footer keys specific to `page`: replay keys, its own keys, then the menu."""
-    menu = (key for key in GLOBAL_KEYS if key.name == "enter")
+    """Return the footer keys specific to `page`: replay keys, its own keys and the menu.
+
+    In a list of nodes, the menu has every action, so it comes before the page's own keys.
+    """
+    menu = [key for key in GLOBAL_KEYS if key.name == "enter"]
+    keys = (*menu, *page.KEYS) if page.LISTS_NODES else (*page.KEYS, *menu)
     active: dict[str, Key] = {}
-    for key in (*(REPLAY_KEYS if is_replay else ()), *page.KEYS, *menu):
+    for key in (*(REPLAY_KEYS if is_replay else ()), *keys):
         if key.label and key.name not in FOOTER_KEYS and (can_act or not key.modifies_cluster):
             active.setdefault(key.name, key)
     return tuple(active.values())

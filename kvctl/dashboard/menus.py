@@ -63,9 +63,9 @@ class Menus:
     def open_help(self, context: RenderContext | None) -> None:
         """Open the help dialog for the current page."""
 
-        def press(key: str | None) -> None:
-            if key:
-                self._app.call_later(self._app.simulate_key, key)
+        def follow(advice: str | None) -> None:
+            if advice:
+                self._app.call_later(self._app.run_action, f"follow({advice!r})")
 
         explanations = (
             [] if context is None else collect_explanations(self._navigator.page, context)
@@ -82,7 +82,7 @@ class Menus:
             pages=pages,
             commands=self._interpreter.usages(),
         )
-        self._app.push_screen(HelpDialog(text), press)
+        self._app.push_screen(HelpDialog(text), follow)
 
     def palette_entries(self, open_prompt: Callable[[str], None]) -> Iterable[SystemCommand]:
         """Yield a command palette entry for every page and command."""

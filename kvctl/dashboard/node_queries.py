@@ -153,14 +153,19 @@ def to_key_conflict(result: GetResult, writes: Sequence[Write], cluster_id: str)
     versions, written_ms = [], result.written_ms
     for version in result.siblings:
         document = version.to_json()
-        value = document["value"]
+        value, size = document["value"], 0
+        if version.elements is not None:
+            value, size = f"{{{', '.join(document['elements'])}}}", sum(map(len, version.elements))
+        elif version.value is not None:
+            size = len(version.value)
         is_truncated = value is not None and len(value) > VALUE_CHARACTERS_MAX
         text = value[:VALUE_CHARACTERS_MAX] if is_truncated else value
-        size = 0 if version.value is None else len(version.value)
         at_ms = written_ms.get(version.dot, 0)
         seen = find_clock(version.dot, writes, actors) if version.type == "value" else None
         versions.append(
-            SiblingVersion(version.dot, text, document["enc"], is_truncated, size, at_ms, seen)
+            SiblingVersion(
+                version.dot, text, document["enc"], is_truncated, size, at_ms, seen, version.type
+            )
         )
     clock = result.siblings[0].version if result.siblings else []
     return KeyConflict(key, tuple(clock), tuple(versions))

@@ -44,7 +44,7 @@ class Dialog(ModalScreen[DialogResult]):
     Dialog > Vertical, Dialog > VerticalScroll {
         width: 76; max-width: 96%; height: auto; max-height: 90%;
         border: solid $primary; background: $surface; padding: 0 1;
-        border-title-color: $text;
+        border-title-color: $text; border-subtitle-color: $text;
     }
     """
     BINDINGS: ClassVar[list[BindingType]] = [

@@ -211,6 +211,14 @@ class Dashboard:
         await self.pilot.press(*keys)
         await self.settle()
 
+    async def click(self, text: str, **options: int) -> None:
+        """Click the middle of the lowest occurrence of `text` on the screen, and repaint."""
+        found = [(y, line) for y, line in enumerate(self.lines) if text in line]
+        assert found, f"{text!r} is not on the screen:\n{self.text}"
+        y, line = found[-1]
+        await self.pilot.click(offset=(line.index(text) + len(text) // 2, y), **options)
+        await self.settle()
+
     async def burst(self, *keys: str) -> None:
         """Send keys without pausing between them, as one read from the terminal does."""
         for key in keys:

@@ -134,6 +134,8 @@ class SiblingVersion(msgspec.Struct, frozen=True):
     """The time of the write by its coordinator's clock, or 0 if unknown."""
     clock: WriteClock | None = None
     """The write's own vector clock, or None if it is not in the event log."""
+    type: str = "value"
+    """The data type. For a `counter` or a `set`, `value` is only a description."""
 
     @property
     def size_bytes(self) -> int | None:
@@ -145,7 +147,7 @@ class SiblingVersion(msgspec.Struct, frozen=True):
     @property
     def is_complete_text(self) -> bool:
         """Whether `value` is untruncated text or a tombstone."""
-        return self.enc == "utf-8" and not self.is_cut
+        return self.type == "value" and self.enc == "utf-8" and not self.is_cut
 
 
 class KeyConflict(msgspec.Struct, frozen=True):

@@ -6,6 +6,7 @@
 * `faults`: actions that inject and heal network faults.
 * `members`: actions that add, decommission and wipe nodes.
 * `resolve`: actions that resolve siblings, using the client requests in `key_requests`.
+* `example_conflict`: the action that creates siblings on a new key.
 * `repair`: actions that compare and repair replicas.
 * `key_commands`: actions that read, write and delete a key.
 * `controller`: confirms, runs and undoes actions. `tasks` runs their long parts concurrently.

@@ -63,6 +63,8 @@ class ActionResult(NamedTuple):
     """The new process state of each affected node."""
     task: Task | None = None
     """The remaining work, which runs while other actions proceed."""
+    hint: str = ""
+    """What the user may want to do next."""
 
 
 class Action(NamedTuple):
@@ -141,11 +143,14 @@ def recheck_confirmation(
 
 def describe_consequences(after: ClusterOutlook) -> list[str]:
     """Describe the lost quorums, and what each side could still read and write."""
-    total, lines = after.partitions, []
-    if after.no_write:
-        lines.append(f"{after.no_write} of {total} ranges would have no write quorum.")
-    if after.no_read:
-        lines.append(f"{after.no_read} of {total} ranges would have no read quorum.")
-    return lines + (
-        [describe_side(side) for side in after.sides] or ["No nodes would be available."]
-    )
+    sides = [describe_side(side) for side in after.sides] or ["No nodes would be available."]
+    return [*describe_lost_quorums(after), *sides]
+
+
+def describe_lost_quorums(after: ClusterOutlook) -> list[str]:
+    """Count the ranges that no side could write, and those that no side could read."""
+    return [
+        f"{count} of {after.partitions} ranges would have no {kind} quorum."
+        for kind, count in (("write", after.no_write), ("read", after.no_read))
+        if count
+    ]

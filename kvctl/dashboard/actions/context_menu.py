@@ -1,4 +1,4 @@
-"""Context menus for the item under the cursor, opened with Enter.
+"""Context menus for the item under the cursor, opened with Enter, a double click or a right click.
 
 A menu also shows the full text of a truncated row, so it may have no items at all.
 """
@@ -80,12 +80,25 @@ def node_menu_items(context: RenderContext, name: str) -> list[MenuItem]:
             MenuItem("s", f"slow down the disk of {name}", ("disk", name), ("--delay", "200ms")),
             MenuItem("u", f"fill up the disk of {name}", ("disk", name), ("--full",)),
         ]
+    choices += [
+        MenuItem("F", f"repair {name}", ("repair", name)),
+        MenuItem("X", "partition the network", "app.partition"),
+    ]
+    if context.view.faults:
+        choices.append(MenuItem("H", "heal all faults", ("heal",)))
     return [
         *choices,
-        MenuItem("X", "partition the network", "app.partition"),
+        *conflict_menu_items(context),
         MenuItem("D", f"decommission {name}", ("node", "rm", name)),
         MenuItem("W", f"wipe the disk of {name}", ("wipe", name)),
     ]
+
+
+def conflict_menu_items(context: RenderContext) -> list[MenuItem]:
+    """Return the item that creates a conflict, if the cluster is writable and keeps siblings."""
+    if context.read_only or context.view.is_last_write_wins:
+        return []
+    return [MenuItem("C", "create a conflict", "app.create_conflict")]
 
 
 def operation_menu(operation: OperationObservation, context: RenderContext) -> Menu:

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 CONFIRM_RETRY_S = 0.1
 """How long to postpone a confirmation dialog while the user is typing."""
 UNDO_MAX = 50
-FIRST_USE_TIP = "press K to kill a node, X to partition the network, U to undo, ? for help"
+FIRST_USE_TIP = "press K to kill a node, X to partition, C to create a conflict, ? for help"
 _DELETE_PREVIEW = ("The key will be deleted. This cannot be undone.",)
 
 
@@ -166,7 +166,7 @@ class EngineActionRunner:
             and not self.is_read_only
             and not self._usage_marker.exists()
         ):
-            self._status.show(FIRST_USE_TIP, OK, sticky=True)
+            self._status.show("tip:", OK, FIRST_USE_TIP, sticky=True)
 
     def undo(self) -> None:
         """Undo the last change, or explain why it cannot be undone."""
@@ -270,7 +270,8 @@ class EngineActionRunner:
             self._status.show(result.message, DIM, command=action.words)
             self.submit(result.follow_up._replace(on_done=action.on_done))
         else:
-            hint = "press U to undo" if result.undo is not None and not is_undo else ""
+            undo = "press U to undo" if result.undo is not None and not is_undo else ""
+            hint = "; ".join(filter(None, (result.hint, undo)))
             self._status.show(result.message, OK, hint, action.words)
             self._repaint()
             if result.task is None:

@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from kvctl.client.resolution import keep_version
 from kvctl.errors import KvctlError
-from kvctl.text.command_hints import kvctl_command
 
 if TYPE_CHECKING:
     from kvctl.client import KeyValueClient, PutResult
@@ -29,7 +29,10 @@ class Resolution(NamedTuple):
 
     result: PutResult
     replaced: tuple[bytes | None, ...]
-    """The values of the former siblings, with None for a tombstone."""
+    """The values of the former siblings, with None for a tombstone.
+
+    Empty if one was a counter or a set, which a plain write cannot restore.
+    """
     expires_ms: tuple[int | None, ...] = ()
     """The expiry of each former sibling. Missing entries never expire."""
 
@@ -78,10 +81,13 @@ def resolve_siblings(
                 hint="review the current siblings and try again",
             )
         if current.type != "value":
-            raise KvctlError(
-                f"one of the siblings of key {key!r} is a counter or a set; nothing was written",
-                hint=f"run `{kvctl_command('resolve', key)}` in a shell",
-            )
+            if picked is None:
+                raise KvctlError(
+                    f"a sibling of key {key!r} is a counter or a set; nothing was written",
+                    hint="keep one of the siblings instead",
+                )
+            kept = next(version for version in current.siblings if version.dot == picked)
+            return Resolution(keep_version(client, current, kept), ())
         values = {version.dot: version.value for version in current.siblings}
         expiries = {version.dot: version.expires_ms for version in current.siblings}
         expires_ms = None if picked is None else expiries[picked]

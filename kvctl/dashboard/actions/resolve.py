@@ -31,17 +31,21 @@ if TYPE_CHECKING:
 PREVIEW_LINES_MAX = 12
 DROP_LABEL = "drop"
 MERGED_HEADING = "Merged value:"
+_TYPED_IS_FINAL = "a conflict with a counter or a set cannot be restored"
 
 
 def keep_sibling(conflict: KeyConflict, dot: Dot) -> Action:
     """Build an action that keeps one sibling. Keeping a tombstone deletes the key."""
     words = _resolve_command(conflict, "--pick", f"{dot[0]}:{dot[1]}")
     preview = [_preview_line(version, kept=version.dot == dot) for version in conflict.versions]
+    if any(version.type != "value" for version in conflict.versions):
+        preview.append("This cannot be undone.")
     return _resolution_action(conflict, words, lambda values: values[dot], preview, picked=dot)
 
 
 def _preview_line(version: SiblingVersion, *, kept: bool) -> str:
     value = "(deleted)" if version.value is None else abbreviate(version.value)
+    value = value if version.type == "value" else f"{version.type} {value}"
     return f"{'keep' if kept else DROP_LABEL}  {version.dot[0]}:{version.dot[1]}  {value}"
 
 
@@ -130,7 +134,8 @@ def _batch(actions: Sequence[Action], verb: str, preview: Sequence[str] = ()) ->
             message += f"; skipped {changed} that changed in the meantime"
         undos = [result.undo for result in results if result.undo is not None]
         undo = _batch(undos, "restored the siblings of") if undos else None
-        return ActionResult(message + problem, undo)
+        is_final = not undos and any(result.irreversible_reason for result in results)
+        return ActionResult(message + problem, undo, _TYPED_IS_FINAL * is_final)
 
     return Action((), perform, preview=tuple(preview))
 
@@ -156,10 +161,10 @@ def _resolution_action(
             restore_siblings(engine, conflict.key, resolution)
             return ActionResult(f"restored {len(resolution.replaced)} siblings of {key}")
 
-        # The undo action has no equivalent command.
         holders = ", ".join(resolution.result.acked)
-        return ActionResult(
-            f"resolved the siblings of {key} (acknowledged by {holders})", Action((), undo)
-        )
+        message = f"resolved the siblings of {key} (acknowledged by {holders})"
+        if not resolution.replaced:
+            return ActionResult(message, irreversible_reason=_TYPED_IS_FINAL)
+        return ActionResult(message, Action((), undo))  # No command is equivalent to the undo.
 
     return Action(words, perform, preview=tuple(preview))

@@ -81,12 +81,11 @@ class Shortcuts:
             )
 
     def _with_recovery_hint(self, heal: Action) -> Action:
-        """Make a heal point to the key that ends an outage, since healing starts no nodes."""
+        """Make a heal point to the command that ends an outage, since healing starts no nodes."""
         hint = recovery_hint(self._monitor.view, self._navigator.page.selected_node)
 
         def perform(engine: Engine) -> ActionResult:
-            result = heal.perform(engine)
-            return result._replace(message=f"{result.message}; {hint}")
+            return heal.perform(engine)._replace(hint=hint)
 
         return heal._replace(perform=perform) if hint else heal
 

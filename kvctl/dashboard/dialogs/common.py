@@ -9,11 +9,12 @@ from rich.text import Text
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Horizontal, Vertical, VerticalScroll
-from textual.events import Key
+from textual.events import Click, Key
+from textual.widget import Widget
 from textual.widgets import Button, Input, OptionList
 
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem
-from kvctl.dashboard.screens import Dialog
+from kvctl.dashboard.screens import Dialog, DialogResult
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
@@ -123,8 +124,23 @@ class ConfirmDialog(Dialog[bool]):
         self.dismiss(event.button.id == "yes")
 
 
-class HelpDialog(Dialog[str]):
-    """The help for the current page. Its result is the key that the user clicked, or ""."""
+class Popup(Dialog[DialogResult]):
+    """A dialog without input to lose, which a click outside it or on its lower edge closes."""
+
+    @property
+    def _frame(self) -> Widget:
+        return self.query("Vertical, VerticalScroll").first()
+
+    def on_mount(self) -> None:
+        self._frame.border_subtitle = "esc close"
+
+    def on_click(self, event: Click) -> None:
+        if event.widget is self or event.screen_y == self._frame.region.bottom - 1:
+            self.dismiss()
+
+
+class HelpDialog(Popup[str]):
+    """The help for the current page. Its result is the key or command that was clicked, or ""."""
 
     yields_to = Dialog.yields_to | {"walk"}
 
@@ -156,7 +172,7 @@ class Choices(OptionList):
     ]
 
 
-class MenuDialog(Dialog[MenuItem | None]):
+class MenuDialog(Popup[MenuItem | None]):
     """A context menu. Its result is the selected item, or None if it was canceled."""
 
     DEFAULT_CSS = """

@@ -1,4 +1,4 @@
-"""The contents of the help dialog: page keys, explanations, the legend and global keys."""
+"""The contents of the help dialog: the keys, explanations, the legend and the commands."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from kvctl.dashboard.widgets.glyphs import (
     UNREACHABLE,
     condition_label,
 )
-from kvctl.dashboard.widgets.key_hints import Key, key_hints
+from kvctl.dashboard.widgets.key_hints import Key, key_hints, link_advice
 
 OTHER_KEYS = (
     Key("O", "", about="Reverse the sort order (or click a column heading)."),
@@ -31,6 +31,8 @@ OTHER_KEYS = (
     Key("ctrl+z", "", about="Suspend the dashboard. Run `fg` to resume it."),
 )
 KEY_WIDTH = 10
+GRID_COLUMNS, GRID_CELL_WIDTH = 4, 17
+_CLOSE_WITH = "screen.dismiss"
 EXPLAINED_MAX = 3
 """The maximum number of explanations, since a partitioned cluster would produce many."""
 _SENTENCES = re.compile(r"(?<=\.) (?=[A-Z])")
@@ -52,24 +54,29 @@ def help_text(
 ) -> Text:
     """Build the help for `page`, followed by the help common to all pages.
 
-    Clicking a key in the text presses it. Keys that change the cluster are listed only if `can_act`
+    Clicking a key or a command in the text runs it.
+    Keys that change the cluster are listed only if `can_act`
     is true. `pages` lists the keys that switch pages, and `commands` the (usage, summary) pairs.
     """
-    text = Text()
-    text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n")
     page_keys = [key for key in page.KEYS if can_act or not key.modifies_cluster]
-    _add_keys(text, "Keys on this page", page_keys)
-    for question, sentences in explanations:
-        _add_heading(text, question)
-        text.append("\n".join(sentences) + "\n")
     overridden = {key.name for key in page.KEYS}
-    global_keys = [key for key in GLOBAL_KEYS if key.name not in overridden]
-    if can_act:
-        _add_keys(text, "Change the cluster", [key for key in global_keys if key.modifies_cluster])
+    global_keys = [
+        key
+        for key in GLOBAL_KEYS
+        if key.name not in overridden and (can_act or not key.modifies_cluster)
+    ]
+    text = _key_grid([*page_keys, *sorted(global_keys, key=lambda key: not key.modifies_cluster)])
+    for question, sentences, has_advice in explanations:
+        _add_heading(text, question)
+        answer = "\n".join(sentences) + "\n"
+        text.append_text(link_advice(answer, action=_CLOSE_WITH) if has_advice else Text(answer))
+    _add_keys(text, "Keys on this page", page_keys)
+    _add_keys(text, "Change the cluster", [key for key in global_keys if key.modifies_cluster])
     view_keys = [key for key in global_keys if not key.modifies_cluster]
     _add_keys(text, "Navigate", [*view_keys, *OTHER_KEYS])
     _add_keys(text, "Pages", list(pages))
     _add_heading(text, "About this page")
+    text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n")
     page_help = Text("\n".join(_SENTENCES.split(page.HELP)) + "\n")
     page_help.highlight_regex(r"\b[A-Z]{3,}\b", "bold")
     text.append_text(page_help)
@@ -86,6 +93,17 @@ def help_text(
     return text
 
 
+def _key_grid(keys: Sequence[Key]) -> Text:
+    """List the keys by their short labels, so that they all fit on the first screen."""
+    text, row = Text.assemble(("Keys\n", f"bold {OK}")), Text()
+    for key in keys:
+        hint = key_hints((key.name, key.label), action=_CLOSE_WITH)
+        if row.cell_len + hint.cell_len > GRID_COLUMNS * GRID_CELL_WIDTH:
+            text, row = text.append_text(row).append("\n"), Text()
+        row.append_text(hint).pad_right(GRID_CELL_WIDTH - hint.cell_len % GRID_CELL_WIDTH)
+    return text.append_text(row).append("\n")
+
+
 def _add_keys(text: Text, heading: str, keys: Sequence[Key]) -> None:
     """Add a section that explains `keys`, unless there are none."""
     if keys:
@@ -93,7 +111,7 @@ def _add_keys(text: Text, heading: str, keys: Sequence[Key]) -> None:
     for key in keys:
         about = " " * (KEY_WIDTH - len(key.name)) + (key.about or key.label)
         text.append("  ")
-        text.append_text(key_hints((key.name, about), action="screen.dismiss"))
+        text.append_text(key_hints((key.name, about), action=_CLOSE_WITH))
         text.append("\n")
 
 

@@ -39,35 +39,44 @@ class Explanation(NamedTuple):
 
     question: str
     sentences: tuple[str, ...]
+    has_advice: bool = False
+    """Whether the sentences recommend keys or commands, and contain no stored data."""
 
 
 # ---------------------------------------------------------------- node outages
 
 
 _CAUSES = {
-    ProcessStatus.DEAD: ("The {} process has exited.", " Press R to restart it."),
-    ProcessStatus.STOPPED: ("{} was stopped.", " Press R to start it."),
-    ProcessStatus.PAUSED: ("{} is paused and cannot respond.", " Press P to resume it."),
+    ProcessStatus.DEAD: ("The {} process has exited.", "R", "start"),
+    ProcessStatus.STOPPED: ("{} was stopped.", "R", "start"),
+    ProcessStatus.PAUSED: ("{} is paused and cannot respond.", "P", "resume"),
 }
-"""Templates for the cause and the remedy of each process state."""
+"""A template for the cause of each process state, and the key and the command that end it."""
 
 
 def explain_outage(
-    view: ClusterView, name: str, condition: Condition, now_ms: int, *, can_act: bool = True
+    view: ClusterView,
+    name: str,
+    condition: Condition,
+    now_ms: int,
+    *,
+    can_act: bool = True,
+    is_selected: bool = False,
 ) -> Explanation | None:
     """Explain why a node is suspect, down, paused or cut off. Return None if it is up or unknown.
 
     Remedies are suggested only if `can_act` is true, which means that the dashboard is writable.
+    A key is suggested only if the node `is_selected`, because it acts on the selected node.
     """
     if condition in (Condition.UP, Condition.UNKNOWN):
         return None
     sentences = (
         *_describe_lost_contact(view, name, now_ms),
-        *_describe_causes(view, name, can_act),
+        *_describe_causes(view, name, can_act, is_selected),
         _describe_failure_detection(view, name),
     )
     state = "cut off" if condition is Condition.CUT else condition.value
-    return Explanation(f"Why is {name} {state}?", sentences)
+    return Explanation(f"Why is {name} {state}?", sentences, has_advice=can_act)
 
 
 def _describe_lost_contact(view: ClusterView, name: str, now_ms: int) -> Iterator[str]:
@@ -103,11 +112,14 @@ def _last_outage(view: ClusterView, name: str) -> list[NodeEvent]:
     return next((group for group in reversed(groups) if group[0].kind in OUTAGE_KINDS), [])
 
 
-def _describe_causes(view: ClusterView, name: str, can_act: bool) -> Iterator[str]:
+def _describe_causes(
+    view: ClusterView, name: str, can_act: bool, is_selected: bool
+) -> Iterator[str]:
     node = view.nodes[name]
     if node.process in _CAUSES:
-        cause, remedy = _CAUSES[node.process]
-        yield cause.format(name) + remedy * can_act
+        cause, key, verb = _CAUSES[node.process]
+        how = f"Press {key}" if is_selected else f"Type `:{verb} {name}`"
+        yield cause.format(name) + f" {how} to {verb} it." * can_act
     for fault in view.faults.values():
         others = {end for link in fault.node_links if name in link for end in link} - {name}
         if fault.cuts and others:
@@ -225,6 +237,12 @@ def _describe_siblings(conflict: KeyConflict) -> Iterator[str]:
             else f"is {format_clock(version.clock)}"
         )
         yield f"Write {dots[index]} had not seen {others}. Its own clock {own}."
+    clocks = (version.clock for version in conflict.versions[:VERSIONS_MAX])
+    if gap := next((clock.unseen[0] for clock in clocks if clock and clock.unseen), None):
+        yield (
+            f"A counter covers all of a node's earlier writes, unless `except` lists them: the "
+            f"client had not read {gap[0]}:{gap[1]}, so its write did not replace that one."
+        )
     ancestor = common_ancestor(conflict)
     if ancestor is not None and ancestor.saw:
         yield f"Their common ancestor, which all of them had seen, is {format_clock(ancestor)}."

@@ -7,13 +7,14 @@ from string import ascii_uppercase
 
 from kvctl.analysis.cluster_view.connectivity import (
     Sides,
+    broken_links,
     connected_groups,
     cut_links,
-    network_sides,
+    serving_nodes,
 )
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.text.node_names import natural_order
-from kvctl_node.protocol.link_fault import CLIENT, LinkFault
+from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
 
 _PROBLEMS = ("cut", "lossy", "slow", "dup")
 """The words that mark a node behind a faulty link, from most to least severe."""
@@ -38,15 +39,18 @@ def order_sides(view: ClusterView, groups: Iterable[frozenset[str]]) -> Sides:
     )
 
 
-def lettered_sides(view: ClusterView) -> dict[str, frozenset[str]]:
+def lettered_sides(
+    view: ClusterView, planned: frozenset[Link] = frozenset()
+) -> dict[str, frozenset[str]]:
     """Return the responding nodes of each side by letter, or under "" if there is only one side.
 
     A node that does not respond still counts for its side, so that an outage changes no letter.
+    To preview a partition, pass the links that it would cut as `planned`.
     """
-    sides = network_sides(view)
+    sides = connected_groups(serving_nodes(view), broken_links(view) | planned)
     if len(sides) < 2:
         return {"": sides[0]} if sides else {}
-    cut, groups, detached = cut_links(view), [set(side) for side in sides], []
+    cut, groups, detached = cut_links(view) | planned, [set(side) for side in sides], []
     for name in view.silent:
         linked = [
             group

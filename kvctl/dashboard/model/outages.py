@@ -13,11 +13,13 @@ def is_down(view: ClusterView, name: str) -> bool:
 
 
 def recovery_hint(view: ClusterView, selected: str) -> str:
-    """Explain how to bring back a node that is down or paused, or return "" if none is."""
+    """Explain how to bring back a node that is down or paused, or return "" if none is.
+
+    The hint gives a command rather than a key, because it stays while the selection moves.
+    """
     for name in sorted(view.nodes, key=lambda name: name != selected):
-        press = "press" if name == selected else "select it and press"
         if is_down(view, name):
-            return f"{name} is down: {press} R to start it"
+            return f"{name} is down: type `:start {name}`"
         if view.nodes[name].process is ProcessStatus.PAUSED:
-            return f"{name} is paused: {press} P to resume it"
+            return f"{name} is paused: type `:resume {name}`"
     return ""

@@ -35,18 +35,23 @@ class PartitionPlan(NamedTuple):
         """The names of all nodes."""
         return tuple(self.groups)
 
+    @property
+    def listed_groups(self) -> list[int]:
+        """Groups 1 and 2, then any others that have a node. The bridges come last."""
+        return sorted({1, 2, *self.groups.values()}, key=lambda group: (group == BRIDGE, group))
+
+    def members(self, group: int) -> list[str]:
+        """Return the nodes in `group`."""
+        return [name for name, assigned in self.groups.items() if assigned == group]
+
     def with_group(self, name: str, group: int) -> PartitionPlan:
         """Return a plan with the node in `group`, keeping any toggled links."""
         return self._replace(groups={**self.groups, name: group})
 
     def with_group_shifted(self, name: str, by: int) -> PartitionPlan:
-        """Return a plan with the node moved forward or backward by `by` groups.
-
-        The node cycles through the existing groups, then a new group, and then no group (a bridge).
-        """
-        others = [group for node, group in self.groups.items() if node != name]
-        highest = min(GROUPS_MAX, max(others, default=BRIDGE) + 1)
-        return self.with_group(name, (self.groups[name] + by) % (highest + 1))
+        """Return a plan with the node moved by `by` places in `listed_groups`, wrapping around."""
+        listed = self.listed_groups
+        return self.with_group(name, listed[(listed.index(self.groups[name]) + by) % len(listed)])
 
     def with_link_toggled(self, link: Link) -> PartitionPlan:
         """Return a plan in which `link` is toggled between cut and connected."""
@@ -65,10 +70,7 @@ class PartitionPlan(NamedTuple):
     def sides(self) -> list[list[str]]:
         """Return the nodes of each group, in group order."""
         groups = sorted(set(self.groups.values()) - {BRIDGE})
-        return [
-            [name for name, assigned in self.groups.items() if assigned == group]
-            for group in groups
-        ]
+        return [self.members(group) for group in groups]
 
     def command(self) -> tuple[str, ...]:
         """Return the equivalent `kvctl` arguments, or an empty tuple if no link is cut."""

@@ -250,8 +250,14 @@ class Page(Container):
         yield explain_versions(context.view)
         names = sorted(context.conditions, key=lambda name: name != self.selected_node)
         for name in names:
-            condition, can_act = context.conditions[name], not context.read_only
-            yield explain_outage(context.view, name, condition, context.now_ms, can_act=can_act)
+            yield explain_outage(
+                context.view,
+                name,
+                context.conditions[name],
+                context.now_ms,
+                can_act=not context.read_only,
+                is_selected=name == self.selected_node,
+            )
 
     @property
     def breadcrumb(self) -> str:

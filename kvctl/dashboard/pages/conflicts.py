@@ -11,7 +11,7 @@ from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.actions import resolve as settling
 from kvctl.dashboard.actions.action import Action, abbreviate
-from kvctl.dashboard.actions.context_menu import Menu, MenuItem, key_menu_items
+from kvctl.dashboard.actions.context_menu import Menu, MenuItem, conflict_menu_items, key_menu_items
 from kvctl.dashboard.dialogs.edit import EditDialog
 from kvctl.dashboard.model.explanations import Explanation, explain_siblings
 from kvctl.dashboard.model.sibling_clocks import (
@@ -78,7 +78,7 @@ class ConflictsPage(Page):
     DEFAULT_CSS = f"""
     ConflictsPage #conflict-keys {{ height: auto; max-height: 50%; }}
     ConflictsPage #scan-problem {{ display: none; height: auto; max-height: 4; }}
-    ConflictsPage #siblings {{ height: 1fr; }}
+    ConflictsPage #siblings {{ height: 1fr; link-style-hover: underline; }}
     ConflictsPage #conflict-events {{ display: none; height: {EVENTS_HEIGHT}; }}
     """
 
@@ -226,13 +226,19 @@ class ConflictsPage(Page):
 
     def menu(self, context: RenderContext) -> Menu | None:
         """Return a menu with the ways to resolve the selected key."""
-        conflict = self.conflict
+        conflict, create = self.conflict, conflict_menu_items(context)
         if conflict is None:
-            return None
+            return Menu(self.NAME, ["No key is selected."], create) if create else None
         node, count = conflict.versions[self._selected_index(conflict)].dot
-        resolve_items = [] if context.read_only else _RESOLVE_ITEMS
+        is_editable = all(version.is_complete_text for version in conflict.versions)
+        offered = {"m": _is_text(conflict), "e": is_editable}
+        resolve_items = [
+            item for item in _RESOLVE_ITEMS if not context.read_only and offered.get(item.key, True)
+        ]
         summary = f"This key has {len(conflict.versions)} siblings; {node}:{count} is selected."
-        return Menu(conflict.key, [summary], [*resolve_items, *key_menu_items(conflict.key)])
+        return Menu(
+            conflict.key, [summary], [*resolve_items, *key_menu_items(conflict.key), *create]
+        )
 
     def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
         """Explain the selected key's vector clocks first."""
@@ -248,10 +254,13 @@ class ConflictsPage(Page):
 
     def action_choose(self, by: int) -> None:
         """Select the previous or next sibling."""
-        conflict = self.conflict
-        if conflict is not None:
-            last = len(conflict.versions) - 1
-            self._sibling_index = min(max(0, self._selected_index(conflict) + by), last)
+        if self.conflict is not None:
+            self.action_pick(self._selected_index(self.conflict) + by)
+
+    def action_pick(self, index: int) -> None:
+        """Select the sibling at `index`, or the nearest one."""
+        if self.conflict is not None:
+            self._sibling_index = min(max(0, index), len(self.conflict.versions) - 1)
             self.select_cursor_node(self.table)
 
     # ------------------------------------------------------------ marking
@@ -322,7 +331,7 @@ class ConflictsPage(Page):
         """Merge the siblings line by line, for the marked keys or the key under the cursor."""
         self._resolve_selection(
             lambda conflict: settling.merge_siblings(conflict) if _is_text(conflict) else None,
-            "binary values cannot be merged line by line",
+            "only text values can be merged line by line",
         )
 
     def action_edit(self) -> None:
@@ -333,7 +342,9 @@ class ConflictsPage(Page):
         if not all(version.is_complete_text for version in conflict.versions):
             words = command_arguments("resolve", [conflict.key], ["--merge", "CMD"])
             hint = "run this command in a shell"
-            self.show_message("cannot edit this key: a sibling is binary or too long", hint, words)
+            self.show_message(
+                "cannot edit this key: a sibling is too long or is not text", hint, words
+            )
             return
 
         def on_text(edited: str | None) -> None:
@@ -356,7 +367,7 @@ class ConflictsPage(Page):
 
 
 def _is_text(conflict: KeyConflict) -> bool:
-    return all(version.enc == "utf-8" for version in conflict.versions)
+    return all(version.type == "value" and version.enc == "utf-8" for version in conflict.versions)
 
 
 def _row(conflict: KeyConflict, at_ms: int, *, is_marked: bool) -> Row:

@@ -49,7 +49,7 @@ _EXERCISE = (
     "To see hinted handoff:",
     "  1. Select a node on page 1, and press K to kill it.",
     "  2. Write a few keys, as in `:put cart apples`.",
-    "  3. Press R to start the node, and watch the queues drain.",
+    "  3. With that node selected, press R, and watch the queues drain.",
 )
 
 

@@ -37,7 +37,7 @@ from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, SCROLLBAR_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, WARN, column_headings, node_color
-from kvctl.dashboard.widgets.key_hints import Key
+from kvctl.dashboard.widgets.key_hints import Key, clickable, link_advice
 from kvctl.dashboard.widgets.node_rows import format_age
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
@@ -150,7 +150,7 @@ class TimelinePage(Page):
         groups = group_events(visible) if self._is_folded else [[event] for event in visible]
         hidden = len(matching) - len(visible)
         table.border_title = (
-            f"events ({hidden} hidden; press f to show all)" if hidden else "events"
+            link_advice(f"events ({hidden} hidden; press f to show all)") if hidden else "events"
         )
         self._events = {_key(group[0]): group for group in groups[-EVENTS_SHOWN_MAX:]}
         width = _column_width(self._columns, table.size.width)
@@ -176,7 +176,9 @@ class TimelinePage(Page):
             span = format_age(max(0, group[-1].at_ms - group[0].at_ms))
             heading.append(f"  (1 of {len(group)} in {span})", DIM)
         if not self.table.follows:
-            heading.append("  paused (press End to resume)", WARN)
+            heading.append("  ").append(
+                clickable(Text("paused (press End to resume)", WARN), "end")
+            )
         text = Text.assemble(("CLOCK ", DIM), format_trace_clock(event.clock) or "unknown")
         causes = self._causal_index.direct_causes(event) if own_count(event) else []
         if causes:

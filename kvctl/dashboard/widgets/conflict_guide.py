@@ -9,6 +9,7 @@ from rich.text import Text
 from kvctl.analysis.cluster_view.observation import KeyConflict
 from kvctl.dashboard.actions.resolve import merged_text
 from kvctl.dashboard.widgets.glyphs import DIM
+from kvctl.dashboard.widgets.key_hints import clickable, key_hints
 from kvctl.dashboard.widgets.sibling_panes import summarize_value
 
 PREVIEW_LENGTH_MAX = 300
@@ -19,17 +20,22 @@ _LABEL_WIDTH = 16
 def introduction_lines(nodes: Sequence[str], *, can_act: bool) -> list[Text]:
     """Explain siblings, and how to create some if the user can change the cluster."""
     lines = [
-        "If two clients write a key without seeing each other's value, the",
-        "cluster keeps both values as siblings until you resolve them.",
+        Text("If two clients write a key without seeing each other's value, the"),
+        Text("cluster keeps both values as siblings until you resolve them."),
     ]
     if can_act and nodes:
+        commands = (
+            f":put cart apples --blind --via {nodes[0]}",
+            f":put cart bread --blind --via {nodes[-1]}",
+        )
         lines += [
-            "",
-            "To create a conflict, type these commands:",
-            f"  :put cart apples --blind --via {nodes[0]}",
-            f"  :put cart bread --blind --via {nodes[-1]}",
+            Text(),
+            Text("  ") + key_hints(("C", "create a conflict")),
+            Text(),
+            Text("To create one by hand, write a key twice without reading it:", DIM),
+            *(Text("  ") + clickable(Text(command), command) for command in commands),
         ]
-    return [Text(line) for line in lines]
+    return lines
 
 
 def resolution_lines(conflict: KeyConflict, selected: int) -> list[Text]:
@@ -41,9 +47,11 @@ def resolution_lines(conflict: KeyConflict, selected: int) -> list[Text]:
         choices += [("m", "merge lines", merged), ("e", "edit", "enter a new value")]
     return [
         Text(),
-        Text("No sibling has seen the others' writes. To resolve the conflict, press:", DIM),
+        Text("No sibling has seen the others' writes. To resolve the conflict:", DIM),
         *(
-            Text.assemble((f"  {key} ", "bold"), (f"{label:<{_LABEL_WIDTH}} ", DIM), result)
+            Text.assemble(
+                "  ", key_hints((key, f"{label:<{_LABEL_WIDTH}}"), style=DIM), f" {result}"
+            )
             for key, label, result in choices
         ),
     ]

@@ -8,6 +8,7 @@ from kvctl.dashboard.model.convergence import SyncState
 from kvctl.dashboard.model.repairs import current_repairs
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
+from kvctl.dashboard.widgets.key_hints import clickable, link_advice
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 
@@ -21,8 +22,8 @@ def convergence_lines(context: RenderContext, selected_node: str) -> list[Text]:
         pairs = pluralize(len(sync.pairs), "pair differs", "pairs differ")
         lines = [Text(f"{pairs} in {pluralize(sync.ranges, 'range')}", f"bold {WARN}")]
         behind = f"{_subject(sync.behind)} behind" if sync.behind else ""
-        if advice := "; ".join(filter(None, (behind, _remedy(context, selected_node)))):
-            lines.append(Text(advice, WARN))
+        if parts := [part for part in (Text(behind), _remedy(context, selected_node)) if part]:
+            lines.append(Text.assemble(Text("; ").join(parts), style=WARN))
     elif sync.state is SyncState.CHECKING:
         lines = [Text("some roots differ; comparing ranges...", DIM)]
     else:
@@ -50,15 +51,16 @@ def _subject(names: frozenset[str]) -> str:
     return f"{format_names(names)} {'is' if len(names) == 1 else 'are'}"
 
 
-def _remedy(context: RenderContext, selected_node: str) -> str:
+def _remedy(context: RenderContext, selected_node: str) -> Text:
     sync = context.convergence
     if context.read_only or any(repair.is_active for repair in current_repairs(context.view)):
-        return ""
+        return Text()
     if any(context.is_cut(*pair.nodes) for pair in sync.pairs):
-        return "press H to heal" if context.view.faults else ""
+        return link_advice("press H to heal" if context.view.faults else "")
     if selected_node in sync.nodes_to_repair:
-        return "press F to repair"
+        return clickable(Text("press F to repair"), f":repair {selected_node}")
     if not sync.nodes_to_repair:
-        return "run :repair"
+        return clickable(Text("run :repair"), ":repair")
     name = min(sync.nodes_to_repair)
-    return f"select {'it' if sync.behind == {name} else name} and press F"
+    advice = f"select {'it' if sync.behind == {name} else name} and press F"
+    return clickable(Text(advice), f":repair {name}")

@@ -18,6 +18,7 @@ from kvctl.cli.render.faults import format_effect, format_links
 from kvctl.dashboard.model.fault_summary import common_endpoints, endpoints, partition_groups
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, PARTITIONED, WARN, side_color
+from kvctl.dashboard.widgets.key_hints import clickable
 from kvctl.dashboard.widgets.node_rows import format_age, format_onset
 from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line, last_size
 from kvctl.text.node_names import format_names
@@ -43,6 +44,8 @@ class FaultEntry(NamedTuple):
     key: str = ""
     """The key or command that removes the fault."""
     verb: str = ""
+    command: str = ""
+    """The command that a click runs, which does not depend on the selection."""
 
 
 def fault_entries(context: RenderContext, selected_node: str) -> list[FaultEntry]:
@@ -51,7 +54,8 @@ def fault_entries(context: RenderContext, selected_node: str) -> list[FaultEntry
     for fault in view.faults.values():
         age = format_onset(view.fault_onsets.get(fault.id), context.now_ms)
         remedy = ("H", "heal") if len(view.faults) == 1 else (f":heal {fault.id}", "")
-        entries.append(FaultEntry(fault.id, age, _describe_fault(context, fault), *remedy))
+        description = _describe_fault(context, fault)
+        entries.append(FaultEntry(fault.id, age, description, *remedy, f":heal {fault.id}"))
     if context.side_names and not cut_links(view):
         sides = _format_sides(context, context.sides)
         entries.append(
@@ -65,8 +69,9 @@ def _outage_entries(context: RenderContext, selected_node: str) -> Iterator[Faul
         if node.process is not None and not node.answers:
             description, key, verb = _OUTAGES[node.process]
             age = format_onset(outage_onset(context.view, name), context.now_ms)
-            remedy = (key, verb) if name == selected_node else (f":{verb} {name}", "")
-            yield FaultEntry(name, age, Text(description, BAD), *remedy)
+            command = f":{verb} {name}"
+            remedy = (key, verb) if name == selected_node else (command, "")
+            yield FaultEntry(name, age, Text(description, BAD), *remedy, command)
 
 
 def _describe_fault(context: RenderContext, fault: LinkFault) -> Text:
@@ -108,11 +113,12 @@ def fault_lines(entries: list[FaultEntry], width: int, height: int, *, can_act: 
     visible = entries if len(entries) <= height else entries[: max(1, height - 1)]
     subject_width = max(len(entry.subject) for entry in visible)
     lines = []
-    for subject, age, description, key, verb in visible:
+    for subject, age, description, key, verb, command in visible:
         start = ((subject.ljust(subject_width), "bold"), f" {age:>{_AGE_WIDTH}}  ")
         line = escape_line(Text.assemble(*start, description))
         if can_act and key:
-            remedy = escape_line(Text.assemble(" ", (key, "bold"), (verb and f" {verb}", DIM)))
+            label = Text.assemble((key, "bold"), (verb and f" {verb}", DIM))
+            remedy = Text(" ") + clickable(escape_line(label), command)
             line.truncate(max(1, width - remedy.cell_len), overflow="ellipsis", pad=True)
             line += remedy
         lines.append(line)

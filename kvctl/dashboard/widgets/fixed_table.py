@@ -16,6 +16,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from rich.segment import Segment
 from rich.style import Style
+from rich.text import Text
 from textual.app import App
 from textual.binding import Binding, BindingType
 from textual.events import Click
@@ -25,10 +26,12 @@ from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
 from kvctl.dashboard.widgets.glyphs import BLURRED_CURSOR, CURSOR
+from kvctl.dashboard.widgets.key_hints import link_advice
 from kvctl.text.width import MARKS_MAX, fit_to_width, stabilize_width
 
 SCROLLBAR_WIDTH = 2
 """The width of the scroll bar, in cells."""
+_DOUBLE_CLICK, _RIGHT_BUTTON = 2, 3
 _HEADER_STYLE = Style(bold=True)
 _CURSOR = {
     (True, True): Style(bgcolor=CURSOR, bold=True),
@@ -105,6 +108,7 @@ class Row(NamedTuple):
 class FixedTable(ScrollView, can_focus=True):
     """A scrollable table whose cursor moves with the arrow keys or the keys of `less`."""
 
+    ALLOW_SELECT = False
     DEFAULT_CSS = "FixedTable { height: auto; background: $background; }"
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("up,k", "move(-1)", "up", show=False),
@@ -246,12 +250,14 @@ class FixedTable(ScrollView, can_focus=True):
             self.post_message(self.CursorMoved())
 
     def on_click(self, event: Click) -> None:
-        """Move the cursor to the clicked row."""
+        """Move the cursor to the clicked row. A double or right click also presses Enter."""
         y = event.get_content_offset_capture(self).y
         index = y - 1 + self.scroll_offset.y
         if y > 0 and 0 <= index < len(self.rows):
             self.move_to(self.rows[index].key)
             self.after_user_move(self)
+            if event.chain == _DOUBLE_CLICK or event.button == _RIGHT_BUTTON:
+                self.app.simulate_key("enter")
 
     # ------------------------------------------------------------ drawing
 
@@ -270,7 +276,9 @@ class FixedTable(ScrollView, can_focus=True):
             strip = self._draw_row(row.cells, overlay)
         else:
             message = stabilize_width(self._empty_message) if y == 1 and not self.rows else ""
-            strip = Strip([Segment(message, Style(dim=True))])
+            may_quote_data = "'" in message
+            text = Text(message) if may_quote_data else link_advice(message)
+            strip = Strip(text.render(self.app.console)).apply_style(Style(dim=True))
         return strip.crop_extend(offset_x, offset_x + self.size.width, fill).apply_style(base)
 
     def _draw_row(self, cells: Sequence[Cell], overlay: Style) -> Strip:

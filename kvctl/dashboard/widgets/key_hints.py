@@ -19,6 +19,12 @@ _TEXTUAL_NAMES = {
     ">": "greater_than_sign",
 }
 """The keys whose Textual name differs from the displayed name."""
+_ADVICE = re.compile(
+    r"(?:\b[Pp]ress |(?<=, )(?=\S (?:to|for) ))(?P<key>[A-Za-z0-9?])"
+    r"(?: again)? (?:to|for) [\w -]*\w"
+    r"|`(?P<command>:[a-z][a-z0-9 _-]*)`"
+)
+"""Advice such as `press U to undo`, `, ? for help`, or a complete command in backticks."""
 _PARTS = re.compile("^.$|[/ ]?[^/ ]+")
 
 
@@ -61,6 +67,24 @@ def _split_key(key: str) -> list[tuple[str, str]]:
     parts = _PARTS.findall(key)
     names = [part if len(part) == 1 else part.strip("/ ") for part in parts]
     return [(part, _TEXTUAL_NAMES.get(name, name)) for part, name in zip(parts, names, strict=True)]
+
+
+def clickable(text: Text, advice: str, *, action: str = "app.follow") -> Text:
+    """Make a click on `text` press a key, or run a command if `advice` is like `:start n2`."""
+    return text.on(click=f"{action}({_TEXTUAL_NAMES.get(advice, advice)!r})")
+
+
+def link_advice(sentence: str, style: str = "", *, action: str = "app.follow") -> Text:
+    """Make the keys and commands that `sentence` recommends clickable.
+
+    The sentence must not contain stored data, which could pose as advice.
+    """
+    text, end = Text(style=style), 0
+    for match in _ADVICE.finditer(sentence):
+        text.append(sentence[end : match.start()])
+        text.append_text(clickable(Text(match[0]), match["key"] or match["command"], action=action))
+        end = match.end()
+    return text.append(sentence[end:])
 
 
 def key_hints(*keys: tuple[str, str], action: str = "app.simulate_key", style: str = "") -> Text:

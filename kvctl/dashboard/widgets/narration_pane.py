@@ -13,6 +13,7 @@ from textual.app import ComposeResult
 from textual.containers import VerticalScroll
 
 from kvctl.dashboard.widgets.glyphs import ELLIPSIS, OK
+from kvctl.dashboard.widgets.key_hints import link_advice
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.width import stabilize_width, truncate_middle
 
@@ -119,7 +120,9 @@ class NarrationPane(VerticalScroll, can_focus=False):
             self.styles.max_height = int(self.app.size.height * HEIGHT_SHARE_MAX)
             room = max(TITLE_WIDTH_MIN, self.app.size.width - len(narration.hint) - TITLE_MARGIN)
             title = truncate_middle(stabilize_width(narration.title), room, ELLIPSIS)
-            self.border_title = Text.assemble(f"{title}  ", (narration.hint, f"bold {OK}"))
+            self.border_title = Text.assemble(
+                f"{title}  ", link_advice(narration.hint, f"bold {OK}")
+            )
             pinned = next(
                 (index for index, line in enumerate(lines) if line.plain.startswith(PROMPT)), 0
             )

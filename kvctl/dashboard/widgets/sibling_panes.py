@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from itertools import zip_longest
 
+from msgspec.structs import replace
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
@@ -51,6 +52,8 @@ BRIEF_WIDTH = 24
 DIFFERENT = f"bold {WARN}"
 OWN_WRITE_LABEL = " own write"
 """The label after the clock entry whose write no other sibling has seen."""
+EXCEPT_NOTE = "except = writes that it had not seen"
+"""The explanation of a clock with gaps, such as `{n1:2} except n1:1`."""
 _NAME_WIDTH = 7
 _COUNTER_WIDTH = 6
 _BAR_CELLS = {
@@ -87,6 +90,8 @@ def sibling_lines(
     else:
         summary.truncate(width, overflow="ellipsis")
         headings.append(summary)
+    if (ancestor := common_ancestor(conflict)) and ancestor.unseen:
+        headings.append(Text(EXCEPT_NOTE, DIM))
     rows = max(1, height - len(headings))
     shared = find_shared_parts(conflict)
     columns = []
@@ -99,7 +104,7 @@ def sibling_lines(
         columns.append(_limit_lines(lines, rows, version))
     return [
         *headings,
-        *(_row(lines, column_width) for lines in zip_longest(*columns, fillvalue=[])),
+        *(_row(lines, indexes, column_width) for lines in zip_longest(*columns, fillvalue=[])),
     ]
 
 
@@ -120,6 +125,8 @@ def summarize_value(version: SiblingVersion) -> str:
     """Return a sibling's value for a table cell, or its beginning and size if it is long."""
     if version.value is None:
         return "(deleted)"
+    if version.type != "value":
+        return f"{version.type} {summarize_value(replace(version, type='value'))}"
     # Take one more character than fits, to detect truncation.
     text = stabilize_width(version.value[: BRIEF_WIDTH + 1])
     if cell_width(text) <= BRIEF_WIDTH and len(version.value) <= BRIEF_WIDTH:
@@ -127,18 +134,19 @@ def summarize_value(version: SiblingVersion) -> str:
     return f"{truncate(text + ' ', BRIEF_WIDTH, ELLIPSIS)}{_size_text(version)}"
 
 
-def _row(lines: tuple[Pieces, ...], column_width: int) -> Text:
-    """Join one line from each column, truncating or padding each to the column width."""
+def _row(lines: tuple[Pieces, ...], indexes: range, column_width: int) -> Text:
+    """Join one line from each column, fitted to the column width. A click selects the sibling."""
     row = Text(end="")
-    for index, line in enumerate(lines):
-        if index:
+    for index, line in zip(indexes, lines, strict=True):
+        if row:
             row.append(SEPARATOR, DIM)
-        remaining = column_width
+        start, remaining = len(row), column_width
         for piece, style in line:
             visible = truncate(piece, remaining)
             row.append(visible, style)
             remaining -= cell_width(visible)
         row.append(" " * remaining)
+        row.apply_meta({"@click": f"app.on_page('pick({index})')"}, start)
     return row
 
 
@@ -182,6 +190,8 @@ def _value_lines(version: SiblingVersion, width: int, shared: SharedParts) -> li
     if version.value is None:
         return [[("deleted", f"bold {WARN}")]]
     lines: list[Pieces] = []
+    if version.type != "value":
+        lines.append([(stabilize_width(f"{version.type}:"), DIM)])
     if version.enc != "utf-8":
         lines.append([("binary value (base64):", DIM)])
     for line in version.value.split("\n"):

@@ -15,6 +15,7 @@ from rich.text import Text
 from textual.timer import Timer
 
 from kvctl.dashboard.widgets.glyphs import DIM
+from kvctl.dashboard.widgets.key_hints import link_advice
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.width import cell_width, stabilize_width
 
@@ -88,9 +89,13 @@ def status_lines(message: str, style: str, hint: str, command: str, *, width: in
     bracketed = f"[{command}]" if command else ""
     if cell_width(bracketed) > width:
         bracketed = COMMAND_IS_LONG
-    parts = [part for part in (bracketed, stabilize_width(hint)) if part]
-    if cell_width(_GAP.join([stabilize_width(message), *parts])) <= width:
-        return [Text.assemble((message, style), *((_GAP + part, DIM) for part in parts))]
-    if cell_width(_GAP.join(parts)) <= width:
-        parts = [_GAP.join(parts)]
-    return [Text(message, style), *(Text(part, DIM) for part in parts if part)]
+    hint = stabilize_width(hint)
+    may_quote_data = "'" in hint or "`kvctl" in hint
+    advice = Text(hint, DIM) if may_quote_data else link_advice(hint, DIM)
+    parts = [part for part in (Text(bracketed, DIM), advice) if part]
+    line = Text(_GAP).join([Text(stabilize_width(message), style), *parts])
+    if cell_width(line.plain) <= width:
+        return [line]
+    if parts and cell_width((details := Text(_GAP).join(parts)).plain) <= width:
+        parts = [details]
+    return [Text(message, style), *parts]

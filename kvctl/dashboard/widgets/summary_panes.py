@@ -17,6 +17,7 @@ from typing import ClassVar
 
 from rich.text import Text
 from textual.binding import Binding, BindingType
+from textual.events import Click
 
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
 from kvctl.analysis.cluster_view.snapshot import Onset
@@ -37,7 +38,7 @@ from kvctl.dashboard.widgets.repair_bar import (
     repair_line,
     repair_style,
 )
-from kvctl.dashboard.widgets.sibling_panes import summarize_value
+from kvctl.dashboard.widgets.sibling_panes import EXCEPT_NOTE, summarize_value
 from kvctl.dashboard.widgets.wrapped_text import TextPane
 from kvctl.engine.repair_progress import RepairProgress
 from kvctl.text.node_names import format_names
@@ -74,8 +75,9 @@ class SummaryPane(TextPane, can_focus=True):
         """Switch to the page that this pane summarizes."""
         await self.app.run_action(f"show_page('{self.PAGE}')")
 
-    async def on_click(self) -> None:
-        await self.action_open()
+    async def on_click(self, event: Click) -> None:
+        if "@click" not in event.style.meta:  # Advice has an action of its own.
+            await self.action_open()
 
     def paint(self, context: RenderContext, width: int, height: int | None) -> None:
         """Fill a box whose content has this size, or a single line if `height` is None."""
@@ -172,7 +174,8 @@ class ConflictSummary(SummaryPane):
             if sum(len(item.versions) for item in (*listed, conflict)) > room:
                 break
             listed.append(conflict)
-        lines = _conflict_lines(context, listed, width)
+        has_spare_line = sum(len(item.versions) for item in listed) < room
+        lines = _conflict_lines(context, listed, width, with_gaps=has_spare_line)
         if len(lines) > room:
             more = Text(f"and {len(lines) - room + 1} more siblings", DIM)
             lines[max(1, room - 1) :] = [more]
@@ -183,14 +186,19 @@ class ConflictSummary(SummaryPane):
         return lines
 
 
-def _conflict_lines(context: RenderContext, conflicts: list[KeyConflict], width: int) -> list[Text]:
-    """Return a line for each sibling, with the key in front of the first."""
+def _conflict_lines(
+    context: RenderContext, conflicts: list[KeyConflict], width: int, *, with_gaps: bool
+) -> list[Text]:
+    """Return a line for each sibling, with the key in front of the first.
+
+    A clock with gaps needs one more line to explain it, and is shown only if `with_gaps` is set.
+    """
     rows = []
     for conflict in conflicts:
         key, written_ms = _clip(conflict.key, width // 3), last_written_ms(conflict)
         age = format_onset(Onset(written_ms) if written_ms else None, context.now_ms)
         for version in conflict.versions:
-            clock = _version_text(context, version, width // 2)
+            clock = _version_text(context, version, width // 2, with_gaps=with_gaps)
             rows.append((key, age, clock, summarize_value(version)))
             key = age = ""
     key_width = max((cell_width(key) for key, *_ in rows), default=0)
@@ -201,13 +209,18 @@ def _conflict_lines(context: RenderContext, conflicts: list[KeyConflict], width:
         ages = [(f"{age:>4}  ", DIM)] if width >= AGES_WIDTH_MIN else []
         name = (fit_to_width(key, key_width), f"bold {WARN}")
         lines.append(Text.assemble(*ages, name, "  ", clock, "  ", value))
+    if any(" except " in clock.plain for _, _, clock, _ in rows):
+        lines.append(Text(EXCEPT_NOTE, DIM))
     return lines
 
 
-def _version_text(context: RenderContext, version: SiblingVersion, width: int) -> Text:
+def _version_text(
+    context: RenderContext, version: SiblingVersion, width: int, *, with_gaps: bool = False
+) -> Text:
     """Return the sibling's vector clock if it is known and fits in `width`, or else its dot."""
     node, counter = version.dot
-    text = "" if version.clock is None else format_clock(version.clock)
+    clock = version.clock
+    text = format_clock(clock) if clock and (with_gaps or not clock.unseen) else ""
     if not 0 < len(text) <= width:
         text = f"{node}:{counter}"
     return Text(stabilize_width(text), name_color(context, node))

@@ -11,6 +11,7 @@ from textual.binding import Binding, BindingType
 from textual.events import Paste
 
 from kvctl.dashboard.actions.controller import ActionRunner
+from kvctl.dashboard.actions.example_conflict import KEY_PREFIX, choose_coordinators
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.lookup_runner import LookupRunner
@@ -125,6 +126,18 @@ class LabApp(KvctlApp):
     async def action_link(self) -> None:
         hint = "select a message on page 9, then press l to delay it or x to drop it"
         self.status.show("the link fault dialog is not available in the lab", DIM, hint)
+
+    def action_create_conflict(self) -> None:
+        """Write a key twice without reading it, and deliver the messages."""
+        key = f"{KEY_PREFIX}{len(self.lab.history) + 1}"
+        puts = (
+            f"put {key} {value} --blind" + (f" --via {via}" if via else "")
+            for value, via in zip(
+                ("eggs", "bread"), choose_coordinators(self.view, key), strict=True
+            )
+        )
+        if all(map(self.steps.try_take, (*puts, "settle"))):
+            self.status.show(f"wrote {key} twice, concurrently", hint="press 3 to see the siblings")
 
     def action_traffic(self) -> None:
         self.status.show(

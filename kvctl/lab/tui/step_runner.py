@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kvctl.analysis.key_history import format_dot
 from kvctl.dashboard.actions.action import Action, Task
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.model.outages import recovery_hint
@@ -136,11 +137,30 @@ class StepRunner:
                     DIM,
                     "type `:time` to advance the clock",
                 )
+            case ("resolve", key, rule, choice) if step := self._resolution_step(key, rule, choice):
+                self.try_take(step)
             case () | ("resolve", *_):
                 hint = "type `:put KEY VALUE` to replace the siblings with a new value"
                 self._app.status.show("write the key again to resolve its siblings", DIM, hint)
             case words:
                 self.try_take(" ".join(quote_arg(word) for word in words if word != "--drop"))
+
+    def _resolution_step(self, key: str, rule: str, choice: str) -> str:
+        """Return the write that resolves a key, or "" if a step cannot hold its value."""
+        value: str | None = choice
+        if rule == "--pick":
+            scan = self._app.view.siblings
+            conflicts = (item for item in (scan.keys if scan else ()) if item.key == key)
+            versions = {
+                format_dot(item.dot): item for found in conflicts for item in found.versions
+            }
+            if choice not in versions or not versions[choice].is_complete_text:
+                return ""
+            value = versions[choice].value
+        if value is None:
+            return f"del {quote_arg(key)}"
+        is_one_word = value.isprintable() and not value.startswith("-")
+        return f"put {quote_arg(key)} {quote_arg(value)}" if is_one_word else ""
 
     def refuse(self, words: Sequence[str]) -> bool:
         """Return False, because an impossible step reports its own error."""

@@ -45,9 +45,9 @@ def test_keys_work_when_pressed_and_when_their_labels_are_clicked() -> None:
         await dashboard.until(lambda: dashboard.app.page.NAME == "hints")
         await click("? help", "#keys")
         await dashboard.until(lambda: isinstance(dashboard.app.screen, HelpDialog))
-        assert "hints: " in dashboard.text
+        assert "f deliver now" in dashboard.lines[4]
         await dashboard.press("escape", "2", "question_mark")
-        assert "nodes: node status and" in dashboard.text
+        assert "nodes: node status and" in dashboard.app.screen.query_one("#help").plain
         await click("K          Crash", "#help")
         await dashboard.until(lambda: dashboard.cluster.calls == [("kill", "n1")])
 

@@ -33,12 +33,12 @@ def test_the_form_injects_latency_and_loss_and_rejects_invalid_values() -> None:
 
 def test_both_dialogs_show_the_active_cuts() -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        await dashboard.press("X", "c")
+        await dashboard.press("X", "c", "tab")
         assert "active:" not in dashboard.text
         await dashboard.observe(
             node_response("n1", BEGAN_MS + 2900, faults=[cut_fault(("n1", "n3"))])
         )
-        assert re.search(r"n1 +\. +1 +\. +- +\. +# +\. +\.", dashboard.text)
+        assert re.search(r"n1 +- +\. +# +\. +\.", dashboard.text)
         assert "# active: f1 (cut): n1>n3" in dashboard.text
         await dashboard.press("escape", "L")
         assert "active: f1 (cut): n1>n3" in dashboard.text

@@ -127,6 +127,14 @@ class Terminal:
         """Send keystrokes to the process. A surrogate escape stands for a raw byte."""
         os.write(self._master, keys.encode(errors="surrogateescape"))
 
+    def click(self, text: str, *, button: int = 0) -> None:
+        """Wait for `text`, and click its lowest occurrence. Button 2 is the right one."""
+        self.until(lambda screen: text in screen)
+        lines = self.text.split("\n")
+        y = max(y for y, line in enumerate(lines) if text in line)
+        position = f"\x1b[<{button};{lines[y].index(text) + len(text) // 2 + 1};{y + 1}"
+        self.press(f"{position}M{position}m")
+
     def hang_up(self) -> None:
         """Close the terminal and send SIGHUP and SIGCONT, as closing its window does."""
         with Path(os.devnull).open("rb") as null:

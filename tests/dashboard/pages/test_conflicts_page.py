@@ -116,8 +116,8 @@ def test_available_resolutions_depend_on_the_listed_siblings() -> None:
         await show(binary)
         dashboard.cluster.stored = {("n1", 1): b"\xff", ("n2", 1): b"text"}
         await dashboard.play(
-            ("m", None, "binary values cannot be merged"),
-            ("e", None, "a sibling is binary or too long"),
+            ("m", None, "only text values can be merged"),
+            ("e", None, "a sibling is too long or is not text"),
             ("t enter", ("put", "blob", b"\xff"), "resolved the siblings of blob"),
         )
 

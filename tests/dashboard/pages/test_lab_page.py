@@ -103,8 +103,13 @@ def test_dashboard_action_keys_take_or_suggest_a_lab_step() -> None:
             lab.app.interpreter.run(line)
         await lab.press("3")
         await lab.look_up()
-        await lab.press("t")
+        await lab.press("m")  # A step cannot hold several lines.
         assert "write the key again to resolve its siblings" in lab.notice
+        await lab.press("t")
+        assert run.lines[-1] == "put a 1"
+        await lab.press("U", "C")
+        await lab.until(lambda: "conflicts 2" in lab.header)
+        await lab.press("U", "U", "U")
         await lab.press("5", "R")
         await lab.type("n2")
         await lab.press("1", "c", "enter", "A")

@@ -41,7 +41,7 @@ def test_thirty_nodes_fit_every_screen_size() -> None:
         assert any("│n30 " in line for line in dashboard.lines), "the last row can be reached"
         await dashboard.press("6")
         assert headings in dashboard.lines[2]
-        await dashboard.press("1", "X", "b")
+        await dashboard.press("1", "X", "tab", "b")
         assert any(line.count("╳") == 14 for line in dashboard.lines), "rows must not wrap"
         await dashboard.press(*["up"] * 3)
         assert "n28 " in dashboard.text, "the cursor stays visible"
@@ -111,7 +111,8 @@ def test_the_selected_node_stays_visible_when_the_terminal_shrinks() -> None:
 def test_partition_dialog_opens_with_the_selected_node_visible() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("end", "X")
-        await dashboard.until(lambda: bool(re.search(r"n12 +\. +1 ", dashboard.text)))
+        await dashboard.until(lambda: "● n12" in dashboard.text)
+        assert "Side B" in dashboard.text and "enter apply" in dashboard.text
 
     run_dashboard(scenario, *cluster_observations(THIRTY[:12]), size=(80, 24))
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 from rich.text import Text
 
-from kvctl.dashboard.widgets.narration_pane import Narration
+from kvctl.dashboard.widgets.narration_pane import CONTINUE_HINT, Narration
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up, partitioned
 
@@ -39,3 +41,16 @@ def test_a_step_about_gossip_shows_the_whole_matrix() -> None:
 
     cut = partitioned(NOW_MS - 500, since_ms=NOW_MS - 900)
     run_dashboard(scenario, *all_up(), *cut, narration=narration, size=(80, 24))
+
+
+def test_a_click_on_the_hint_continues_the_demo() -> None:
+    narration = Narration()
+    narration.hint = CONTINUE_HINT
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.until(lambda: CONTINUE_HINT in dashboard.text)
+        with mock.patch.object(narration, "proceed") as proceed:
+            await dashboard.click(CONTINUE_HINT)
+            await dashboard.until(lambda: proceed.called)
+
+    run_dashboard(scenario, *all_up(), narration=narration)

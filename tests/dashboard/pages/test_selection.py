@@ -23,7 +23,7 @@ def test_a_killed_node_stays_selected_and_every_page_offers_to_start_it() -> Non
             await dashboard.press(page)
             assert "› n3" in dashboard.header and "R start" in dashboard.lines[-1], page
         await dashboard.play(
-            ("H", ("heal", ""), "n3 is down: press R to start it"),
+            ("H", ("heal", ""), "n3 is down: type `:start n3`"),
             ("R", ("start", "n3"), "started n3"),
         )
         await dashboard.press("2", "j", "1", "tab")

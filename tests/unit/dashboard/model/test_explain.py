@@ -99,7 +99,7 @@ def test_paused_node_is_explained_before_peers_detect_the_failure() -> None:
         view_after(*all_up(), no_response("n2", NOW_MS, ProcessStatus.PAUSED)), "n2"
     )
     assert "The other nodes have not detected the failure yet." in explanation
-    assert "Press P to resume it." in explanation
+    assert "Type `:resume n2` to resume it." in explanation
 
 
 def test_healthy_node_has_no_outage_explanation() -> None:

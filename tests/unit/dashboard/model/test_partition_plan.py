@@ -76,10 +76,11 @@ def test_random_partition_has_two_nonempty_sides(seed: int) -> None:
     assert len(PRESETS["random"](NAMES, "n3", Random(seed)).sides()) == 2
 
 
-def test_shifting_a_node_cycles_through_the_groups_and_the_bridge() -> None:
-    plan, groups = connected_plan(NAMES), []
+def test_shifting_a_node_cycles_through_the_listed_groups_and_adds_none() -> None:
+    plan = connected_plan(NAMES)
+    assert {plan.with_group_shifted("n1", by).groups["n1"] for by in (-1, 1)} == {2}
+    plan, groups = plan.with_group("n2", BRIDGE).with_group("n3", 7), []
     for _ in range(4):
         plan = plan.with_group_shifted("n1", 1)
         groups.append(plan.groups["n1"])
-    assert groups == [2, 0, 1, 2]
-    assert connected_plan(NAMES).with_group_shifted("n1", -1).groups["n1"] == BRIDGE
+    assert groups == [2, 7, BRIDGE, 1]
