@@ -122,6 +122,7 @@ def start_new_nodes(
     nodes = find_ports(state.directory, state.config.nodes + tuple(specs))
     for name in names:
         _set_aside_leftover(state, name)
+    state.update_nodes(names, ring_epoch=0)  # Otherwise, their directories would count as lost.
     create_keys(state.directory.keys, names)
     nodes = tuple(sorted(nodes, key=lambda spec: natural_order(spec.name)))
     state.save(msgspec.structs.replace(state.config, nodes=nodes, members_changed=True))

@@ -17,6 +17,7 @@ from kvctl.paths import open_cluster
 from kvctl_node.config.loader import load_config
 from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.storage.engine import SqliteStorageEngine
+from kvctl_node.storage.lost_found import LostFound
 from tests.cluster.manage.homes import ShopHome
 
 KEYS = [f"k{number}" for number in range(20)]
@@ -125,11 +126,13 @@ def test_home_restored_over_a_later_crash_has_the_saved_keys_and_can_grow(tmp_pa
             for key in KEYS:
                 client.delete(key, w="all")
         home.shop.kill("n1", "n2")
-        shutil.copytree(saved, home.path, dirs_exist_ok=True)
+        shutil.copytree(saved / "clusters/shop", home.cluster, dirs_exist_ok=True)
         home.up()
         home.shop.add_node()
         with home.connect() as client:
             assert [client.get(key, r="all").value for key in KEYS] == [b"saved"] * len(KEYS)
         assert len(list(home.cluster.glob("lost+found/*/n2/data.sqlite"))) == 1
+        notes = [note for _, note in LostFound(home.cluster).entries()]
+        assert [note.node for note in notes].count("n2") == 1
     finally:
         home.shop.down(purge=True)

@@ -56,14 +56,18 @@ class GcMarks(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Timestamps up to this time cannot be compared with a watermark."""
 
     @classmethod
-    def from_metadata(cls, metadata: Callable[[str], bytes | None]) -> GcMarks:
+    def from_metadata(
+        cls, metadata: Callable[[str], bytes | None], *, inherits_watermark: bool = True
+    ) -> GcMarks:
         """Return the marks in a disk's metadata.
 
         Releases before 0.8.0 used the consent mark of clock GC as its watermark. On their disks,
-        the watermark may therefore include an unfinished round.
+        the watermark may therefore include an unfinished round. It is 0 unless
+        `inherits_watermark` is true.
         """
         marks = {mark: int(text) for mark, key in _METADATA_KEYS.items() if (text := metadata(key))}
-        marks.setdefault("prune_watermark_ms", marks.get("prune_consent_ms", 0))
+        if inherits_watermark:
+            marks.setdefault("prune_watermark_ms", marks.get("prune_consent_ms", 0))
         return cls(**marks)
 
     @property

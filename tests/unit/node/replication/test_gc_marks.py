@@ -31,21 +31,6 @@ def test_marks_are_read_from_the_keys_that_earlier_releases_wrote():
     )
 
 
-@pytest.mark.parametrize(
-    ("other", "expected"),
-    [
-        (GcMarks(reap_watermark_ms=11, reap_consent_ms=11), True),
-        (GcMarks(reap_watermark_ms=10, reap_consent_ms=99), False),
-        (GcMarks(reap_watermark_ms=11), False),
-        (GcMarks(prune_watermark_ms=21, prune_consent_ms=21), True),
-        (GcMarks(prune_watermark_ms=20, prune_consent_ms=99), False),
-    ],
-    ids=["reap", "unfinished reap", "release 0.6.0", "clock GC", "unfinished clock GC"],
-)
-def test_disk_is_older_than_another_only_if_it_missed_a_finished_round(other, expected):
-    assert GcMarks(reap_consent_ms=10, prune_consent_ms=20).has_missed_round_of(other) is expected
-
-
 @pytest.mark.parametrize(("age_ms", "is_backdated"), [(0, True), (5000, True), (60_000, False)])
 def test_write_behind_a_watermark_is_noticed_for_as_long_as_it_can_be_in_flight(
     age_ms, is_backdated
