@@ -43,9 +43,11 @@ def finalize_change(cluster: LockedDeployment) -> None:
         responses = nodes.broadcast(CHANGES)
         snapshots = nodes.connections.query_status(responses, timeout_s=RESPONSE_TIMEOUT_S)
     cluster.record_snapshots(snapshots)
-    _sync_quorum(cluster, snapshots)
-    _sync_capacities(cluster, newest_response(responses))
-    _forget_finished_change(cluster, newest_response(responses))
+    newest = newest_response(responses)
+    if newest is None or not newest.in_doubt:
+        _sync_quorum(cluster, snapshots)
+        _sync_capacities(cluster, newest)
+        _forget_finished_change(cluster, newest)
     for name in removable_nodes(cluster.config.names, responses, cluster.run):
         is_decommissioned = name in responses and not cluster.run.node(name).given_up
         cluster.discard_node(name, is_empty=is_decommissioned)
@@ -131,7 +133,8 @@ def removable_nodes(
 ) -> Iterator[str]:
     """Yield the nodes that are not members, cannot become members, and are safe to stop.
 
-    `run` records which nodes were proposed as members.
+    `run` records which nodes were proposed as members, and which were force-removed. A stale disk's
+    topology lacks the members that joined later, so it justifies only a requested force-removal.
     """
     newest = newest_response(responses)
     if newest is None or not newest.epoch:
@@ -144,5 +147,8 @@ def removable_nodes(
     undecided = undecided_joiners(names, responses, run) if run else ()
     for name in names:
         may_stop = name in responses and responses[name].may_stop
-        if name not in newest.members and name not in undecided and (is_final or may_stop):
+        is_gone = is_final and (
+            not newest.in_doubt or (run is not None and run.node(name).given_up)
+        )
+        if name not in newest.members and name not in undecided and (is_gone or may_stop):
             yield name

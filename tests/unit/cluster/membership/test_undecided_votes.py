@@ -46,6 +46,12 @@ def scripted_nodes(*polls: Answers) -> Mock:
     )
 
 
+def test_a_stale_disk_removes_no_node_that_joined_later() -> None:
+    names, answers = (*MEMBERS, "n4", "n5"), stable(1, in_doubt=True)
+    run = ClusterRun(nodes={"n5": NodeRun(given_up=True)})
+    assert list(removable_nodes(names, answers, run)) == ["n5"]
+
+
 def test_a_joiner_is_kept_while_an_unresponsive_member_may_hold_its_proposal() -> None:
     assert list(removable_nodes(NAMES, stable(4, ("n2", "n3")), N4_PROPOSED)) == []
 
