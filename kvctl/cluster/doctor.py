@@ -263,12 +263,11 @@ def _leftover_diagnosis(subject: str, path: Path, operation: str) -> Diagnosis:
 
 
 def _half_created_diagnosis(directory: ClusterDirectory) -> Diagnosis:
-    databases = directory.databases()
-    if databases:
+    if stores := directory.data_directories():
         return Diagnosis(
             "missing_config",
             directory.name,
-            f"{directory.path} contains data for {pluralize(len(databases), 'node')}, but "
+            f"{directory.path} contains data for {pluralize(len(stores), 'node')}, but "
             "cluster.json is missing",
             "restore cluster.json or delete the directory manually; --fix never deletes data",
         )

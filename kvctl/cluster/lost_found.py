@@ -1,7 +1,8 @@
 """What kvctl reports about a cluster's `lost+found`, and how it gets records back from there.
 
 `doctor --fix` extracts an entry's records into a file for `kvctl load`. That command overwrites, so
-the file leaves out every key that the cluster already has, or has written since.
+the file leaves out what the cluster has already seen, and a record that would overwrite a version
+unknown to it goes to a second file.
 """
 
 from __future__ import annotations
@@ -11,14 +12,15 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from kvctl.client import Client, GetResult, connect
+from kvctl.client import Client, connect
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.inventory import Diagnosis
 from kvctl.text.escaping import shell_quote
 from kvctl.text.plural import pluralize
 from kvctl.transfer.token_sort import bounded_groups
+from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.context_token import decode_token, token_from_text
-from kvctl_node.causality.dvvset import decode_object
+from kvctl_node.causality.dvvset import StoredObject, decode_object
 from kvctl_node.causality.register import is_proposal, to_proposal
 from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.ports import StoredEntry
@@ -29,6 +31,7 @@ from kvctl_node.storage.disk.access import translate_os_error
 from kvctl_node.storage.load_format import encode_line
 from kvctl_node.storage.lost_found import RECORDS_FILE, Entry, LostFound
 
+CONFLICTS_FILE = "conflicts.jsonl"
 _BATCH_KEYS = 512
 
 
@@ -64,18 +67,23 @@ def _entry_diagnoses(state: LockedState, entry: Entry, is_running: bool) -> Iter
         yield diagnosis(advice, partial(_extract_records, state, path))
         if not records.exists():
             return
+    steps = []
     if count := _count_lines(records):
-        advice = (
+        steps.append(
             f"run `{tool} load {shell_quote(str(records))}` to restore "
             f"{pluralize(count, 'record')}, which overwrites these keys and may bring back deleted "
             "ones"
         )
-    else:
-        advice = (
-            "the cluster had every readable record" if records.exists() else "nothing was saved"
+    if count := _count_lines(path / CONFLICTS_FILE):
+        steps.append(
+            f"merge {pluralize(count, 'record')} from {path / CONFLICTS_FILE} by hand, because the "
+            "cluster has other writes to these keys"
         )
-        advice += ", so restore any missing keys from a backup" if note.may_be_last_copy else ""
-    yield diagnosis(f"{advice}; run `rm -r {shell_quote(str(path))}` to dismiss this")
+    if not steps:
+        saved = "the cluster had every readable record" if records.exists() else "nothing was saved"
+        backup = ", so restore any missing keys from a backup" if note.may_be_last_copy else ""
+        steps.append(saved + backup)
+    yield diagnosis("; ".join([*steps, f"run `rm -r {shell_quote(str(path))}` to dismiss this"]))
 
 
 def _describe(entry: Entry) -> str:
@@ -100,36 +108,46 @@ def _count_lines(path: Path) -> int:
 
 
 def _extract_records(state: LockedState, entry: Path) -> None:
-    """Write the entry's `records.jsonl`. Raises `StoreError` or `OSError`."""
+    """Write the entry's two files of records. Raises `StoreError` or `OSError`."""
     source = next((path.parent for path in entry.rglob(f"{DATABASE_FILE}*")), entry)
     draft = entry / f".{RECORDS_FILE}"
     with (
         connect(state.config.name, home=state.directory.home) as client,
         DamagedStore(source) as store,
-        draft.open("wb") as file,
+        draft.open("wb") as records,
+        (entry / CONFLICTS_FILE).open("wb") as conflicts,
     ):
-        missing = _missing_records(client, state.config.cluster_id, store.records())
-        file.writelines(map(encode_line, missing))
-    durable_file.sync_file(draft)
+        for saved, current in _with_contexts(client, state.config.cluster_id, store.records()):
+            stored = decode_object(saved.record.content)
+            if not _has_seen(current, stored):
+                file = records if _supersedes(stored, current) else conflicts
+                file.write(encode_line(saved))
+    for path in (draft, entry / CONFLICTS_FILE):
+        durable_file.sync_file(path)
     durable_file.rename(draft, entry / RECORDS_FILE)
 
 
-def _missing_records(
+def _with_contexts(
     client: Client, cluster_id: str, entries: Iterator[StoredEntry]
-) -> Iterator[StoredEntry]:
+) -> Iterator[tuple[StoredEntry, CausalContext]]:
+    """Pair each record with the causal context that its key has in the cluster."""
     for group in bounded_groups(entries, _BATCH_KEYS, lambda entry: len(entry.record.content)):
         with client.batch() as batch:
             reads = [batch.get(entry.key) for entry in group]
         for entry, read in zip(group, reads, strict=True):
-            if _is_missing(entry, read.result(), cluster_id):
-                yield entry
+            token = token_from_text(read.result().context)
+            yield entry, decode_token(token, cluster_id=cluster_id, key=entry.key)
 
 
-def _is_missing(entry: StoredEntry, current: GetResult, cluster_id: str) -> bool:
-    """Return True if the cluster has neither seen a record nor written its key later."""
-    stored = decode_object(entry.record.content)
-    if is_proposal(stored):
-        stored = to_proposal(stored).client_view()
-    seen = decode_token(token_from_text(current.context), cluster_id=cluster_id, key=entry.key)
-    is_seen = all(seen.covers(*sibling.dot) for sibling in stored.siblings)
-    return not is_seen and newest_stamp_ms(seen) <= newest_stamp_ms(stored.context)
+def _has_seen(current: CausalContext, stored: StoredObject) -> bool:
+    if is_proposal(stored):  # After a loss, a higher revision may not have seen a lower one.
+        return current == to_proposal(stored).client_view().context
+    return all(current.covers(*sibling.dot) for sibling in stored.siblings)
+
+
+def _supersedes(stored: StoredObject, current: CausalContext) -> bool:
+    """Return True if a record has seen every write to its key that the cluster knows of."""
+    if is_proposal(stored) and newest_stamp_ms(current) > newest_stamp_ms(stored.context):
+        return False
+    entries = (*current.vector, *current.detached)
+    return all(stored.context.covers(actor, counter) for actor, counter, _ in entries)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from pathlib import Path
 
@@ -18,7 +19,13 @@ from kvctl.paths.format_marker import FormatMarker, MadeAt
 from kvctl_node import VERSION, is_later
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.loader import encode_config, load_config
-from kvctl_node.config.node_layout import DATABASE_FILE, NODES_FOLDER, STDERR_FILE, node_home
+from kvctl_node.config.node_layout import (
+    DATABASE_FILE,
+    LOST_FOUND_FOLDER,
+    NODES_FOLDER,
+    STDERR_FILE,
+    node_home,
+)
 from kvctl_node.config.permissions import hint_if_denied
 from kvctl_node.errors import ConfigError
 from kvctl_node.storage.disk import durable_file
@@ -33,7 +40,7 @@ REMOVED_FOLDER = "removed"
 _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
     | {"autoscale.json", "gateway.json", "gateway.password", "http-gateway.json", "engine"}
-    | {"foreground", NODES_FOLDER, REMOVED_FOLDER}
+    | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER}
 )
 _KVCTL_ENTRY_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-", "gateway-faults")
 """The prefixes of the other files that kvctl creates in a cluster directory.
@@ -86,6 +93,21 @@ class ClusterDirectory:
     def databases(self) -> list[Path]:
         """Return the paths of the nodes' database files."""
         return sorted(self.path.glob(f"{NODES_FOLDER}/*/{DATABASE_FILE}"))
+
+    def data_directories(self) -> list[Path]:
+        """Return the directories that hold a node's data, or that cannot be listed to find out."""
+        found: set[Path] = set()
+        for folder in (NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER):
+            root = self.path / folder
+            errors: list[OSError] = []
+            paths = [
+                Path(parent)
+                for parent, _, names in os.walk(root, onerror=errors.append, followlinks=True)
+                if any(".sqlite" in name or name == "records.jsonl" for name in names)
+            ]
+            paths += [Path(error.filename) for error in errors if error.errno != errno.ENOENT]
+            found.update(root.joinpath(*path.relative_to(root).parts[:1]) for path in paths)
+        return sorted(found)
 
     def load(self) -> ClusterConfig:
         """Load the cluster's configuration.

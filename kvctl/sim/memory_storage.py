@@ -192,7 +192,7 @@ class MemoryStorageEngine:
     ) -> None:
         self._preserved += [PreservedRecord(entry, reason, may_be_last_copy) for entry in entries]
 
-    def settle_loss(self, *, is_recovered: bool) -> None:
+    def settle_loss(self, *, is_recovered: bool, range_lost_ms: int = 0) -> None:
         """Do nothing, because a simulated disk has no files to set aside."""
 
     def scan(

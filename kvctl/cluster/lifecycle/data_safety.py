@@ -66,8 +66,9 @@ def warn_of_recovery(state: LockedState, since_ms: int) -> None:
 def has_last_copies(state: LockedState, names: Collection[str], ring: PartitionMap | None) -> bool:
     """Return True if some range on these nodes may have no other replica with all of its data.
 
-    A replica that does not respond counts if it has a database and has not failed to start. If the
-    ring is unknown, any N nodes may form a replica set.
+    A replica that does not respond counts if it has a database and has not failed to start, unless
+    it may have missed writes to the erased ones. If the ring is unknown, any N nodes may form a
+    replica set.
     """
     snapshots = state.query_running()
 
@@ -85,6 +86,8 @@ def has_last_copies(state: LockedState, names: Collection[str], ring: PartitionM
 
     erased = set(filter(has_data, names))
     others = {name for name in state.config.names if name not in names and is_intact(name)}
+    if len(erased) >= state.config.quorum.w:
+        others &= snapshots.keys()
     if ring is None:
         return bool(erased) and len(state.config.names) - len(others) >= state.config.quorum.n
     return any(erased & {*owners} and others.isdisjoint(owners) for owners in ring.owners)

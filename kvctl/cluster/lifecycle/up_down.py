@@ -157,10 +157,9 @@ def _reject_orphaned_data(directory: ClusterDirectory) -> None:
 
     A new configuration would have a different ring, and the nodes would not find their keys.
     """
-    databases = directory.databases()
-    if databases:
+    if stores := directory.data_directories():
         raise HomeError(
-            f"{directory.path} contains data for {pluralize(len(databases), 'node')}, but "
+            f"{directory.path} contains data for {pluralize(len(stores), 'node')}, but "
             "cluster.json is missing",
             hint="restore cluster.json, choose another cluster name with -c, or run "
             "`kvctl down --purge` to delete the data",

@@ -7,8 +7,10 @@ steps, and explains why they can be interrupted safely at any point.
 from __future__ import annotations
 
 import shutil
+import sqlite3
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -161,9 +163,14 @@ def with_origin(directory: ClusterDirectory, config: ClusterConfig) -> ClusterCo
         return config
     running = [node for node in find_nodes() if node.directory == directory.path]
     reject_incompatible_nodes({node.name: node.identity for node in running})
-    marks = [v4.read_marker_times(home) for home in oldest_format]
+    marks = []
+    for home in oldest_format:
+        with suppress(sqlite3.Error):  # The migration reports a corrupt database.
+            marks.append(v4.read_marker_times(home))
     origin = directory.current_origin()
-    if all(recorded != actual and recorded < origin.changed_ns for recorded, actual in marks):
+    if marks and all(
+        recorded != actual and recorded < origin.changed_ns for recorded, actual in marks
+    ):
         origin = MadeAt(0, 0, _UNKNOWN_ORIGIN)  # the ports may still be those of the original
         return msgspec.structs.replace(config, made_at=str(origin), ports_chosen=True)
     return msgspec.structs.replace(config, made_at=str(origin))

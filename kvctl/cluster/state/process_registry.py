@@ -26,7 +26,7 @@ import signal
 import sqlite3
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import FrameType
 
@@ -237,7 +237,7 @@ class Registry:
             )
         if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
             hint = "free some disk space, then try again"
-        hint = hint_if_denied(error, self.path) or hint
+        hint = hint_if_denied(error, Path(getattr(error, "filename", "") or self.path)) or hint
         return RegistryError(f"cannot use registry {self.path}: {error}", hint=hint)
 
 
@@ -247,6 +247,8 @@ def _check_database(path: Path) -> None:
     A missing file is created with mode 0600.
     """
     os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
+    with suppress(FileNotFoundError):  # SQLite reports a read-only journal as an I/O error.
+        os.close(os.open(f"{path}-journal", os.O_RDWR))
     connection = sqlite3.connect(path)
     try:
         connection.execute("PRAGMA schema_version").fetchone()

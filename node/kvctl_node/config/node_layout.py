@@ -27,6 +27,8 @@ from kvctl_node.config.parsing import DECODE_ERRORS
 
 NODES_FOLDER = "nodes"
 """Subdirectory of the cluster directory that holds one directory per node."""
+LOST_FOUND_FOLDER = "lost+found"
+"""Subdirectory of the cluster directory that holds what recovery has set aside."""
 DATABASE_FILE = "data.sqlite"
 """The node's database, which exists once the node has started."""
 TABLES_DIRECTORY = "sstables"

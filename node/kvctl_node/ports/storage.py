@@ -178,10 +178,11 @@ class StorageEngine(Protocol):
         `reason` is a clause that tells the user why they were dropped. Tombstones are not saved.
         """
 
-    def settle_loss(self, *, is_recovered: bool) -> None:
+    def settle_loss(self, *, is_recovered: bool, range_lost_ms: int = 0) -> None:
         """Record in `lost+found` whether other replicas had the data that this node lost.
 
-        This applies, with the turn's commit, to the losses that have not been settled yet.
+        This applies, with the turn's commit, to the losses that have not been settled yet. One
+        from before `range_lost_ms`, when a range was lost on all replicas, is not recovered.
         """
 
     def scan(

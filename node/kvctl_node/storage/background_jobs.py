@@ -100,10 +100,15 @@ class BackgroundJobs:
         if self._stopping:
             raise StorageError("the storage engine is shutting down")
 
-    def stop(self) -> None:
-        """Abort all jobs after their current step, and wait for the threads to exit."""
+    def stop(self) -> list[object]:
+        """Abort all jobs after their current step, and wait for the threads to exit.
+
+        Return the results that no callback has seen.
+        """
         self._stopping = True
         self._executor.shutdown()
+        futures = [future for name, (future, _) in self._running.items() if name not in self.errors]
+        return [future.result() for future in futures if future.exception() is None]
 
 
 def _deliver_result(future: Future[Any], deliver: Callable[[Any], object]) -> None:

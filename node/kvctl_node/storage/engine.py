@@ -443,6 +443,6 @@ class SqliteStorageEngine:
 
     def close(self) -> None:
         """Abort background jobs and close all files. Uncommitted writes are lost."""
-        self.maintenance.jobs.stop()
+        self.maintenance.stop()
         self.tables.close()
         self._resources.close()

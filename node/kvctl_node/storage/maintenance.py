@@ -41,7 +41,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Collection, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
@@ -125,6 +125,20 @@ class Maintenance:
         if self._log.has_released_batches:
             return self.jobs.run_inline("commit log cleanup", self._delete_from_log)
         return False
+
+    def stop(self) -> None:
+        """Abort all jobs, and delete the unused files that the next start would set aside."""
+        unused = [*self._obsolete_files]
+        for result in self.jobs.stop():
+            if isinstance(result, CompactionResult):
+                unused.append(result.table.path)
+            elif isinstance(result, SSTable):
+                unused.append(result.path)
+        if unused:
+            with suppress(OSError):  # The next start deals with them.
+                sync_file(self._database.wal_path)
+                for file in unused:
+                    file.unlink(missing_ok=True)
 
     def _delete_from_log(self) -> None:
         self._log.delete_slice()

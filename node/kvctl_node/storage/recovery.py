@@ -15,6 +15,7 @@ copy until a rebuild from replicas that lost nothing has finished (`settle_loss`
 
 from __future__ import annotations
 
+import errno
 import shutil
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -80,19 +81,26 @@ class Recovery:
             self._startup_entry("the end of the commit log was missing")
         elif unlisted and stale_reason:
             self._startup_entry(f"{DATABASE_FILE} is an old copy, which lacks some SSTables")
-        elif unlisted:  # A crash leaves such files, but so does a user who puts back a lost one.
-            self._entry = self._lost_found.add(
-                self._node,
-                "some files were not in the manifest, which is normal after a crash",
-                may_be_last_copy=any(
-                    note.node == self._node and note.may_be_last_copy
-                    for _, note in self._lost_found.entries()
-                ),
-            )
+        elif unlisted:
+            self._set_aside_leftovers(unlisted)
         if self._entry is not None:
             for path in unlisted:
                 move_into(self._entry, path)
         self._lost_found.expire()
+
+    def _set_aside_leftovers(self, paths: Sequence[Path]) -> None:
+        """Handle unlisted files on a current disk, which a crash leaves or a user has put back."""
+        notes = [note for _, note in self._lost_found.entries() if note.node == self._node]
+        is_last = any(note.may_be_last_copy for note in notes)
+        reason = "some files were not in the manifest, which is normal after a crash"
+        try:
+            self._lost_found.move(paths, self._node, reason, may_be_last_copy=is_last)
+        except OSError as error:
+            if is_last or error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            for path in paths:  # The manifest is complete, and the node needs the space to start.
+                if path.match("[0-9]" * 8 + ".sqlite"):
+                    path.unlink(missing_ok=True)
 
     def _startup_entry(self, reason: str) -> Path:
         self._entry = self._entry or self._lost_found.add_loss(self._node, reason)
@@ -107,18 +115,18 @@ class Recovery:
         save = partial(self._lost_found.save_records, may_be_last_copy=may_be_last_copy)
         self.pending.append(partial(save, tuple(entries), self._node, reason))
 
-    def settle_loss(self, *, is_recovered: bool) -> None:
+    def settle_loss(self, *, is_recovered: bool, range_lost_ms: int = 0) -> None:
         """Implement `StorageEngine.settle_loss`."""
-        self.pending.append(partial(self._settle, is_recovered))
+        self.pending.append(partial(self._settle, is_recovered, range_lost_ms))
 
-    def _settle(self, is_recovered: bool) -> None:
+    def _settle(self, is_recovered: bool, range_lost_ms: int) -> None:
         entries = self._lost_found.entries()
         # A peer that failed to recover its own loss serves its ranges again, but proves nothing.
         is_recovered &= not any(note.is_loss and note.node != self._node for _, note in entries)
         for path, note in entries:
             if note.node == self._node and note.awaits_rebuild:
-                settled = replace(note, awaits_rebuild=False, may_be_last_copy=not is_recovered)
-                write_note(path, settled)
+                is_last = not is_recovered or note.at_ms <= range_lost_ms
+                write_note(path, replace(note, awaits_rebuild=False, may_be_last_copy=is_last))
 
     def on_abandoned(self, table: SSTable) -> None:
         """Create the entry that receives a corrupt SSTable when it is replaced."""

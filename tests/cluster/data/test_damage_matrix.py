@@ -233,7 +233,7 @@ def test_advice_recovers_what_survived(
 def test_every_file_name_in_the_layout_has_a_kind() -> None:
     """Optional files, such as those of the gateways, do not occur in every case of the matrix."""
     node_files = {value for name, value in vars(node_layout).items() if name.endswith("_FILE")}
-    folders = {"keys", node_layout.NODES_FOLDER, directory.REMOVED_FOLDER}
+    folders = {"keys", node_layout.NODES_FOLDER, directory.REMOVED_FOLDER, "lost+found"}
     for names, kinds in ((node_files, NODE_FILES), (directory._KVCTL_ENTRIES, SHARED_FILES)):
         patterns = [pattern for group in kinds.values() for pattern in group]
         unlisted = {name for name in names if not any(fnmatch(name, each) for each in patterns)}

@@ -83,6 +83,8 @@ def test_recovered_records_overwrite_nothing_newer_and_wipe_asks_first(
         run("put", key, "new")
     run("del", "deleted")
     [records] = re.findall("load (.*?)`", run("doctor", "--fix").text)
+    conflicts = Path(records).with_name("conflicts.jsonl")
+    assert f"merge 2 records from {conflicts}" in run("doctor").text
     assert run("load", records).code == ExitCode.DONE
     expected = {"lost": "old", "lock": "old", "rewritten": "new"}
     assert {line["key"]: line["value"] for line in run("dump").lines} == expected
@@ -134,10 +136,12 @@ def test_a_store_that_cannot_be_migrated_can_be_salvaged(
                     database.write_bytes(b"X" + database.read_bytes()[1:])
                     for wal in database.parent.glob("*-wal"):
                         wal.write_bytes(b"X" + wal.read_bytes()[1:])
-                for _ in range(3):
-                    [name] = re.findall(r"salvage (n\d)", run("-c", "shop", "up").stderr)
-                    assert run("-c", "shop", "salvage", name).code == ExitCode.DONE
+                for node in sorted(home.glob("clusters/shop/nodes/*")):
+                    assert f"salvage {node.name}" in run("-c", "shop", "up").stderr
+                    assert run("-c", "shop", "salvage", node.name).code == ExitCode.DONE
+                run("-c", "shop", "heal")  # The recorded cluster is partitioned.
             assert run("-c", "shop", "up").code == ExitCode.DONE
+            run("-c", "shop", "heal")
             assert run("-c", "shop", "wait", "converged").code == ExitCode.DONE
             dumps.append(run("-c", "shop", "scan", "-r", "all").text)
         finally:

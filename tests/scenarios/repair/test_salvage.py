@@ -81,3 +81,18 @@ def test_revisions_keep_growing_after_a_salvage():
     salvage(cluster, "n1")
     cluster.run_for(1)
     assert cluster.put("n1", "lock", "next").revision > last
+
+
+@pytest.mark.parametrize(
+    ("w", "corrupt", "is_recovered"),
+    [(2, ["n1"], True), (1, ["n1"], False), (2, ["n1", "n2", "n3"], False)],
+)
+def test_a_loss_is_recovered_only_if_intact_replicas_had_every_write(w, corrupt, is_recovered):
+    cluster = SimulatedCluster(3, n=3, r=2, w=w)
+    cluster.put("n1", "k", "v", w=3)
+    verdicts = []
+    for name in corrupt:
+        corrupt_keys(cluster, name, "k")
+        cluster.hosts[name].storage.settle_loss = lambda **verdict: verdicts.append(verdict)
+    assert cluster.run_until(lambda: bool(verdicts), 30)
+    assert verdicts[0]["is_recovered"] is is_recovered

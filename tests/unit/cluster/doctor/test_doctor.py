@@ -18,6 +18,7 @@ from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl.paths.lock import hold_lock
 from kvctl_node.config import NodeSpec
+from tests.support.unprivileged import file_permissions_enforced
 from tests.unit.cluster.doctor.findings import CONFIG, assert_fixable, examine, only_finding
 
 
@@ -114,6 +115,23 @@ def test_unreadable_registry_is_set_aside_and_rebuilt(home: Path, shop: ClusterD
     assert [finding.kind for finding in examine(home, fix=True)] == [*expected, "missing_registry"]
     assert examine(home) == []
     assert (home / "registry.unreadable").exists()
+
+
+@pytest.mark.parametrize(
+    "file", ["nodes/n1/sstables/00000001.sqlite", "lost+found/entry/records.jsonl", "nodes/n1/"]
+)
+def test_a_directory_with_any_data_is_not_half_created(home: Path, file: str) -> None:
+    directory = cluster_directory("half", home)
+    path = directory.path / file
+    path.parent.mkdir(parents=True)
+    directory.path.chmod(0o700)
+    if file.endswith("/"):
+        path.mkdir(0)
+    else:
+        path.touch()
+    with file_permissions_enforced():
+        assert [finding.kind for finding in examine(home, fix=True)] == ["missing_config"]
+    path.chmod(0o700)
 
 
 def test_half_created_cluster_directory_is_deleted(home: Path) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import shutil
+import threading
 from contextlib import closing
 from pathlib import Path
 
@@ -11,6 +12,7 @@ import pytest
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import DataDirectoryError
+from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.damaged_store import DamagedStore
 from kvctl_node.storage.disk.wal_tail import has_corrupt_commits
 from kvctl_node.storage.lost_found import LostFound
@@ -94,6 +96,15 @@ def test_the_sstables_of_a_missing_database_are_the_last_copy_until_rebuilt(
     assert LostFound(tmp_path).entries()[0].note.may_be_last_copy is not is_recovered
 
 
+def test_peers_that_rebuilt_from_nothing_prove_nothing(tmp_path: Path) -> None:
+    found = LostFound(tmp_path)
+    found.add_loss("n1", "it lost data")
+    with closing(open_engine(tmp_path / "n1", lost_found=found)) as engine:
+        engine.settle_loss(is_recovered=True, range_lost_ms=found.entries()[0].note.at_ms + 1)
+        engine.commit()
+    assert found.entries()[0].note.is_loss
+
+
 def test_a_peer_with_a_loss_of_its_own_proves_nothing(tmp_path: Path) -> None:
     found = LostFound(tmp_path)
     found.add("n2", "it lost the same data", may_be_last_copy=True)
@@ -102,6 +113,23 @@ def test_a_peer_with_a_loss_of_its_own_proves_nothing(tmp_path: Path) -> None:
         engine.settle_loss(is_recovered=True)
         engine.commit()
     assert [note.is_loss for _, note in found.entries()] == [True, True]
+
+
+def test_a_clean_stop_leaves_no_unlisted_sstable(tmp_path: Path) -> None:
+    renamed = threading.Event()
+
+    def on_step(point: CrashPoint) -> None:
+        if point == "flush.renamed":
+            renamed.set()
+
+    with closing(open_engine(tmp_path, on_step=on_step)) as engine:
+        fill(engine, range(5))
+        engine.freeze_memtable()
+        engine.maintenance._start_flush()
+        assert renamed.wait(30)
+    with closing(open_engine(tmp_path)) as engine:
+        assert has_records(engine, range(5))
+    assert LostFound(tmp_path).entries() == []
 
 
 def test_the_log_of_a_missing_database_is_set_aside(crashed: Path) -> None:
