@@ -30,7 +30,7 @@ from kvctl.sim.explore.run import Run
 SCRIPT_LIMITS = ScriptLimits(instructions=10**8, calls=10**8, memory_bytes=1 << 30, is_local=True)
 _OTHER_WRITES = (b"EVAL", b"EVALSHA", b"FCALL", b"EXEC", b"PUBLISH", b"SPUBLISH")
 _IGNORED_SETUP = ([b"CLIENT", b"SETINFO"], [b"CLIENT", b"MAINT_NOTIFICATIONS"])
-"""redis-py sends these on every connection, and a short test has little else to execute."""
+"""Clients send these on every connection, and a short test has little else to execute."""
 _CLIENT_FIELDS = {"laddr": f"{HOST}:{REDIS_PORT}", "name": "", "flags": "N", "ssub": 0, "multi": -1}
 
 

@@ -49,7 +49,7 @@ class Until(StrEnum):
 
 
 NODE_FAULTS = (Kind.NODE_CRASH, Kind.PARTITION)
-_EVEN = {**dict.fromkeys(Kind, 1.0), Kind.OUTAGE: 0.6}
+_EVEN = {**dict.fromkeys(Kind, 1.0), Kind.OUTAGE: 0.4}
 _AT_READ = {**_EVEN, Kind.LOST_REQUEST: 0.5, Kind.LOST_REPLY: 0.5}
 _WEIGHTS: dict[Action, dict[Kind, float]] = {
     Action.START: {Kind.NODE_CRASH: 1, Kind.PARTITION: 5},

@@ -36,6 +36,8 @@ from kvctl.sim.tasks import Signal
 __tracebackhide__ = True
 
 _ADDRESS = (HOST, REDIS_PORT)
+_MAINTENANCE_SETUP = "_add_maint_notifications_to_handshake"
+"""Neither server sends such notifications, and handshakes take half the time of a short test."""
 _OUTAGE = re.compile(r"(^|caused error: \(?['\"]?)(UNAVAILABLE|INDETERMINATE) ")
 
 
@@ -82,6 +84,9 @@ class SimulatedRedis(ExitStack):
                 use_own = partial(_use_own_pool, module is awaitable, blocking.ConnectionError)
                 for method in vars(owner).keys() & {"get_connection", "release", "disconnect"}:
                     self.enter_context(wrap(owner, method, use_own))
+        if hasattr(blocking.Connection, _MAINTENANCE_SETUP):
+            owner = blocking.connection.AbstractConnection
+            self.enter_context(redirect(owner, _MAINTENANCE_SETUP, lambda *_, **__: None))
         hiredis = getattr(blocking._parsers, "hiredis", None)
         if hasattr(hiredis, "_socket_can_read"):  # It polls a file descriptor.
             self.enter_context(redirect(hiredis, "_socket_can_read", _can_read))
@@ -102,9 +107,11 @@ class SimulatedRedis(ExitStack):
     def _connect(self, refusal: type[Exception], actor: Actor, connection: Any) -> _Socket:
         """`refusal` is not a `ConnectionError`, which a connection would retry for seconds."""
         FinalizerGuard.install(connection, "_connect", refusal)
+        _skip_driver_info(actor, connection)
         return _Socket(self._server, connection.socket_timeout)
 
     async def _connect_async(self, actor: Actor, connection: Any) -> None:
+        _skip_driver_info(actor, connection)
         connection._reader = asyncio.StreamReader()
         connection._writer = _Writer(self._server, connection._reader, connection.socket_timeout)
         self._async_connections.append(connection)
@@ -118,6 +125,12 @@ class SimulatedRedis(ExitStack):
             if isinstance(error, library.ConnectionError | library.TimeoutError):
                 return True
         return False
+
+
+def _skip_driver_info(actor: Actor, connection: Any) -> None:
+    """Omit `CLIENT SETINFO` from a handshake with the complete server, which ignores it."""
+    if actor.run.cluster is None and hasattr(connection, "driver_info"):
+        connection.driver_info = None
 
 
 def _refuse_fork(actor: Actor) -> None:
