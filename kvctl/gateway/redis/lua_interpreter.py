@@ -11,6 +11,7 @@ import math
 import random
 from collections.abc import Callable
 from decimal import Context, Decimal
+from functools import cache
 from hashlib import sha1
 from importlib import import_module, resources
 from typing import Any, Final, NamedTuple
@@ -47,6 +48,15 @@ def _format_number(number: float) -> bytes:
     exponent = decimal.adjusted() - len(decimal.as_tuple().digits) + 1
     is_plain = -7 < exponent <= 7 or (exponent < 0 and abs(decimal.adjusted()) < 4)
     return format(decimal, "f" if is_plain else "E").lower().encode()
+
+
+@cache
+def _api_bytecode() -> bytes:
+    """Compile the API once, because a simulated test creates an interpreter in every run."""
+    source = resources.files(__package__).joinpath("script_api.lua").read_bytes()
+    state = import_module("lupa.lua51").LuaRuntime(encoding=None)
+    bytecode: bytes = state.execute(b"return string.dump(assert(loadstring(..., '=api')))", source)
+    return bytecode
 
 
 class LuaInterpreter:
@@ -112,9 +122,8 @@ class LuaInterpreter:
             register_builtins=False,
             max_memory=self._limits.memory_bytes,
         )
-        api = resources.files(__package__).joinpath("script_api.lua").read_bytes()
         self._compile, self._run = self._state.execute(
-            api,
+            _api_bytecode(),
             self._limits.instructions,
             self._limits.calls,
             self._limits.is_local,

@@ -1,7 +1,7 @@
 """The commands of the complete Redis server, where fakeredis's own differ from those of Redis.
 
 fakeredis rounds some TTLs down to whole seconds, adds floats in double precision, and has only an
-approximation of the Lua API. Commands on strings therefore run in the gateway's handlers, and
+approximation of the Lua API. Most commands on strings therefore run in the gateway's handlers, and
 scripts in its interpreter, so the two simulated servers give the same replies.
 """
 
@@ -36,7 +36,7 @@ _STRING_COMMANDS = {
     name.decode().lower()
     for table in (ATOMIC_COMMANDS, BIT_COMMANDS, EXPIRY_COMMANDS)
     for name in table
-} | {"set", "getrange", "substr", "incr", "incrby", "decr", "decrby"}
+} | {"set", "getrange", "substr"}
 _INEFFECTIVE = ("client pause", "client kill", "client unblock", "client reply", "config set")
 """fakeredis accepts these commands, but they would have no effect on a simulated connection."""
 _HAS_LUA = hasattr(FakeSocket, "evalsha")
@@ -86,7 +86,8 @@ class CorrectedSocket(FakeSocket):
         return function, signature
 
     def _run_command(self, func: Any, sig: Signature, args: list[Any], from_script: bool) -> Any:
-        if sig.name in _STRING_COMMANDS and not self._pubsub:
+        is_plain_set = sig.name == "set" and len(args) == 2  # fakeredis is right, and faster.
+        if sig.name in _STRING_COMMANDS and not (is_plain_set or self._pubsub):
             with suppress(BlockAbortedError):
                 return self._run_on_strings([sig.name.encode(), *args])
         result = super()._run_command(func, sig, args, from_script)

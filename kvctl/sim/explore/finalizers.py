@@ -16,9 +16,11 @@ import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
+from types import GeneratorType
 from typing import Any
 
 from kvctl.client.thread_slot import ThreadSlot
+from kvctl.sim.explore.locations import is_attributable, is_user_code
 from kvctl.sim.explore.run import Run, current_actor
 
 __tracebackhide__ = True
@@ -27,28 +29,58 @@ _is_collecting: ThreadSlot[bool] = ThreadSlot()
 _FINALIZE = weakref.finalize.__call__.__code__
 
 
-@contextmanager
-def without_garbage_collection() -> Iterator[None]:
-    """Keep finalizers from running at arbitrary times. The youngest generation starts empty."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
+class GarbageCollector:
+    """The collections of one search, which keep finalizers from running at arbitrary times."""
+
+    def __init__(self) -> None:
+        self._is_clean = False
+        """Whether the previous run is known to have left no finalizer."""
+
+    @contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Prevent automatic collections for the duration of a run."""
+        was_enabled = gc.isenabled()
+        gc.disable()
+        try:
+            if not self._is_clean:
+                _finalize_young_garbage()  # It does not belong to the run.
+            self._is_clean = False
+            yield
+        finally:
+            if was_enabled:
+                gc.enable()
+
+    def collect(self, run: Run) -> None:
+        """Finalize what a run has left behind. Call this in the test's thread, after the test."""
+        length = len(run.events)
+        for actor in run.actors[1:]:
+            actor.task.forget()
+            _clear_frames(actor.task.error)
+        self._is_clean = not _finalize_young_garbage()
+        if run.failure is None:  # Caches make the garbage differ between a run and its replay.
+            del run.events[length:]
+
+
+def _finalize_young_garbage() -> bool:
+    """Collect the youngest generation if the application has a finalizer in it, and return True.
+
+    A collection in every run would move each run to the oldest generation, which is rarely freed.
+    """
+    young = gc.get_objects(0)
+    frames = (item.gi_frame for item in young if type(item) is GeneratorType)
+    is_needed = any(map(_has_finalizer, set(map(type, young)))) or any(
+        frame and is_user_code(frame) for frame in frames
+    )
+    del young, frames
+    if is_needed:
         gc.collect(0)
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
+    return is_needed
 
 
-def collect_garbage(run: Run) -> None:
-    """Finalize what a run has left behind. Call this in the test's thread, after the test."""
-    length = len(run.events)
-    for actor in run.actors[1:]:
-        actor.task.forget()
-        _clear_frames(actor.task.error)
-    gc.collect(0)
-    if run.failure is None:  # Caches make the garbage differ between a run and its replay.
-        del run.events[length:]
+def _has_finalizer(cls: type) -> bool:
+    if not hasattr(cls, "__del__"):
+        return cls is weakref.finalize
+    return is_attributable(getattr(cls.__del__, "__module__", None) or "builtins")
 
 
 def _clear_frames(error: BaseException | None) -> None:

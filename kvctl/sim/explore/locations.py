@@ -29,7 +29,8 @@ def is_application(module: str) -> bool:
 
 
 @cache
-def _is_shown(module: str) -> bool:
+def is_attributable(module: str) -> bool:
+    """Return whether a module is part of the application, and is not a Redis client."""
     return is_application(module) and module.partition(".")[0] not in _REDIS_CLIENTS
 
 
@@ -43,7 +44,7 @@ def is_user_code(frame: FrameType) -> bool:
 def find_line(frames: Iterable[tuple[FrameType, int]], default: Line = NO_LINE) -> Line:
     """Return the first line in the user's code, or else `default` or the first in a dependency."""
     for frame, line in frames:
-        if _is_shown(frame.f_globals.get("__name__", "")):
+        if is_attributable(frame.f_globals.get("__name__", "")):
             if is_user_code(frame):
                 return frame.f_code.co_filename, line
             if default == NO_LINE:

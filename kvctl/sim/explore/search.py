@@ -25,7 +25,7 @@ from kvctl.errors import SimulationError
 from kvctl.sim.explore.clocks import simulated_clocks
 from kvctl.sim.explore.execution import execute
 from kvctl.sim.explore.faults import NODE_FAULTS, Fault, Kind, parse_kinds
-from kvctl.sim.explore.finalizers import collect_garbage, without_garbage_collection
+from kvctl.sim.explore.finalizers import GarbageCollector
 from kvctl.sim.explore.locations import is_application
 from kvctl.sim.explore.locks import await_real_threads
 from kvctl.sim.explore.network_guard import NetworkPolicy, guard_network, reject_network_only
@@ -186,6 +186,7 @@ class Search:
     mark_output: Callable[[str], None]
     serve_redis: ServeRedis | None
     _warm_ups: WarmUps = field(default_factory=WarmUps, init=False)
+    _garbage: GarbageCollector = field(default_factory=GarbageCollector, init=False)
     _has_requests: bool = field(default=False, init=False)
     _reported_escapes: set[str] = field(default_factory=set, init=False)
 
@@ -284,12 +285,12 @@ class Search:
 
         def test() -> None:
             complete(run.actors[0], self.test(sim))
-            collect_garbage(run)
+            self._garbage.collect(run)
 
         run.prepare_thread, run.await_real_threads = prepare_thread, await_real_threads
         with (
             self.serve_redis(run) if self.serve_redis else nullcontext(),
-            without_garbage_collection(),
+            self._garbage.suspended(),
         ):
             execute(run, test)
         if run.failure and isinstance(run.failure.error, ClusterNeededError):
