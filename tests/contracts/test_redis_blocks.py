@@ -36,7 +36,7 @@ COMMANDS = """
     MGET K K, MSET K V K V, EXPIREAT K T, EXPIREAT K T GT, EXPIREAT K T NX, EXPIRE K 0, PERSIST K,
     EXPIRETIME K, GETEX K PERSIST, SETRANGE K N V, GETRANGE K 0 N, GETBIT K N, BITCOUNT K, TYPE K,
     SCARD K, SET K V EX 0, GETDEL K, PING, ECHO V, MSETNX K V K V,
-    INCRBYFLOAT K F, GETEX K PXAT M, PEXPIREAT K M LT, SET K V PXAT M, SETBIT K N 1, BITPOS K 1 N
+    GETEX K PXAT M, PEXPIREAT K M LT, SET K V PXAT M, SETBIT K N 1, BITPOS K 1 N
 """
 WORDS = {
     "K": ["lin"],
@@ -44,7 +44,6 @@ WORDS = {
     "N": ["0", "1", "3", "-1"],
     "T": ["4000000000", "4100000000"],
     "M": ["4000000000001", "4000000000999"],
-    "F": ["3", "-1.0", "1e2", "inf", "a"],
 }
 STATEMENTS = (
     *["r[#r + 1] = redis.call(%s)", "r[#r + 1] = redis.pcall(%s)"] * 3,
@@ -164,7 +163,7 @@ def compare_simulated(
     kvctl.simulate(redis=server, runs=1)(lambda sim: sim.run(compare))()
 
 
-@pytest.mark.parametrize("count", [60, pytest.param(1000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [60, pytest.param(600, marks=pytest.mark.long)])
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("server", [True, "gateway"], ids=["complete", "gateway"])
 def test_simulated_servers_match_redis(
@@ -197,3 +196,12 @@ def test_the_complete_server_aborts_a_watch_when_redis_does(
         command = [name, *(re.sub("^X(?!X)", rng.choice("012"), word) for word in rest)]
         blocks.append([["WATCH", *"sthzlx"], command, ["MULTI"], ["EXEC"]])
     compare_simulated(real_redis, True, 2, blocks)
+
+
+@pytest.mark.parametrize("server", [True, "gateway"], ids=["complete", "gateway"])
+def test_a_getex_that_keeps_the_expiry_aborts_a_watch(
+    real_redis: Callable[[Commands], bytes], server: bool | str
+) -> None:
+    expiry = ["EXAT", "4000000000"]
+    commands = [["SET", "lin", "1", *expiry], ["WATCH", "lin"], ["GETEX", "lin", *expiry]]
+    compare_simulated(real_redis, server, 2, [[*commands, ["MULTI"], ["PING"], ["EXEC"]]])

@@ -135,7 +135,8 @@ def _getex(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> Non
             return None, old.value
         now_ms = gateway.now_ms()
         new = expiring(old.value, options.expires_ms(now_ms), now_ms)
-        return None if new == old else new, old.value
+        # As in Redis, setting the same expiry again is a write, which WATCH notices.
+        return None if new == old and new.expires_ms is None else new, old.value
 
     update_atomically(gateway, reply, arguments, modify)
 
