@@ -241,7 +241,7 @@ class LiveFeed:
         name, wake = spec.name, self._wake[spec.name]
         described_hash = ""
         first_id = 0
-        is_first = True
+        is_first, was_running = True, False
         nonce = version = ""
         while True:
             first_id += _IDS_PER_POLL
@@ -253,13 +253,13 @@ class LiveFeed:
             status = replies.get(0)
             if not isinstance(status, StatusDone):
                 process = await asyncio.to_thread(self._look_up, name)
-                if is_first and process.state is ProcessStatus.RUNNING:
-                    # Retry once, because the first connection is slow on a busy host.
-                    is_first = False
+                is_running = process.state is ProcessStatus.RUNNING
+                is_new, was_running = is_running and not was_running, is_running
+                if is_new:  # The poll may have begun before the process did, or had no connection.
                     continue
                 sink.observe(NodeSilent(self._clock(), name, *process))
             else:
-                snapshot, now_ms = status.snapshot, self._clock()
+                snapshot, now_ms, was_running = status.snapshot, self._clock(), True
                 for reply in replies.values():
                     if isinstance(reply, Description):
                         self._on_description(sink, reply, snapshot.ring_epoch)

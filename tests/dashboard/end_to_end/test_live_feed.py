@@ -144,6 +144,27 @@ def test_running_node_is_not_reported_silent_after_one_missed_poll(
     watch(cluster, scenario)
 
 
+def test_a_node_that_starts_during_a_poll_is_not_reported_as_hung(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    poll, states = LiveFeed._poll, [ProcessStatus.RUNNING, ProcessStatus.DEAD]
+
+    async def miss_polls(feed: LiveFeed, socket: Any, first_id: int, node: str, **more: Any) -> Any:
+        return {} if node == "n1" and states else await poll(feed, socket, first_id, node, **more)
+
+    def look_up(_: ProcessLookup, node: str) -> ProcessInfo:
+        return ProcessInfo(states.pop() if node == "n1" and states else ProcessStatus.RUNNING)
+
+    monkeypatch.setattr(LiveFeed, "_poll", miss_polls)
+    monkeypatch.setattr(ProcessLookup, "__call__", look_up)
+
+    async def scenario(watcher: Watcher) -> None:
+        silences = [item.process for item in watcher.observed if isinstance(item, NodeSilent)]
+        assert silences == [ProcessStatus.DEAD]
+
+    watch(cluster, scenario)
+
+
 def test_a_stall_of_the_feed_is_not_blamed_on_the_nodes(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
