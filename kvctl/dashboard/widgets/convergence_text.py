@@ -53,7 +53,8 @@ def _subject(names: frozenset[str]) -> str:
 
 def _remedy(context: RenderContext, selected_node: str) -> Text:
     sync = context.convergence
-    if context.read_only or any(repair.is_active for repair in current_repairs(context.view)):
+    is_repairing = any(repair.state == "running" for repair in current_repairs(context.view))
+    if context.read_only or is_repairing:
         return Text()
     if any(context.is_cut(*pair.nodes) for pair in sync.pairs):
         return link_advice("press H to heal" if context.view.faults else "")

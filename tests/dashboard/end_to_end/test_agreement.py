@@ -243,6 +243,6 @@ def test_consistency_levels(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1])
+@pytest.mark.parametrize("seed", [2])
 def test_random_commands(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     run_steps(monkeypatch, lambda cluster: random_steps(seed, cluster))

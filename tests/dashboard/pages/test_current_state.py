@@ -7,10 +7,16 @@ from itertools import permutations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.observation import ConflictScan, Observation
+from kvctl.analysis.cluster_view.observation import (
+    ConflictScan,
+    DivergenceReport,
+    Observation,
+    PairDifference,
+)
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.model.sibling_clocks import scan_fingerprint
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.convergence_text import convergence_lines
 from kvctl.dashboard.widgets.header import header_text
 from kvctl.dashboard.widgets.repair_bar import repair_line
 from kvctl.dashboard.widgets.status_bar import StatusBar
@@ -150,3 +156,21 @@ def test_sides_keep_their_letters_when_nodes_drop_out(groups: str, down: str) ->
     outage = [no_response(f"n{number}", NOW_MS + 1) for number in down]
     remaining = {name: side for name, side in letters.items() if name[1] not in down}
     assert context_after(*all_up(), *split, *outage).side_names == remaining
+
+
+@pytest.mark.parametrize(
+    ("waiting", "selected", "advice"),
+    [
+        ("it cannot reach n5", "n3", "n3 is behind; press F to repair"),
+        ("it cannot reach n5", "n1", "n3 is behind; select it and press F"),
+        ("", "n3", "n3 is behind"),
+    ],
+)
+def test_a_difference_has_a_remedy_unless_a_repair_is_running(
+    waiting: str, selected: str, advice: str
+) -> None:
+    streaming = {"partitions": 4, "partitions_left": 3, "waiting": waiting}
+    behind = node_response("n3", NOW_MS, roots={"n4": "other"}, streaming=streaming)
+    report = DivergenceReport(NOW_MS, NAMES, (PairDifference(("n3", "n4"), (7, 9), ("n3",)),))
+    lines = convergence_lines(context_after(*all_up(), behind, report), selected)
+    assert [line.plain for line in lines] == ["1 pair differs in 2 ranges", advice]
