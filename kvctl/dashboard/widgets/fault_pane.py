@@ -146,7 +146,8 @@ class FaultPane(TextPane):
         if not entries:
             return 0
         heals_all = can_act and len(context.view.faults) > 1
-        self.border_title = "faults and outages" + " (H heals all faults)" * heals_all
+        remedy = clickable(Text(" (H heals all faults)" * heals_all), "H")
+        self.border_title = Text.assemble("faults and outages", remedy)
         size = last_size(self)
         width = size.width or self.query_ancestor(Container).outer_size.width
         lines = fault_lines(entries, width, max(1, height), can_act=can_act)
