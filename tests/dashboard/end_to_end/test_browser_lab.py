@@ -251,7 +251,7 @@ def test_the_page_accepts_the_mouse_pasting_resizing_and_bad_links(
         await tab.click("timeline")
         await tab.shows("lab › timeline")
         await tab.press("?")
-        await tab.shows("space-time diagram")
+        await tab.shows("esc close")
         await tab.press("Escape", *"12345789")
         await tab.resize(700, 500)
         await tab.shows("press v for the diagram")
