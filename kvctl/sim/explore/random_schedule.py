@@ -33,8 +33,10 @@ LATE_START_SHARE = 0.5
 """The share of runs in which a function starts late, if it is much shorter than the others."""
 OUTAGE_S = 12
 """This outlasts the default retries of redis-py."""
-IN_FLIGHT_S = 0.0001
-"""An outage with this delay lets the request through, and loses its reply."""
+OUTAGE_VARIANTS = ((0, Until.ERROR), (0.0001, Until.ERROR), (0, None), (0.0001, None))
+"""The delay and the end of an outage. The delay lets the request through, but not its reply."""
+REPEATED_OUTAGE_WEIGHT = 0.05
+"""The weight of an outage, whose retries are slow, once a request has suffered every variant."""
 
 
 class RandomSchedule(Schedule):
@@ -50,11 +52,13 @@ class RandomSchedule(Schedule):
         expected_steps: Mapping[int, int] = {},
         phase: float = 0,
         pause_s_max: float = math.inf,
+        outages: Counter[Hashable] | None = None,
     ) -> None:
         """Spread a few faults over a run, given the `length` and `times_s` of earlier runs.
 
         `expected_steps` has the steps of each function in an earlier run. A late start comes after
-        the share `phase` of the other functions' steps.
+        the share `phase` of the other functions' steps. `outages` counts those of the whole search,
+        by site.
         """
         super().__init__(seed)
         self.length = 0.0
@@ -65,6 +69,7 @@ class RandomSchedule(Schedule):
         self._kinds = [kind for kind in kinds if kind is not Kind.PARTITION or len(nodes) > 1]
         self._nodes, self._expected_steps, self._phase = nodes, expected_steps, phase
         self._expected_times_s, self._pause_s_max = expected_times_s, pause_s_max
+        self._outages: Counter[Hashable] = Counter() if outages is None else outages
         self._count = 0
         """The number of faults so far, except for the pause that continues a late start."""
         target, self._faults_max = self._rng.choice(INTENSITIES)
@@ -158,6 +163,8 @@ class RandomSchedule(Schedule):
         expiries = self._reachable_expiries(step)
         if expiries.targets_s or self._pause_into_next_minute_s(step):
             weights = _favoring_pauses(weights)
+        if self._outages[step.site] >= len(OUTAGE_VARIANTS):
+            weights = {**weights, Kind.OUTAGE: REPEATED_OUTAGE_WEIGHT}
         (kind,) = self._rng.choices(kinds, [weights[kind] for kind in kinds])
         return (
             self._draw_pause(step, expiries) if kind is Kind.APP_PAUSE else self._draw(step, kind)
@@ -196,13 +203,14 @@ class RandomSchedule(Schedule):
     def _draw_outage(self, step: Step) -> Fault:
         """Start an outage before or during a request, or else while a subscriber is idle."""
         rng = self._rng
-        outage = Fault(step.position, Kind.OUTAGE, OUTAGE_S, until=rng.choice((Until.ERROR, None)))
         if step.action is not Action.SUBSCRIBE or rng.random() < 0.2:
-            return outage._replace(delay_s=rng.choice((0, IN_FLIGHT_S)))
+            delay_s, until = OUTAGE_VARIANTS[self._outages[step.site] % len(OUTAGE_VARIANTS)]
+            self._outages[step.site] += 1
+            return Fault(step.position, Kind.OUTAGE, OUTAGE_S, until=until, delay_s=delay_s)
         # Aim shortly before a later step, which may be the one that publishes.
         later_s = [at_s - step.time_s for at_s in self._expected_times_s if at_s > step.time_s]
         delay_s = round(min(max(rng.choice([*later_s, 1]) - 0.25, 0.02), 9999), 2)
-        return outage._replace(seconds=rng.choice((1, OUTAGE_S)), delay_s=delay_s)
+        return Fault(step.position, Kind.OUTAGE, rng.choice((1, OUTAGE_S)), delay_s=delay_s)
 
     def _draw(self, step: Step, kind: Kind) -> Fault:
         rng, position = self._rng, step.position

@@ -11,7 +11,7 @@ import random
 import re
 from collections import deque
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 from kvctl.errors import SimulationError
@@ -31,12 +31,22 @@ _HANDSHAKE = (b"HELLO", b"AUTH", b"SELECT", b"CLIENT", b"UNWATCH")
 """UNWATCH is included because a pipeline sends it whenever the garbage collector frees it."""
 _PLAIN_WORD = re.compile(rb"[!-~]{1,44}")
 _TEXT_CHARS_MAX = 110
+_CACHED_BYTES_MAX = 1024
+
+
+def _parse(data: bytes) -> Commands:
+    return [[words[0].upper(), *words[1:]] for words in RespParser().read(data) if words]
+
+
+_parse_cached = lru_cache(256)(_parse)
+"""Every run repeats most requests."""
 
 
 def parse_request(actor: Actor, data: bytes) -> Commands:
     """Return the commands of a whole request."""
     try:
-        return [[words[0].upper(), *words[1:]] for words in RespParser().read(data) if words]
+        parse = _parse_cached if len(data) <= _CACHED_BYTES_MAX else _parse
+        return list(map(list, parse(data)))
     except FrameError as error:
         actor.abort(_unsupported(error, "send a smaller request, in the Redis protocol"))
 

@@ -6,7 +6,7 @@ import math
 import random
 import warnings
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from contextlib import nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -53,6 +53,7 @@ __tracebackhide__ = True
 overrides: ContextVar[Mapping[str, int]] = ContextVar("overrides")
 """The values of `runs` and `seed` from pytest's command line."""
 WARM_UPS_MAX = 3
+_NO_PAUSES_HINT = 'to disable pauses, list the `faults` without "app-pause"'
 _SQLITE_BUSY = "database is locked"
 _SQLITE_HINT = (
     "hint: SQLite waits for a lock in real time, while no other function can run and commit; make "
@@ -166,7 +167,10 @@ def _gateway_reason(redis: bool | str, linearizable: Sequence[str], has_node_fau
 def _check_range(**arguments: float | None) -> None:
     for name, value in arguments.items():
         if value is not None and not 0 < value <= 10**9:
-            raise InvalidRequestError(f"`{name}` must be positive and at most 1e9, not {value}")
+            raise InvalidRequestError(
+                f"`{name}` must be positive and at most 1e9, not {value}",
+                hint=_NO_PAUSES_HINT if name == "pause_s_max" else "",
+            )
 
 
 def _cluster_config(options: UpOptions) -> ClusterConfig:
@@ -208,6 +212,7 @@ class Search:
         errors: dict[str, BaseException] = {}
         times_s: list[float] = []
         steps: Counter[int] = Counter()
+        outages: Counter[Hashable] = Counter()
         cold_failure = None
         for number in range(1, runs + 1):
             # The first run has no faults, and measures the test's length.
@@ -221,6 +226,7 @@ class Search:
                 steps,
                 phase,
                 pause_s_max,
+                outages,
             )
             run = first = self._execute(schedule)
             if run.failure or number == 1:
