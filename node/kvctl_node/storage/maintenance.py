@@ -128,12 +128,14 @@ class Maintenance:
 
     def stop(self) -> None:
         """Abort all jobs, and delete the unused files that the next start would set aside."""
-        unused = [*self._obsolete_files]
+        unused = {*self._obsolete_files}
         for result in self.jobs.stop():
             if isinstance(result, CompactionResult):
-                unused.append(result.table.path)
+                unused.add(result.table.path)
             elif isinstance(result, SSTable):
-                unused.append(result.path)
+                unused.add(result.path)
+        # A callback may have failed after it installed its result.
+        unused -= {table.path for table in self._tables.newest_first}
         if unused:
             with suppress(OSError):  # The next start deals with them.
                 sync_file(self._database.wal_path)

@@ -132,6 +132,19 @@ def test_a_clean_stop_leaves_no_unlisted_sstable(tmp_path: Path) -> None:
     assert LostFound(tmp_path).entries() == []
 
 
+def test_a_stop_keeps_an_sstable_whose_installation_was_interrupted(tmp_path: Path) -> None:
+    def on_step(point: CrashPoint) -> None:
+        if point is CrashPoint.FLUSH_INSTALLED:
+            raise MemoryError
+
+    with closing(open_engine(tmp_path, on_step=on_step)) as engine:
+        fill(engine, range(5))
+        with pytest.raises(MemoryError):
+            flush(engine)
+    with closing(open_engine(tmp_path)) as engine:
+        assert has_records(engine, range(5))
+
+
 def test_the_log_of_a_missing_database_is_set_aside(crashed: Path) -> None:
     (crashed / "data.sqlite").unlink()
     open_engine(crashed).close()
