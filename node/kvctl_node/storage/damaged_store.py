@@ -30,7 +30,7 @@ from kvctl_node.ports import Record, StoredEntry
 from kvctl_node.storage.commit_log import LogEntry, decode_entries, verify_batch
 from kvctl_node.storage.disk.wal_tail import PAGE_BYTES, apply_frames
 from kvctl_node.storage.metadata import metadata_checksum
-from kvctl_node.storage.migrations import v4
+from kvctl_node.storage.migrations import READABLE_FORMATS, v4
 from kvctl_node.storage.migrations.runner import (
     decode_old_batch,
     needs_migration,
@@ -99,7 +99,8 @@ class DamagedStore:
                 yield StoredEntry(*decode_sort_key(sort_key), record)
 
     def _migrate(self, record: Record) -> Record:
-        return v4.migrate_record(record) if self._format == v4.SOURCE_FORMAT else record
+        is_old = self._format not in READABLE_FORMATS and v4.is_old_record(record)
+        return v4.migrate_record(record) if is_old else record
 
     def _read_database(self) -> None:
         path, copy = self._directory / DATABASE_FILE, self._scratch / DATABASE_FILE

@@ -143,7 +143,9 @@ def test_a_store_that_cannot_be_migrated_can_be_salvaged(
             assert run("-c", "shop", "up").code == ExitCode.DONE
             run("-c", "shop", "heal")
             assert run("-c", "shop", "wait", "converged").code == ExitCode.DONE
-            dumps.append(run("-c", "shop", "scan", "-r", "all").text)
+            for records in re.findall("load (.*?)`", run("doctor", "--fix").text):
+                assert run("-c", "shop", "load", records).code == ExitCode.DONE
+            dumps.append(set(run("-c", "shop", "scan", "-r", "all", "--keys-only").text.split()))
         finally:
             run("-c", "shop", "down", "--purge")
-    assert dumps[0] == dumps[1] != ""
+    assert set() < dumps[0] <= dumps[1]

@@ -38,6 +38,7 @@ from kvctl_node.storage.sstable.writer import CREATE_SSTABLE_SQL
 SOURCE_FORMAT = 4
 
 _UNKNOWN_BASIS = 1
+_OLD_SIBLING_FIELDS = 6
 RecordOrHint = TypeVar("RecordOrHint", Record, LegacyHint)
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -107,6 +108,15 @@ def _migrate_block(block: Block) -> tuple[bytes, bytes]:
         BlockHeader(block.header.next_sort_key, block.header.sort_keys, ends, checksums)
     )
     return header, content
+
+
+def is_old_record(record: Record) -> bool:
+    """Return whether a record from a store of unknown format is in format 4."""
+    try:
+        _, [sibling, *_], _ = _decode(record.content)
+    except (msgspec.DecodeError, TypeError, ValueError):
+        return False
+    return len(sibling) == _OLD_SIBLING_FIELDS
 
 
 def migrate_record(record: RecordOrHint) -> RecordOrHint:
