@@ -19,7 +19,8 @@ Page content:
 * `survey_rows`: rows for the tables of an engine that is polled through surveys.
 * `fault_pane`: the active faults and outages.
 * `node_detail`: the details of one node.
-* `pair_rows`: the sync state of each pair of nodes. `merkle_tree` compares the trees of one pair.
+* `pair_rows`: the sync state of each pair of nodes. `merkle_tree` compares the trees of one pair,
+  and `tree_browser` navigates them.
 * `repair_bar`: the progress of a rebuild, join or repair.
 * `load_chart`: throughput and latency over time. `autoscale_pane` shows the autoscaler.
 * `sibling_panes`: a key's siblings side by side. `conflict_guide` previews their resolution.
