@@ -32,7 +32,7 @@ class Process:
         """Waits that the main thread performs after the function has ended."""
         self.after_exit: list[Callable[[], object]] = []
         """What the operating system does once the main thread has ended, however it did."""
-        self.has_read_pid = False
+        self.has_read_pid = self.has_read_shared_pid = False
         self.exited, self.outage = Signal(clock), Outage(clock)
         self._own: dict[Hashable, Any] = {}
 

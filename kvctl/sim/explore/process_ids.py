@@ -1,7 +1,7 @@
-"""A process ID for each function, and native thread IDs that are the same on replay.
+"""Native thread IDs that are the same on replay, and optionally a process ID for each function.
 
-The first function keeps the real ID, so a test of one function can still compare it or look it up
-in `/proc`. The others get IDs above any that a system assigns.
+Separate process IDs are optional, because they name no real process and trip checks for a fork.
+The first function keeps the real ID. The others get IDs above any that a system assigns.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from functools import cache
+from functools import cache, partial
 from typing import Any
 from unittest import mock
 
@@ -42,14 +42,17 @@ def find_function(caller: Actor, pid: int) -> Actor | None:
     return actors[actors[number].process.number] if 0 <= number < len(actors) else None
 
 
-def _getpid(real: Function) -> Any:
+def _getpid(is_separate: bool, real: Function) -> Any:
     if (actor := current_actor.get()) is not None:
         caller, process = sys._getframe(2), actor.process
         module = caller.f_globals.get("__name__", "")
         if module.partition(".")[0] not in _REAL_ID_CALLERS and is_application(module):
-            if process.number > 1:
+            if not is_separate:
+                process.has_read_shared_pid |= process.number > 0 and is_user_code(caller)
+            elif process.number > 1:
                 return ID_BASE + process.number
-            process.has_read_pid |= process.number == 1 and is_user_code(caller)
+            else:
+                process.has_read_pid |= process.number == 1 and is_user_code(caller)
     return real()
 
 
@@ -72,18 +75,18 @@ def _inspect_process(init: Function, actor: Actor, process: object, pid: int | N
 
 
 @cache
-def _hooks() -> list[BuiltinHook]:
+def _hooks(is_separate: bool) -> list[BuiltinHook]:
     return [
-        BuiltinHook(posix, "getpid", _getpid),
+        BuiltinHook(posix, "getpid", partial(_getpid, is_separate)),
         BuiltinHook(_thread, "get_native_id", _get_native_id),
     ]
 
 
 @contextmanager
-def simulated_process_ids() -> Iterator[None]:
+def simulated_process_ids(*, is_separate: bool) -> Iterator[None]:
     """Install the replacements."""
     with ExitStack() as stack:
-        for hook in _hooks():
+        for hook in _hooks(is_separate):
             stack.enter_context(hook.installed())
         native_id = property(_get_thread_native_id)
         stack.enter_context(mock.patch.object(threading.Thread, "native_id", native_id))

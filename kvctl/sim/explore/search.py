@@ -54,6 +54,7 @@ overrides: ContextVar[Mapping[str, int]] = ContextVar("overrides")
 """The values of `runs` and `seed` from pytest's command line."""
 WARM_UPS_MAX = 3
 _NO_PAUSES_HINT = 'to disable pauses, list the `faults` without "app-pause"'
+_PID_HINT = "hint: the functions share `os.getpid()`; if they must not, pass `separate_pids=True`"
 _SQLITE_BUSY = "database is locked"
 _SQLITE_HINT = (
     "hint: SQLite waits for a lock in real time, while no other function can run and commit; make "
@@ -78,6 +79,7 @@ def simulate(
     faults: Sequence[str] | None = None,
     redis: bool | Literal["gateway"] = False,
     network: NetworkPolicy | None = None,
+    separate_pids: bool = False,
     runs: int = 200,
     seed: int = 0,
     replay: str | None = None,
@@ -101,6 +103,7 @@ def simulate(
             Redis gateway. By default, nodes then do not fail, and `network` is `"deny"`.
         network: What to do about real network I/O: `"deny"` it, `"allow"` it, or by default,
             `"warn"` once, and fail if the test makes no simulated request.
+        separate_pids: Give each function its own `os.getpid()`.
         runs: The number of runs.
         seed: The seed from which all runs are derived.
         replay: A run to execute before the search, from the last line of a report.
@@ -135,7 +138,7 @@ def simulate(
             simulated_clocks() as reset_clocks,
             simulated_threads(),
             simulated_signals(),
-            simulated_process_ids(),
+            simulated_process_ids(is_separate=separate_pids),
             output_marker() as mark_output,
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
@@ -367,6 +370,8 @@ def _report(run: Run, title: str, *, in_full: bool) -> BaseException:
     if type(error).__name__ == "OperationalError" and _SQLITE_BUSY in str(error):
         error.add_note(_SQLITE_HINT)
     error.add_note("\n".join(lines[:-1] if in_full else lines))
+    if len({actor.process for actor in run.actors if actor.process.has_read_shared_pid}) > 1:
+        error.add_note(_PID_HINT)
     trace = error.__traceback__
     while trace and not is_application(trace.tb_frame.f_globals.get("__name__", "")):
         trace = trace.tb_next

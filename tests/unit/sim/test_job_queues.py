@@ -40,7 +40,7 @@ def test_celery_workers_and_a_producer_can_share_an_app():
     def worker():
         celery_worker(task.app)
 
-    @kvctl.simulate(redis=True, faults=[], runs=3)
+    @kvctl.simulate(redis=True, faults=[], runs=3, separate_pids=True)
     def test(sim):
         outcomes = sim.run(worker, producer, worker)
         assert [outcome.ok for outcome in outcomes] == [True] * 3

@@ -19,8 +19,7 @@ from tests.support.simulated import simulate
 pytestmark = pytest.mark.slow
 
 
-@kvctl.simulate(redis=True, runs=3, faults=[])
-def test_an_election_by_process_id_has_one_leader(sim):
+def elect_by_process_id(sim):
     def elect(read_id=os.getpid):
         store.setnx("leader", read_id())
         return int(store.get("leader")) == read_id()
@@ -29,11 +28,28 @@ def test_an_election_by_process_id_has_one_leader(sim):
     assert not sim.run(elect)[0].value
 
 
+def test_an_election_by_process_id_gets_a_hint_that_works():
+    with pytest.raises(AssertionError, match="pass `separate_pids=True`"):
+        kvctl.simulate(redis=True, runs=3, faults=[])(elect_by_process_id)()
+    kvctl.simulate(redis=True, runs=3, faults=[], separate_pids=True)(elect_by_process_id)()
+
+
+def test_by_default_functions_have_the_real_id_and_signal_themselves():
+    def work(delay_s):
+        pids.add(pid := os.getpid())
+        time.sleep(delay_s)
+        return delay_s > 20 or os.kill(pid, signal.SIGTERM)
+
+    pids = set()
+    first, second, *_ = simulate(lambda: work(60), lambda: work(15))
+    assert (pids, first.crashed, second.crashed) == ({os.getpid()}, False, True)
+
+
 def test_the_first_function_has_the_real_id_and_psutil_accepts_all():
     def describe():
         return os.getpid(), psutil.Process(os.getpid()).pid
 
-    first, second, *_ = (outcome.value for outcome in simulate(describe, describe, redis=False))
+    first, second, *_ = (o.value for o in simulate(describe, describe, separate_pids=True))
     assert first == (os.getpid(), os.getpid()) != second
     assert second[1] == os.getpid()
 
@@ -52,13 +68,16 @@ def test_a_function_can_signal_another(order):
         with pytest.raises(ProcessLookupError):
             os.kill(pid, 0)
 
-    killed, killer = simulate(*[leader, supervisor][::order], redis=True)[:2][::order]
+    outcomes = simulate(*[leader, supervisor][::order], redis=True, separate_pids=True)
+    killed, killer = outcomes[:2][::order]
     assert (killed.crashed, killer.ok) == (True, True)
 
 
 def test_the_id_of_the_test_still_names_the_caller():
     pid = os.getpid()
-    outcomes = simulate(lambda: time.sleep(9), lambda: os.kill(pid, signal.SIGTERM))
+    outcomes = simulate(
+        lambda: time.sleep(9), lambda: os.kill(pid, signal.SIGTERM), separate_pids=True
+    )
     assert [outcome.crashed for outcome in outcomes[:2]] == [False, True]
 
 
