@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -39,10 +39,18 @@ RING_SLICES = 512
 """The number of equal slices in which a ring of unequal ranges is drawn."""
 OUTAGE_LINES_MAX = 3
 WAITING = "connecting..."
-_MANUAL_SECTION = ("cassandra", "Dashboard")
 
 
-class SurveyOverviewPage(OverviewPage):
+class _ManualHelp:
+    """A mixin for pages whose help is in the manual, because they have no events to explain."""
+
+    HELP: ClassVar[Any] = property(lambda _: section("cassandra", "Dashboard"))
+
+    def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
+        return iter(())
+
+
+class SurveyOverviewPage(_ManualHelp, OverviewPage):
     """The ring, the nodes, the gossip matrix and the pending hints."""
 
     SUMMARY = "ring, nodes, gossip and pending hints"
@@ -59,13 +67,6 @@ class SurveyOverviewPage(OverviewPage):
         yield WrappedText(id="caveat")
         with Container(id=SUMMARIES):
             yield panel("pending hints", FixedTable(id="pending-hints"))
-
-    @property
-    def HELP(self) -> str:  # type: ignore[override]
-        return section(*_MANUAL_SECTION)
-
-    def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
-        return iter(())
 
     def menu(self, context: RenderContext) -> Menu | None:
         return node_menu(context, self.selected_node)
@@ -90,7 +91,7 @@ class SurveyOverviewPage(OverviewPage):
         )
         self._mirror_cursor(nodes if self.table is gossip else gossip)
         hints = self.query_one("#pending-hints", FixedTable)
-        HintsPage.fill(hints, context)
+        SurveyHintsPage.fill(hints, context)
         caveat, lines = self.query_one("#caveat", WrappedText), _caveats(view)
         caveat.display = bool(lines)
         caveat.show(*lines)
@@ -140,7 +141,7 @@ def _key_caption(ring: Ring, key: str) -> tuple[tuple[str, str], ...]:
     return title, ("replicas:", DIM), *((name, WARN) for name in replicas)
 
 
-class TablePage(Page):
+class TablePage(_ManualHelp, Page):
     """A page with one table, in which each row belongs to a node."""
 
     DEFAULT_CSS = "TablePage FixedTable { height: 1fr; }"
@@ -153,15 +154,8 @@ class TablePage(Page):
     def compose(self) -> ComposeResult:
         yield panel(self.SUMMARY, self.TABLE())
 
-    @property
-    def HELP(self) -> str:  # type: ignore[override]
-        return section(*_MANUAL_SECTION)
-
     def row_nodes(self, key: str) -> Sequence[str]:
         return key.split()[:1]
-
-    def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
-        return iter(())
 
     def paint(self, context: RenderContext) -> None:
         self.fill(self.table, context)
@@ -177,7 +171,7 @@ class TablePage(Page):
             table.show((), (), context.problem or WAITING)
 
 
-class NodesPage(TablePage):
+class SurveyNodesPage(TablePage):
     NAME = "nodes"
     SUMMARY = "addresses, versions and problems"
     LISTS_NODES = True
@@ -185,7 +179,7 @@ class NodesPage(TablePage):
     ROWS = rows.detail_rows
 
 
-class HintsPage(TablePage):
+class SurveyHintsPage(TablePage):
     NAME = "hints"
     SUMMARY = "hint files on each node, by target replica"
     NODE_TITLE = "HOLDER"
@@ -194,7 +188,7 @@ class HintsPage(TablePage):
     EMPTY = "no pending hints"
 
 
-class RepairsPage(TablePage):
+class SurveyRepairsPage(TablePage):
     NAME = "merkle"
     SUMMARY = "running and recent repairs, by coordinator"
     COLUMNS = rows.REPAIR_COLUMNS
@@ -214,7 +208,7 @@ class RepairsPage(TablePage):
             self.host.submit_command("repair")
 
 
-class LoadPage(TablePage):
+class SurveyLoadPage(TablePage):
     NAME = "load"
     SUMMARY = "request rates and latency, by coordinator"
     LISTS_NODES = True
@@ -222,9 +216,8 @@ class LoadPage(TablePage):
     ROWS = rows.load_rows
 
 
-SURVEY_PAGES = {
-    page.NAME: page for page in (SurveyOverviewPage, NodesPage, HintsPage, RepairsPage, LoadPage)
-}
+SURVEY_PAGES: dict[str, type[Page]] = {page.NAME: page for page in TablePage.__subclasses__()}
+SURVEY_PAGES[SurveyOverviewPage.NAME] = SurveyOverviewPage
 
 
 def notice_page(name: str, sentence: str) -> type[Page]:
