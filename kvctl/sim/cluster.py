@@ -284,13 +284,3 @@ class SimulatedCluster(SimulatedHosts):
         """Set R, W and the quorum mode on all running nodes."""
         for name in self.running():
             self.send(name, ClientSetQuorum(next(self._ids), r, w, mode))
-
-    def primary_records(self, key: str) -> dict[str, bytes | None]:
-        """Return the encoded record for a key on each primary replica, whether running or not."""
-        encoded = key.encode()
-        partition = self.ring.partition_of(encoded)
-        records: dict[str, bytes | None] = {}
-        for name in self.ring.owners_of(partition):
-            record = self.hosts[name].storage.get(partition, encoded)
-            records[name] = None if record is None else record.content
-        return records

@@ -142,7 +142,7 @@ class MemoryStorageEngine:
         """Every position ever written, in sorted order. `scan` skips those without a record."""
         self._corrupt: set[Position] = set()
         self._recoverable: set[Position] = set()
-        """The positions in `_corrupt` whose records are intact (see `fail_reads`)."""
+        """The positions in `_corrupt` whose records are intact, as during an I/O error."""
         self._corrupt_reads = 0
         self._failed = False
         self.full = False
@@ -365,24 +365,10 @@ class MemoryStorageEngine:
         self.hints.committed = dict(image.hints)
         self.write_back()
 
-    def is_corrupt(self, position: Position) -> bool:
-        """Return True if reading the committed record would raise `CorruptRecordError`."""
-        return position in self._corrupt
-
     def corrupt(self, partition: int, key: bytes) -> None:
         """Mark a committed record as corrupt, so that reads raise until it is rewritten."""
         self._corrupt.add(Position(partition, key))
         self._recoverable.discard(Position(partition, key))
-
-    def fail_reads(self) -> None:
-        """Make the committed records unreadable until `recover_reads`, as an I/O error would."""
-        self._recoverable |= self._committed.keys() - self._corrupt
-        self._corrupt |= self._recoverable
-
-    def recover_reads(self) -> None:
-        """End `fail_reads`, like a rewrite that finds an SSTable intact."""
-        self._corrupt -= self._recoverable
-        self._recoverable.clear()
 
     def _notify_put(self, position: Position, new: Record | None) -> None:
         if self.observers:

@@ -37,6 +37,7 @@ from tests.scenarios.repair.helpers import (
     wipe,
 )
 from tests.simulation.options import SLOW_GOSSIP
+from tests.support.simulated_disks import primary_records
 from tests.unit.node.topology.cluster_maps import plan_removal
 
 QUICK_GC = RepairConfig(compare_interval_ms=0, reap_grace_ms=500, reap_interval_ms=300)
@@ -116,7 +117,7 @@ class FaultyReplies:
 
 
 def faulty_member(cluster, is_replica):
-    return [list(cluster.primary_records("k"))[1] if is_replica else non_replica_for(cluster, "k")]
+    return [list(primary_records(cluster, "k"))[1] if is_replica else non_replica_for(cluster, "k")]
 
 
 def reap_query(pattern, is_replica):
@@ -130,11 +131,11 @@ def reap_query(pattern, is_replica):
 def reap_order():
     cluster = make_cluster(2, repair=QUICK_GC)
     cluster.put("n1", "k", None)
-    (initiator, tombstone), (other, _) = cluster.primary_records("k").items()
+    (initiator, tombstone), (other, _) = primary_records(cluster, "k").items()
 
     def has_initiator_dropped():
         store(cluster, other, "k", tombstone)  # as anti-entropy would
-        return cluster.primary_records("k")[initiator] is None
+        return primary_records(cluster, "k")[initiator] is None
 
     return Round(cluster, repairs.ReapDone, [other], has_initiator_dropped)
 
@@ -142,7 +143,7 @@ def reap_order():
 def prune_query(pattern, is_replica):
     cluster = make_cluster(n=2, limits=LimitsConfig(clock_entries=1))
     seen = CausalContext(tuple((f"old{number}#1", 1, cluster.wall_ms) for number in range(3)))
-    for name in cluster.primary_records("k"):
+    for name in primary_records(cluster, "k"):
         store(cluster, name, "k", version(b"v", "other#1", seen))
     faulty = faulty_member(cluster, is_replica)
     is_pruned = partial(events, cluster, "clock_truncated")

@@ -38,6 +38,7 @@ from tests.scenarios.repair.helpers import (
     wipe,
 )
 from tests.simulation.options import SLOW_GOSSIP
+from tests.support.simulated_disks import primary_records
 
 RECORD_FIELDS = {"content", "copies", "entries", "put", "puts"}
 SUMMARIES = {peer.GossipDigest, repairs.MerkleKeys, repairs.WitnessQuery}
@@ -129,7 +130,7 @@ def put_over_a_corrupt_record(transfer, cluster):
 
 @route(peer.ReplicaPut, nodes=3, n=2, mode="sloppy")
 def put_to_a_fallback(transfer, cluster):
-    source, down = cluster.primary_records("k")
+    source, down = primary_records(cluster, "k")
     cluster.kill(down)
     transfer.place(source, non_replica_for(cluster, "k"))
     cluster.put(source, "k", "v", kind=PutKind.BLIND)
@@ -185,7 +186,7 @@ def relayed_hint(transfer, cluster):
 @route(repairs.HomeCopies, nodes=3, n=2)
 def stray_cleanup(transfer, cluster):
     source = non_replica_for(cluster, "k")
-    transfer.place(source, *cluster.primary_records("k"))
+    transfer.place(source, *primary_records(cluster, "k"))
     restart(cluster, source)
 
 
@@ -215,7 +216,7 @@ def bootstrap(transfer, cluster):
 
 @route(peer.ReplicaPut, limits=LimitsConfig(clock_entries=3))
 def pruned_clock(transfer, cluster):
-    first, second = cluster.primary_records("k")
+    first, second = primary_records(cluster, "k")
     transfer.place(first, second)
     stored = decode_object(full_record().content)
     known = CausalContext(tuple(e for e in stored.context.vector if e[0] in UNUSED_ACTORS))
@@ -265,10 +266,10 @@ def test_whole_proposal_is_accepted_and_recovered() -> None:
     cluster = PaxosCluster()
     cluster.run_for(2)
     cluster.write_without("n1", "v", "n3", expires_ms=cluster.wall_ms + 10**9)
-    chosen = cluster.primary_records("k")["n1"]
-    assert cluster.primary_records("k") == {"n1": chosen, "n2": chosen, "n3": None}
+    chosen = primary_records(cluster, "k")["n1"]
+    assert primary_records(cluster, "k") == {"n1": chosen, "n2": chosen, "n3": None}
     cluster.read_without("n3", "n1")
-    recovered = decode_proposal(cluster.primary_records("k")["n3"])
+    recovered = decode_proposal(primary_records(cluster, "k")["n3"])
     assert recovered == replace(decode_proposal(chosen), ballot=recovered.ballot)
 
 

@@ -18,6 +18,7 @@ from kvctl_node.protocol.admin_messages import REPAIR
 from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
 from tests.scenarios.repair.helpers import fill, restart, wipe
 from tests.support.observed_cluster import ObservedCluster
+from tests.support.simulated_disks import primary_records
 
 pytestmark = pytest.mark.slow
 
@@ -130,7 +131,7 @@ def test_streaming_progress_matches_the_disk(kind: str, fault: str, seed: int = 
         cluster.change_members("n1", add=[cluster.add_host(name)])
     samples = follow(cluster, name, fault, after_keys=rng.randrange(50, 300))
     cluster.watch(3)
-    total = sum(name in cluster.primary_records(f"key{number:06}") for number in range(KEYS))
+    total = sum(name in primary_records(cluster, f"key{number:06}") for number in range(KEYS))
 
     for sample in samples:
         if (shown := sample.shown) is None:

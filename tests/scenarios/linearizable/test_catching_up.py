@@ -14,6 +14,7 @@ from kvctl_node.topology.cluster_map import Phase
 from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.repair.helpers import corrupt_keys, position_of, restart, store, watch, wipe
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 READ_ONE = QuorumConfig(3, 1, 3)
 """A setting under which plain keys catch up from a single replica."""
@@ -39,7 +40,7 @@ def test_wiped_replica_votes_only_after_an_exchange_with_all_others():
 def test_corrupt_record_votes_only_after_an_exchange_with_all_others():
     cluster = PaxosCluster(quorum=READ_ONE)
     cluster.write("n1", "old")
-    old = cluster.primary_records("k")["n3"]
+    old = primary_records(cluster, "k")["n3"]
     cluster.write_without("n1", "new", "n3")
     cluster.kill("n1")
     corrupt_keys(cluster, "n2", "k")
@@ -82,11 +83,11 @@ def test_restored_disk_drops_a_reaped_value_despite_a_higher_proposal():
         timing=TimingConfig(hint_ttl_ms=5_000, retry_window_ms=5_000),
         repair=RepairConfig(compare_interval_ms=0, reap_grace_ms=12_000, reap_interval_ms=2_000),
     )
-    witness, *others, restored = cluster.primary_records("k")
+    witness, *others, restored = primary_records(cluster, "k")
     cluster.write(witness, "deleted")
     image = cluster.snapshot_disk(restored)
     cluster.write(witness, None)
-    assert cluster.run_until(lambda: not any(cluster.primary_records("k").values()), 60)
+    assert cluster.run_until(lambda: not any(primary_records(cluster, "k").values()), 60)
     cluster.propose_locally(witness, "unchosen")
     cluster.hold(restored, witness, MerkleQuery)
     for name in others:
@@ -233,7 +234,7 @@ def test_replica_of_a_shrinking_set_catches_up_from_a_majority(new_w, monkeypatc
     assert cluster.node("n2").parts.streaming_tracker.streaming
     cluster.stop_holding()
     assert cluster.run_until(lambda: cluster.command("n3", CHANGES).may_stop, 60)
-    assert cluster.primary_records("k")["n2"]
+    assert primary_records(cluster, "k")["n2"]
 
 
 def test_key_stays_linearizable_while_a_cluster_grows_from_one_node_and_shrinks_again():

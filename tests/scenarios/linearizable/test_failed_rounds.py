@@ -11,6 +11,7 @@ from kvctl_node.protocol.register_messages import KeyAccept, KeyPrepare, KeyProm
 from tests.scenarios.frames import send_batch
 from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.responses import failure_kind
+from tests.support.simulated_disks import primary_records
 
 
 @pytest.fixture
@@ -62,7 +63,7 @@ def test_write_is_not_proposed_once_a_replica_that_it_needs_is_gone(cluster):
     cluster.kill("n2")
     cluster.deliver(KeyPromise)
     assert failure_kind(cluster.replies[put.id]) == FailureKind.UNAVAILABLE
-    assert not any(cluster.primary_records("k").values())
+    assert not any(primary_records(cluster, "k").values())
 
 
 def test_full_coordinator_still_reads(cluster):
@@ -139,7 +140,7 @@ def test_proposal_is_not_sent_after_the_deadline_of_its_promises(cluster):
     cluster.run_for(2.1)
     cluster.resume("n1")
     assert failure_kind(cluster.await_reply(put.id)) == FailureKind.UNAVAILABLE
-    assert not any(cluster.primary_records("k").values())
+    assert not any(primary_records(cluster, "k").values())
 
 
 def test_round_is_repeated_if_the_coordinator_may_have_lost_its_own_vote(cluster):

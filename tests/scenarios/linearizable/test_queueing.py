@@ -9,6 +9,7 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientGet, Failed, PutDone
 from kvctl_node.protocol.register_messages import KeyAccept, RegisterRequest
 from tests.scenarios.linearizable.helpers import PaxosCluster
+from tests.support.simulated_disks import primary_records
 
 
 class BusyKey:
@@ -16,7 +17,7 @@ class BusyKey:
 
     def __init__(self, timeout_s, *, forwarded=False):
         self.cluster = cluster = PaxosCluster(4)
-        primaries = list(cluster.primary_records("k"))
+        primaries = list(primary_records(cluster, "k"))
         [other] = cluster.hosts.keys() - primaries
         self.first, self.via = primaries[0], other if forwarded else primaries[0]
         self.proposals = []

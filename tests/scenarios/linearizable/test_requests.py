@@ -17,6 +17,7 @@ from tests.scenarios.frames import Tap, gets, puts, send_batch
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import non_replica_for, replicas_agree, restart, watch
 from tests.scenarios.responses import context_token, failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 @pytest.mark.parametrize("nodes", [1, 2, 3])
@@ -68,7 +69,7 @@ def test_context_requires_its_revision_even_after_a_recovery_round():
     restart(cluster, "n1")
     cluster.run_for(1)
     read = cluster.get("n1", "k")
-    assert decode_proposal(cluster.primary_records("k")["n1"]).ballot > first.revision
+    assert decode_proposal(primary_records(cluster, "k")["n1"]).ballot > first.revision
     ((_, listed),) = cluster.scan("n1").entries
     assert revision_of(decode_object(listed).context) == first.revision
     options = {"kind": PutKind.CONTEXT, "context": context_token(cluster, "k", read)}
@@ -134,7 +135,7 @@ def test_read_of_a_chosen_value_or_a_missing_key_takes_one_round():
 
 def test_other_nodes_forward_to_the_first_reachable_primary():
     cluster = PaxosCluster(5)
-    first, second, _ = cluster.primary_records("k")
+    first, second, _ = primary_records(cluster, "k")
     via, forwards = non_replica_for(cluster, "k"), watch(cluster, Forward)
     for _ in range(5):
         assert cluster.write(via, "v").coordinator == first
@@ -145,7 +146,7 @@ def test_other_nodes_forward_to_the_first_reachable_primary():
 
 def test_forwarder_tries_the_next_primary_if_the_first_cannot_coordinate():
     cluster = PaxosCluster(4)
-    first, second, _ = cluster.primary_records("k")
+    first, second, _ = primary_records(cluster, "k")
     via = non_replica_for(cluster, "k")
     cluster.hosts[first].storage.full = True
     assert cluster.write(via, "v").coordinator == second
@@ -154,12 +155,12 @@ def test_forwarder_tries_the_next_primary_if_the_first_cannot_coordinate():
 
 def test_fallback_nodes_do_not_make_a_majority():
     cluster = PaxosCluster(5)
-    first, *others = cluster.primary_records("k")
+    first, *others = primary_records(cluster, "k")
     for name in others:
         cluster.kill(name)
     assert failure_kind(cluster.write(first, "v")) == FailureKind.UNAVAILABLE
     assert failure_kind(cluster.get(first, "k")) == FailureKind.UNAVAILABLE
-    assert not any(cluster.primary_records("k").values())
+    assert not any(primary_records(cluster, "k").values())
 
 
 def test_replica_that_was_down_gets_a_hint():

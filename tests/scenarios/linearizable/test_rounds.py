@@ -25,6 +25,7 @@ from tests.scenarios.repair.helpers import (
     store,
 )
 from tests.scenarios.responses import failure_kind
+from tests.support.simulated_disks import primary_records
 
 
 def successes(cluster, *requests):
@@ -74,7 +75,7 @@ def test_read_does_not_return_a_proposal_that_was_only_spread_by_repair():
     cluster = PaxosCluster()
     cluster.propose_locally("n1", "lower", "n3")
     cluster.propose_locally("n3", "higher", "n1")
-    store(cluster, "n2", "k", cluster.primary_records("k")["n1"])
+    store(cluster, "n2", "k", primary_records(cluster, "k")["n1"])
     assert cluster.read_without("n2", "n3") == cluster.read_without("n3", "n1")
 
 
@@ -91,7 +92,7 @@ def test_failure_is_definite_only_before_the_proposal_is_stored():
     cluster = PaxosCluster()
     cluster.hold(kind=KeyPromise)
     assert failure_kind(cluster.write("n1", "a")) == FailureKind.UNAVAILABLE
-    assert not any(cluster.primary_records("k").values())
+    assert not any(primary_records(cluster, "k").values())
     cluster.stop_holding()
     cluster.hold(kind=KeyAccepted)
     assert failure_kind(cluster.write("n1", "b")) == FailureKind.INDETERMINATE
@@ -129,7 +130,7 @@ def test_write_that_a_read_outbid_and_completed_succeeds():
 
 def test_duplicate_of_a_forwarded_write_is_not_applied_after_a_restart():
     cluster = PaxosCluster(4)
-    first, second, _ = cluster.primary_records("k")
+    first, second, _ = primary_records(cluster, "k")
     via = non_replica_for(cluster, "k")
     forward = Forward(7, cluster.put_request("k", "a"), target_generation=0)
     inject(cluster, via, first, forward)
@@ -170,7 +171,7 @@ def test_read_replaces_an_expired_value_with_a_tombstone_of_the_current_time():
     cluster.write("n1", "v", expires_ms=(expires_ms := cluster.now.wall_ms + 500))
     cluster.run_for(1)
     assert cluster.read("n1") is None
-    tombstone = decode_proposal(cluster.primary_records("k")["n1"])
+    tombstone = decode_proposal(primary_records(cluster, "k")["n1"])
     assert (tombstone.value, tombstone.expires_ms) == (None, None)
     assert tombstone.stamp_ms > expires_ms
 
@@ -192,7 +193,7 @@ def test_late_proposal_is_not_stored():
     cluster.propose_locally("n1", "v")
     cluster.run_for(1)
     cluster.deliver(KeyAccept)
-    assert [name for name, content in cluster.primary_records("k").items() if content] == ["n1"]
+    assert [name for name, content in primary_records(cluster, "k").items() if content] == ["n1"]
 
 
 def test_ceiling_is_synced_before_a_promise_is_sent():

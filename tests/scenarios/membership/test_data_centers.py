@@ -26,6 +26,7 @@ from tests.scenarios.responses import failure_kind, values
 from tests.simulation import mutants as broken
 from tests.simulation.mutants import Mutant
 from tests.simulation.options import TIMING
+from tests.support.simulated_disks import primary_records
 
 A, B = ("n1", "n2", "n3"), ("n4", "n5", "n6")
 
@@ -56,7 +57,7 @@ def cross_dc_messages(seen: list[tuple[str, str, PeerMessage]]) -> list[PeerMess
 
 def test_fallback_is_in_same_dc() -> None:
     cluster = SimulatedCluster(dc="aaaabbb", replicas={"a": 3, "b": 2}, mode="sloppy")
-    key = next(key for key in map(str, range(99)) if "n5" in cluster.primary_records(key))
+    key = next(key for key in map(str, range(99)) if "n5" in primary_records(cluster, key))
     cluster.kill("n5")
     cluster.run_for(0.1)
     done = cluster.put("n1", key, "v", w=5)
@@ -74,7 +75,7 @@ def test_partitioned_dcs_serve_local_requests_and_converge_after_heal(mode: str)
     assert values(cluster.get("n5", "k", r=ConsistencyLevel.LOCAL)) == ["of b"]
     for level in (ConsistencyLevel.QUORUM, ConsistencyLevel.EACH):
         assert failure_kind(cluster.put("n1", "other", "v", w=level)) == FailureKind.UNAVAILABLE
-    assert not any(cluster.primary_records("other").values())
+    assert not any(primary_records(cluster, "other").values())
     cluster.heal()
     assert cluster.run_until(lambda: hint_count(cluster) == 0, 30)
     for node in ("n1", "n4"):
@@ -146,8 +147,8 @@ def test_missed_write_crosses_dc_link_once() -> None:
     assert sorted(message.key for message in cross_dc_messages(handoffs)) == [
         key.encode() for key in keys
     ]
-    assert all(len(cluster.primary_records(key)) == 5 for key in keys)
-    assert all(all(cluster.primary_records(key).values()) for key in keys)
+    assert all(len(primary_records(cluster, key)) == 5 for key in keys)
+    assert all(all(primary_records(cluster, key).values()) for key in keys)
 
 
 @pytest.mark.slow
@@ -156,7 +157,7 @@ def test_dc_hints_reach_live_replicas_while_others_are_down() -> None:
     cluster = SimulatedCluster(dc="aaabbbb", replicas={"a": 3, "b": 2}, limits=limits)
     partition_dcs(cluster)
     keys = put_locally(cluster, 90)
-    missed = [node for key in keys for node in cluster.primary_records(key) if node in dead]
+    missed = [node for key in keys for node in primary_records(cluster, key) if node in dead]
     for node in dead:
         cluster.kill(node)
     cluster.heal()
@@ -164,7 +165,7 @@ def test_dc_hints_reach_live_replicas_while_others_are_down() -> None:
     for node in dead:
         cluster.start(node)
     assert cluster.run_until(lambda: hint_count(cluster) == 0, 60)
-    assert all(all(cluster.primary_records(key).values()) for key in keys)
+    assert all(all(primary_records(cluster, key).values()) for key in keys)
 
 
 def test_write_missed_by_departed_replica_still_gets_hint(cluster: SimulatedCluster) -> None:
@@ -190,7 +191,7 @@ def test_dc_hints_over_limit_are_counted_and_repaired() -> None:
     assert handoff.has_room(), "room must remain for hints to local nodes"
     cluster.heal()
     assert cluster.run_until(
-        lambda: all(all(cluster.primary_records(key).values()) for key in keys), 60
+        lambda: all(all(primary_records(cluster, key).values()) for key in keys), 60
     )
 
 
@@ -210,7 +211,7 @@ def test_splitting_dc_hints_into_node_hints_stays_within_limit() -> None:
     for node in "n5", "n6":
         cluster.start(node)
     assert cluster.run_until(
-        lambda: all(all(cluster.primary_records(key).values()) for key in keys), 60
+        lambda: all(all(primary_records(cluster, key).values()) for key in keys), 60
     )
 
 
@@ -230,7 +231,7 @@ def test_put_crosses_dc_link_once(cluster: SimulatedCluster) -> None:
         replies = send_batch(cluster, *puts(cluster, *(f"{level} {n}" for n in range(8)), w=level))
         assert all(isinstance(reply, PutDone) for reply in replies)
         cluster.run_for(1)
-        assert all(cluster.primary_records(f"k{level}").values())
+        assert all(primary_records(cluster, f"k{level}").values())
         assert len(cross_dc_messages(sent)) == 2, (
             "one message for the single put and one for the batch"
         )
@@ -250,10 +251,10 @@ def test_replica_that_misses_relayed_put_gets_hint(
     assert isinstance(cluster.put("n1", "k", "v", w=ConsistencyLevel.LOCAL), PutDone)
     cluster.run_for(1)
     remote_holders = [
-        name for name, record in cluster.primary_records("k").items() if record and name in B
+        name for name, record in primary_records(cluster, "k").items() if record and name in B
     ]
     assert len(remote_holders) == (0 if lost is RelayedPut else 1)
-    assert cluster.run_until(lambda: all(cluster.primary_records("k").values()), 10)
+    assert cluster.run_until(lambda: all(primary_records(cluster, "k").values()), 10)
 
 
 def test_request_is_forwarded_within_its_dc() -> None:

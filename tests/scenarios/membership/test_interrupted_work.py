@@ -21,6 +21,7 @@ from tests.scenarios.membership.rebalance_schedules import KEY, RangeMove
 from tests.scenarios.membership.test_rebalance import is_stable
 from tests.scenarios.repair.helpers import fill, records_on_all_nodes, restart
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 def test_parked_put_succeeds_when_the_join_is_canceled():
@@ -29,7 +30,7 @@ def test_parked_put_succeeds_when_the_join_is_canceled():
     cluster.change_members("n1", add=[cluster.add_host("n2")])
     assert cluster.run_until(lambda: cluster.node("n1").parts.ring.moving)
     put = cluster.begin("n1", "v", key="plain")
-    assert put.id not in cluster.replies and not any(cluster.primary_records("plain").values())
+    assert put.id not in cluster.replies and not any(primary_records(cluster, "plain").values())
     cluster.command("n1", CANCEL)
     assert isinstance(cluster.await_reply(put.id), PutDone)
     assert values(cluster.get("n1", "plain")) == ["v"]
@@ -102,7 +103,7 @@ def test_parked_put_is_rejected_at_its_deadline_and_never_applied():
     assert failure_kind(cluster.await_reply(put.id, 0.3)) == FailureKind.UNAVAILABLE
     cluster.stop_holding()
     assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch))
-    assert not any(cluster.primary_records("plain").values())
+    assert not any(primary_records(cluster, "plain").values())
 
 
 @pytest.mark.parametrize("keys", [KEYS[:1], KEYS], ids=["one put", "batch"])

@@ -18,6 +18,7 @@ from tests.scenarios.membership.test_rebalance import is_stable, newest_topology
 from tests.scenarios.repair.helpers import corrupt_keys, restart, wipe
 from tests.scenarios.responses import failure_kind, values
 from tests.simulation.options import TIMING
+from tests.support.simulated_disks import primary_records
 
 
 def progress(cluster: SimulatedCluster, name: str) -> ChangesAnswer:
@@ -208,7 +209,7 @@ def test_put_waiting_for_joining_node_is_not_stored_after_deadline() -> None:
     cluster.resume("n1")
     assert failure_kind(cluster.await_reply(request.id)) == FailureKind.UNAVAILABLE
     cluster.run_for(5)
-    assert set(cluster.primary_records("k").values()) == {None}
+    assert set(primary_records(cluster, "k").values()) == {None}
 
 
 def test_join_is_rolled_back_when_joining_node_dies() -> None:
@@ -247,7 +248,7 @@ def test_minority_continues_after_forced_removal() -> None:
     for key in keys:
         assert isinstance(cluster.put("n1", key, "v", w=3), PutDone)
     lost = ("n3", "n4", "n5")
-    surviving = [key for key in keys if set(cluster.primary_records(key)) - set(lost)]
+    surviving = [key for key in keys if set(primary_records(cluster, key)) - set(lost)]
     for name in lost:
         cluster.kill(name)
     cluster.run_for(5)

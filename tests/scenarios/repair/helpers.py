@@ -4,6 +4,7 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, encode_object, put_version
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin
+from tests.support.simulated_disks import primary_records
 
 MANUAL_REPAIR_ONLY = RepairConfig(compare_interval_ms=0, keys_per_s=1_000_000)
 
@@ -46,7 +47,7 @@ def position_of(cluster, key):
 
 def non_replica_for(cluster, key):
     """Return a node that is not a replica of the key."""
-    return next(name for name in cluster.hosts if name not in cluster.primary_records(key))
+    return next(name for name in cluster.hosts if name not in primary_records(cluster, key))
 
 
 def store(cluster, name, key, content):
@@ -76,7 +77,7 @@ def hint_count(cluster):
 
 def replicas_agree(cluster, *keys):
     """Return True if all replicas have the same record of each key."""
-    return all(len(set(cluster.primary_records(key).values())) == 1 for key in keys)
+    return all(len(set(primary_records(cluster, key).values())) == 1 for key in keys)
 
 
 def version(value, actor="n1#1", seen=EMPTY_CONTEXT):
@@ -88,7 +89,7 @@ def fill(cluster, count):
     """Store `count` identical keys directly on each of their replicas."""
     for number in range(count):
         key = b"key%06d" % number
-        for name in cluster.primary_records(key.decode()):
+        for name in primary_records(cluster, key.decode()):
             store(cluster, name, key, version(b"v%06d" % number * 10))
     for host in cluster.hosts.values():
         host.storage.commit()

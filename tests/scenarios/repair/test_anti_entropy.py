@@ -36,6 +36,7 @@ from tests.scenarios.repair.helpers import (
     version,
     watch,
 )
+from tests.support.simulated_disks import primary_records
 
 # ------------------------------------------------------------------ manual exchanges
 
@@ -65,7 +66,7 @@ def test_read_only_exchange_counts_differences_without_repairing():
     store(cluster, "n2", b"key000007", version(b"other", "n2#1"))
     store(cluster, "n2", b"extra", version(b"only here"))
     assert len(set(roots())) == 2
-    before = cluster.primary_records("key000007"), cluster.primary_records("extra")
+    before = primary_records(cluster, "key000007"), primary_records(cluster, "extra")
     row = compare(cluster, "n1", "n2")
     assert (row["state"], row["keys_differing"], row["keys_repaired"]) == ("different", 2, 0)
     assert row["leaves_differing"] == 2
@@ -73,7 +74,7 @@ def test_read_only_exchange_counts_differences_without_repairing():
     assert compare(cluster, "n1", "n2", partition=partition)["keys_differing"] == 1
     other = compare(cluster, "n1", "n2", partition=(partition + 1) % 64)
     assert other["state"] == "equal" and other["partitions"] == 1
-    assert before == (cluster.primary_records("key000007"), cluster.primary_records("extra"))
+    assert before == (primary_records(cluster, "key000007"), primary_records(cluster, "extra"))
 
 
 def test_exchange_pauses_for_as_long_as_peer_took_to_respond():
@@ -150,9 +151,9 @@ def test_repair_is_bidirectional_and_keeps_siblings():
     row = repair(cluster, "n1", "n2")
     assert (row["state"], row["keys_repaired"]) == ("repaired", 3)
     for key in ("only1", "only2", "both"):
-        records = cluster.primary_records(key)
+        records = primary_records(cluster, key)
         assert records["n1"] == records["n2"] is not None
-    siblings = decode_object(cluster.primary_records("both")["n1"]).siblings
+    siblings = decode_object(primary_records(cluster, "both")["n1"]).siblings
     assert sorted(sibling.value for sibling in siblings) == [b"x", b"y"]
     assert compare(cluster, "n2", "n1")["state"] == "equal"
 
@@ -237,7 +238,7 @@ def test_corruption_found_during_listing_is_reported_in_final_reply():
 def test_invalid_message_is_rejected_without_affecting_others(cluster, nonsense):
     inject(cluster, "n1", "n2", nonsense, RepairKeys(2, ((b"k", version(b"v"), b""),), 2**60))
     assert [event["peer"] for event in events(cluster, "message_refused")] == ["n1"]
-    assert (cluster.primary_records("bad")["n2"], cluster.primary_records("k")["n2"]) == (
+    assert (primary_records(cluster, "bad")["n2"], primary_records(cluster, "k")["n2"]) == (
         None,
         version(b"v"),
     )
@@ -318,7 +319,7 @@ def test_only_conflicts_visible_to_readers_are_counted(cluster):
     cluster.heal()
 
     def siblings(key):
-        records = filter(None, cluster.primary_records(key).values())
+        records = filter(None, primary_records(cluster, key).values())
         return [
             [version.actor[:2] for version in decode_object(record).siblings] for record in records
         ]

@@ -19,6 +19,7 @@ from tests.scenarios.repair.helpers import (
     watch,
 )
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 def test_late_attempt_that_cannot_be_retracted_does_not_replace_a_newer_write():
@@ -57,7 +58,7 @@ def test_repair_replaces_a_record_that_it_cannot_list():
 
 def test_only_a_replica_that_can_read_the_key_reports_it_as_reaped():
     cluster = PaxosCluster(4)
-    corrupt, empty, stale = cluster.primary_records("plain")
+    corrupt, empty, stale = primary_records(cluster, "plain")
     outsider = non_replica_for(cluster, "plain")
     cluster.hold(receiver=empty, kind=ReplicaPut)
     cluster.put(corrupt, "plain", "v")
@@ -83,4 +84,4 @@ def test_dropped_record_is_no_longer_unverified():
     assert b"plain" in replica.authority.unverified_keys
     replica.drop(*position_of(cluster, "plain"))
     assert b"plain" not in replica.authority.unverified_keys
-    assert cluster.primary_records("plain")["n3"] is None
+    assert primary_records(cluster, "plain")["n3"] is None

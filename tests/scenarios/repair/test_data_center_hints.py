@@ -12,6 +12,7 @@ from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from tests.simulation.world.checked_hosts import CheckedHosts
 from tests.simulation.world.violation import Violation
+from tests.support.simulated_disks import primary_records
 
 KEY = "k"
 
@@ -21,7 +22,7 @@ class CheckedCluster(SimulatedCluster, CheckedHosts):
 
     def __init__(self) -> None:
         super().__init__(dc="aaabbb", replicas={"a": 3, "b": 2})
-        self.replicas_in_b = [name for name in self.primary_records(KEY) if name > "n3"]
+        self.replicas_in_b = [name for name in primary_records(self, KEY) if name > "n3"]
 
     def put_in_a(self) -> None:
         """Write the key while data center b is partitioned away."""
@@ -47,7 +48,7 @@ def test_dc_hint_splits_into_node_hints_while_replicas_are_down() -> None:
     for name in cluster.replicas_in_b:
         cluster.start(name)
     assert cluster.run_until(lambda: not cluster.targets(), 30)
-    assert all(cluster.primary_records(KEY).values())
+    assert all(primary_records(cluster, KEY).values())
 
 
 @pytest.mark.parametrize("away", [1, 2])

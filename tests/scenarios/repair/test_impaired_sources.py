@@ -24,11 +24,12 @@ from tests.scenarios.repair.helpers import (
     wipe,
 )
 from tests.scenarios.responses import values
+from tests.support.simulated_disks import fail_reads, primary_records, recover_reads
 
 
 def keys_of(cluster, primary, number):
     keys = (f"k{index}" for index in count())
-    matching = (key for key in keys if next(iter(cluster.primary_records(key))) == primary)
+    matching = (key for key in keys if next(iter(primary_records(cluster, key))) == primary)
     return [next(matching) for _ in range(number)]
 
 
@@ -39,7 +40,7 @@ def test_source_that_skipped_a_range_does_not_make_it_authoritative(loss):
     neighbor = next(key for key in map(str, count()) if position_of(cluster, key)[0] == partition)
     store(cluster, "n1", neighbor, version(b"unreadable"))
     cluster.run_for(1)
-    cluster.hosts["n1"].storage.fail_reads()
+    fail_reads(cluster.hosts["n1"].storage)
     cluster.get("n1", neighbor)
     for name in ("n1", "n3"):
         store(cluster, name, "k", version(b"v"))
@@ -52,7 +53,7 @@ def test_source_that_skipped_a_range_does_not_make_it_authoritative(loss):
     cluster.run_for(8)
     authority = cluster.node("n3").parts.authority
     assert not authority.answers_for(*position_of(cluster, "k"))
-    cluster.hosts["n1"].storage.recover_reads()
+    recover_reads(cluster.hosts["n1"].storage)
     assert cluster.run_until(lambda: authority.all_authoritative)
     cluster.kill("n1")
     assert "v" in values(cluster.get("n3", "k"))
@@ -65,13 +66,13 @@ def test_join_waits_for_an_unreadable_source_and_names_it():
         cluster.put("n1", key, "v")
     joiner = cluster.add_host("n3")
     cluster.run_for(2)
-    cluster.hosts["n1"].storage.fail_reads()
+    fail_reads(cluster.hosts["n1"].storage)
     plan = cluster.change_members("n2", add=[joiner])
     cluster.run_for(8)
     changes = cluster.command("n1", CHANGES)
     assert changes.phase == "pending"
     assert any("n1" in reason and "corrupt" in reason for reason in changes.waits)
-    cluster.hosts["n1"].storage.recover_reads()
+    recover_reads(cluster.hosts["n1"].storage)
     assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch))
     assert all(values(cluster.get("n2", key)) == ["v"] for key in keys)
 
@@ -93,7 +94,7 @@ def test_full_node_is_decommissioned_with_its_records_and_hints():
     assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch))
     cluster.kill("n4")
     assert values(cluster.get("n1", only_here, r=3)) == ["x" * 5000]
-    assert all(cluster.primary_records(key)["n1"] for key in KEYS)
+    assert all(primary_records(cluster, key)["n1"] for key in KEYS)
 
 
 def test_change_that_waits_for_a_full_receiver_names_it():
@@ -116,7 +117,7 @@ def test_repair_with_a_full_node_updates_its_peer_but_is_not_a_success(full):
     row = repair(cluster, "n1", "n2")
     assert (row["state"], row["keys_repaired"]) == ("interrupted", 1)
     assert row["reason"].startswith(full)
-    assert all(cluster.primary_records(f"on {full}").values())
+    assert all(primary_records(cluster, f"on {full}").values())
 
 
 def cluster_with_hints(n):
@@ -136,7 +137,7 @@ def test_full_fallback_delivers_each_hint_once_without_rewriting_its_record():
     storage.full, before = True, storage.image().records
     cluster.start("n2")
     cluster.run_for(5)
-    assert all(cluster.primary_records(key)["n2"] for key in keys)
+    assert all(primary_records(cluster, key)["n2"] for key in keys)
     assert (len(sent), storage.image().records) == (len(keys), before)
     storage.full = False
     assert cluster.run_until(lambda: not hint_count(cluster))

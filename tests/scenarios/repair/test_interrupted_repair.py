@@ -32,6 +32,7 @@ from tests.scenarios.repair.helpers import (
     version,
 )
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 @pytest.mark.parametrize("building", ["n1", "n2"])
@@ -59,7 +60,7 @@ def test_repair_message_is_not_resent_once_its_records_outgrow_it(monkeypatch):
     cluster.stop_holding()
     store(cluster, "n1", "plain", version(b"v" * 200, actor="n9#1"))
     assert await_exchange(cluster, "n1", session)["state"] == "interrupted"
-    assert cluster.primary_records("plain")["n2"] is None
+    assert primary_records(cluster, "plain")["n2"] is None
     repair(cluster, "n1", "n2")
     assert replicas_agree(cluster, "plain")
 
@@ -70,14 +71,14 @@ def test_put_whose_record_was_discarded_times_out_without_a_hint():
     put = cluster.begin("n1", "v", key="plain")
     corrupt_keys(cluster, "n1", "plain")
     assert failure_kind(cluster.await_reply(put.id)) == FailureKind.INDETERMINATE
-    assert not any(cluster.primary_records("plain").values())
+    assert not any(primary_records(cluster, "plain").values())
     assert hint_count(cluster) == 0
 
 
 def hint_on_a_fallback():
     """Return a healed cluster, the fallback node with an undelivered hint, and its target."""
     cluster = PaxosCluster(4)
-    via, _, target = cluster.primary_records("plain")
+    via, _, target = primary_records(cluster, "plain")
     cut_off(cluster, target)
     cluster.put(via, "plain", "v", w=3)
     cluster.heal()
@@ -101,7 +102,7 @@ def test_decommissioned_fallback_hands_off_a_version_that_only_it_has(reaches_ta
     cluster, fallback, target = hint_on_a_fallback()
     store(cluster, fallback, "plain", version(b"only here", actor="n9#1"))
     cluster.hold(kind=HomeCopies)
-    via = next(iter(cluster.primary_records("plain")))
+    via = next(iter(primary_records(cluster, "plain")))
     plan = cluster.change_members(via, remove=[fallback])
     assert cluster.run_until(lambda: cluster.node(fallback).parts.ring.is_decommissioning)
     if not reaches_target:

@@ -15,6 +15,7 @@ from kvctl_node.protocol.repair_messages import (
 )
 from tests.scenarios.repair.helpers import events, fill, replicas_agree, restart, watch, wipe
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 @pytest.mark.parametrize("only_peers_remember", [False, True])
@@ -24,7 +25,7 @@ def test_wiped_disk_is_rebuilt_from_other_replicas(only_peers_remember):
     keys = [f"k{number}" for number in range(100)]
     for key in keys:
         cluster.put("n1", key, f"value of {key}", w=3)
-    before = list(map(cluster.primary_records, keys))
+    before = list(map(lambda: primary_records(cluster), keys))
     cluster.tap = lambda _, __, message: not isinstance(message, MerkleReply)
     cluster.kill("n2")
     cluster.wipe("n2")
@@ -37,7 +38,7 @@ def test_wiped_disk_is_rebuilt_from_other_replicas(only_peers_remember):
     assert cluster.node("n2").parts.authority.rebuilding
     cluster.tap = None
     assert cluster.run_until(lambda: events(cluster, "rebuild_finished"), 60)
-    assert list(map(cluster.primary_records, keys)) == before
+    assert list(map(lambda: primary_records(cluster), keys)) == before
     assert cluster.node("n2").parts.authority.rebuilding == set()
 
 

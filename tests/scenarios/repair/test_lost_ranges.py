@@ -19,11 +19,12 @@ from tests.scenarios.repair.test_restore_and_second_event import (
     reap_something,
     stored_keys,
 )
+from tests.support.simulated_disks import primary_records
 
 
 def lose_all_replicas(cluster):
     """Back up the replicas of k0, reap a tombstone, and wipe them together. Return the backups."""
-    images = backup_disks(cluster, *cluster.primary_records("k0"))
+    images = backup_disks(cluster, *primary_records(cluster, "k0"))
     for key in KEYS[-3:]:  # The other nodes must learn the watermark.
         delete_and_reap(cluster, key)
     for name in images:
@@ -57,7 +58,7 @@ def test_disks_that_are_restored_one_at_a_time_keep_their_keys(then):
 
 def test_loss_moves_with_its_range():
     cluster = make_cluster(2, n=1, partitions=16)
-    images, before = backup_disks(cluster, "n2"), {k: cluster.primary_records(k) for k in KEYS}
+    images, before = backup_disks(cluster, "n2"), {k: primary_records(cluster, k) for k in KEYS}
     cluster.put("n1", "gone", "v", w=1)
     delete_and_reap(cluster, "gone", *(f"gone{number}" for number in range(4)))
     wipe(cluster, "n2")
@@ -65,7 +66,7 @@ def test_loss_moves_with_its_range():
     begin_join(cluster, "n3")
     assert cluster.run_until(lambda: is_stable(cluster, after=2), 60)
     cluster.config = replace(cluster.config, quorum=cluster.node("n1").parts.quorum.config)
-    assert any("n2" in before[key] and "n3" in cluster.primary_records(key) for key in KEYS)
+    assert any("n2" in before[key] and "n3" in primary_records(cluster, key) for key in KEYS)
     restore_disks(cluster, images)
     assert stored_keys(cluster) == KEYS
 

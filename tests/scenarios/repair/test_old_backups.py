@@ -26,6 +26,7 @@ from tests.scenarios.repair.helpers import (
 from tests.scenarios.repair.test_tombstone_gc import GRACE_S, make_gc_cluster
 from tests.scenarios.requests.test_clock_pruning import grow_and_prune
 from tests.scenarios.responses import context_token, failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 def backup_disks(cluster: SimulatedCluster, *names: str) -> dict[str, DiskImage]:
@@ -111,7 +112,7 @@ def test_old_write_that_the_witness_missed_is_kept():
     cluster = make_gc_cluster(3)
     cluster.put("n1", "k", "v0", w=3)
     cluster.tap = lambda _, __, message: not isinstance(message, MerkleQuery)
-    old = decode_object(cluster.primary_records("k")["n3"])
+    old = decode_object(primary_records(cluster, "k")["n3"])
     newer, _ = put_version(old, b"v1", actor="n3#1", seen=old.context, stamp_ms=cluster.wall_ms)
     store(cluster, "n3", "k", encode_object(newer))
     cluster.run_for(5)
@@ -210,7 +211,7 @@ def test_backup_from_before_join_is_not_authoritative():
     images = backup_disks(cluster, "n4")
     cluster.change_members("n1", add=[joiner])
     assert cluster.run_until(lambda: cluster.node("n4").ring_epoch == 4, 60)
-    owned = [key for key in keys if "n4" in cluster.primary_records(key)]
+    owned = [key for key in keys if "n4" in primary_records(cluster, key)]
     restore_disks(cluster, images)
     assert cluster.run_until(lambda: cluster.node("n4").ring_epoch == 4, 60)
     replica = cluster.node("n4").parts.replica
@@ -219,7 +220,7 @@ def test_backup_from_before_join_is_not_authoritative():
         replica.read_for_quorum(*position_of(cluster, key)) == (None, True) for key in owned
     )
     await_healthy(cluster)
-    assert all(cluster.primary_records(key)["n4"] for key in owned)
+    assert all(primary_records(cluster, key)["n4"] for key in owned)
 
 
 def test_only_copy_of_write_survives_outage_longer_than_grace_period():
@@ -240,7 +241,7 @@ def test_only_copy_of_write_survives_outage_longer_than_grace_period():
 @pytest.mark.slow
 def test_hint_in_backup_does_not_resurrect_reaped_value():
     cluster = make_gc_cluster(5, mode="sloppy")
-    coordinator, _, down = cluster.primary_records("k")
+    coordinator, _, down = primary_records(cluster, "k")
     cluster.kill(down)
     cluster.run_for(6)
     cluster.put(coordinator, "k", "old")
@@ -338,7 +339,7 @@ def test_stale_disks_of_all_founders_do_not_form_separate_cluster(founders: int)
 def test_disk_check_keeps_a_record_that_is_overwritten_while_its_witness_responds():
     cluster = make_gc_cluster(2)
     cluster.put("n1", "k", "old")
-    old = decode_object(cluster.primary_records("k")["n2"])
+    old = decode_object(primary_records(cluster, "k")["n2"])
     images = backup_disks(cluster, "n2")
     delete_and_reap(cluster, "k")
     answers = watch(cluster, WitnessReply)

@@ -16,6 +16,7 @@ from tests.scenarios.repair.helpers import (
     replicas_agree,
 )
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 def node_events(cluster, name, kind):
@@ -130,7 +131,7 @@ def test_repeatedly_interrupted_scans_do_not_block_recovery():
 def test_node_without_other_replicas_discards_nothing():
     cluster = SimulatedCluster(3, n=1, r=1, w=1)
     keys = write_keys(cluster, 30, w=1)
-    own_keys = [key for key in keys if list(cluster.primary_records(key)) == ["n2"]]
+    own_keys = [key for key in keys if list(primary_records(cluster, key)) == ["n2"]]
     corrupt_keys(cluster, "n2", *own_keys[:2])
     cluster.run_for(20)
     assert node_events(cluster, "n2", "quarantine_kept")

@@ -28,6 +28,7 @@ from tests.scenarios.repair.test_old_backups import (
 )
 from tests.scenarios.repair.test_tombstone_gc import make_gc_cluster
 from tests.scenarios.responses import values
+from tests.support.simulated_disks import fail_reads, primary_records, recover_reads
 
 
 def fail_reads_at(cluster, name, is_trigger, duration_s):
@@ -37,8 +38,8 @@ def fail_reads_at(cluster, name, is_trigger, duration_s):
     def tap(sender, receiver, message):
         if not triggers and is_trigger(receiver, message):
             triggers.append(message)
-            storage.fail_reads()
-            cluster.time.after(duration_s, storage.recover_reads)
+            fail_reads(storage)
+            cluster.time.after(duration_s, lambda: recover_reads(storage))
         return True
 
     cluster.tap = tap
@@ -48,7 +49,7 @@ def fail_reads_at(cluster, name, is_trigger, duration_s):
 def cluster_with_a_write_only_on_a_fallback():
     """Return the cluster, the key's stopped primary replica, and the fallback node."""
     cluster = SimulatedCluster(2, n=1, r=1, w=1, mode="sloppy", partitions=8)
-    [primary], fallback = cluster.primary_records("k"), non_replica_for(cluster, "k")
+    [primary], fallback = primary_records(cluster, "k"), non_replica_for(cluster, "k")
     cluster.run_for(1)
     cluster.kill(primary)
     cluster.run_for(6)
@@ -59,10 +60,10 @@ def cluster_with_a_write_only_on_a_fallback():
 
 def test_hint_is_delivered_once_its_record_is_readable_again():
     cluster, primary, fallback = cluster_with_a_write_only_on_a_fallback()
-    cluster.hosts[fallback].storage.fail_reads()
+    fail_reads(cluster.hosts[fallback].storage)
     cluster.start(primary)
     cluster.run_for(10)
-    cluster.hosts[fallback].storage.recover_reads()
+    recover_reads(cluster.hosts[fallback].storage)
     assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
     assert values(cluster.get(primary, "k")) == ["v"]
 
@@ -77,15 +78,15 @@ def test_hint_is_dropped_once_its_record_is_discarded():
 
 def test_stray_is_handed_off_once_it_is_readable_again():
     cluster = SimulatedCluster(2, n=1, r=1, w=1, partitions=8)
-    [primary], outsider = cluster.primary_records("k"), non_replica_for(cluster, "k")
+    [primary], outsider = primary_records(cluster, "k"), non_replica_for(cluster, "k")
     cluster.run_for(1)
     store(cluster, outsider, "k", version(b"v"))
     storage, cleanup = cluster.hosts[outsider].storage, cluster.node(outsider).parts.stray_cleanup
     storage.commit()
     cleanup.enqueue(*position_of(cluster, "k"))
-    storage.fail_reads()
+    fail_reads(storage)
     assert not cluster.run_until(lambda: cleanup.is_clean, 10)
-    storage.recover_reads()
+    recover_reads(storage)
     assert cluster.run_until(lambda: cleanup.is_clean, 10)
     assert values(cluster.get(primary, "k")) == ["v"]
 
@@ -136,7 +137,7 @@ def test_disk_check_does_not_wait_for_a_failing_rewrite(name, monkeypatch):
     cluster.kill("n2")
     cluster.restore("n2", images["n2"])
     storage = cluster.hosts[name].storage
-    storage.fail_reads()
+    fail_reads(storage)
     cluster.start("n2")
     authority = cluster.node("n2").parts.authority
     assert not cluster.run_until(lambda: not authority.needs_disk_check, 5)
@@ -147,12 +148,12 @@ def test_disk_check_does_not_wait_for_a_failing_rewrite(name, monkeypatch):
 
 def test_unreadable_stray_confirms_no_clock_entry():
     cluster = SimulatedCluster(2, n=1, r=1, w=1, partitions=8)
-    [primary], outsider = cluster.primary_records("k"), non_replica_for(cluster, "k")
+    [primary], outsider = primary_records(cluster, "k"), non_replica_for(cluster, "k")
     cluster.run_for(1)
     stray = version(b"v", actor="n9#1")
     store(cluster, outsider, "k", stray)
     cluster.hosts[outsider].storage.commit()
-    cluster.hosts[outsider].storage.fail_reads()
+    fail_reads(cluster.hosts[outsider].storage)
     replies, entries = watch(cluster, PruneReply), encode_context(decode_object(stray).context)
     inject(cluster, primary, outsider, PruneQuery(1, ((b"k", entries),), False, 1))
     assert [reply.needed for _, _, reply in replies] == [(("n9#1",),)]

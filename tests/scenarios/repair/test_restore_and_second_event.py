@@ -29,6 +29,7 @@ from tests.scenarios.repair.test_old_backups import (
 from tests.scenarios.repair.test_suspected_long_clocks import overwrite
 from tests.scenarios.repair.test_tombstone_gc import make_gc_cluster
 from tests.scenarios.responses import values
+from tests.support.simulated_disks import primary_records
 
 KEYS = [f"k{number}" for number in range(12)]
 
@@ -121,7 +122,7 @@ def test_write_that_an_inherited_watermark_condemns_is_set_aside_as_a_last_copy(
     overwrite(cluster, ["n1", "n2"], "k", "new")
     overwrite(cluster, ["n3"], "k", "concurrent")
     cluster.run_for(20)
-    written = cluster.primary_records("k")["n1"]
+    written = primary_records(cluster, "k")["n1"]
     images = backup_disks(cluster, *cluster.hosts)
     restore_disks(cluster, {name: as_left_by("0.7.0", image) for name, image in images.items()})
     await_healthy(cluster)
@@ -158,7 +159,7 @@ def test_suspected_disks_without_consent_marks_do_not_condemn_each_other():
 def test_new_disk_has_consented_to_the_reaps_that_its_source_only_confirmed():
     cluster = make_cluster(3, n=2, partitions=16)
     reap_something(cluster)
-    first, _ = cluster.primary_records("gone")
+    first, _ = primary_records(cluster, "gone")
     source = non_replica_for(cluster, "gone")
     cluster.tap = lambda *sent: not isinstance(sent[2], MerkleQuery) or sent[:2] == (first, source)
     reaped_ms = GcMarkStore(cluster.hosts[first].storage).read().reap_watermark_ms
@@ -227,10 +228,10 @@ def test_copy_from_a_ring_with_one_replica_is_checked_against_later_replicas(nod
     cluster = make_cluster(nodes, n=1, partitions=16)
     images, on_n1 = (
         backup_disks(cluster, "n1"),
-        [k for k in KEYS if "n1" in cluster.primary_records(k)],
+        [k for k in KEYS if "n1" in primary_records(cluster, k)],
     )
     join(cluster, *joiners)
-    moved = {key for key in on_n1 if [*cluster.primary_records(key)] != ["n1"]}
+    moved = {key for key in on_n1 if [*primary_records(cluster, key)] != ["n1"]}
     assert moved
     delete_and_reap(cluster, *KEYS)
     restore_disks(cluster, images)
@@ -329,7 +330,7 @@ def test_rollback_that_is_detected_late_keeps_the_writes_that_it_has_acknowledge
 
 def test_backups_are_kept_if_the_only_other_replica_is_half_rebuilt():
     cluster = make_cluster(4, partitions=1)
-    first, second, third = cluster.primary_records("k0")
+    first, second, third = primary_records(cluster, "k0")
     images = backup_disks(cluster, first, second)
     reap_something(cluster)
     block(cluster, MerkleQuery)

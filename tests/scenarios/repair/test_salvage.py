@@ -10,6 +10,7 @@ from kvctl_node.errors import CORRUPTION_HINT, UnavailableError
 from kvctl_node.protocol.admin_messages import SALVAGE
 from tests.scenarios.repair.helpers import corrupt_keys, position_of
 from tests.scenarios.responses import values
+from tests.support.simulated_disks import primary_records
 
 KEYS = [f"k{number}" for number in range(40)]
 
@@ -20,7 +21,7 @@ def single():
     cluster = SimulatedCluster(2, n=1, r=1, w=1)
     for key in KEYS:
         cluster.put("n1", key, "v")
-    own = [key for key in KEYS if list(cluster.primary_records(key)) == ["n2"]]
+    own = [key for key in KEYS if list(primary_records(cluster, key)) == ["n2"]]
     corrupt_keys(cluster, "n2", own[0])
     cluster.run_for(2)
     return cluster, own

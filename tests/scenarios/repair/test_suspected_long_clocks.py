@@ -9,6 +9,7 @@ from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from tests.scenarios.repair.helpers import MANUAL_REPAIR_ONLY, store
 from tests.scenarios.repair.test_old_backups import await_healthy, backup_disks, restore_disks
 from tests.scenarios.responses import values
+from tests.support.simulated_disks import primary_records
 
 ENTRIES = 10
 
@@ -21,7 +22,7 @@ def cluster():
 
 def overwrite(cluster, names, key, value, times=1):
     """Overwrite a key on these nodes only, each time under a new actor."""
-    content = cluster.primary_records(key)[names[0]]
+    content = primary_records(cluster, key)[names[0]]
     stored = decode_object(content) if content else EMPTY_OBJECT
     for epoch in range(times):
         options = {"actor": f"{value}#{epoch}", "seen": stored.context, "stamp_ms": cluster.wall_ms}

@@ -28,6 +28,7 @@ from tests.scenarios.repair.helpers import (
     watch,
 )
 from tests.scenarios.responses import values
+from tests.support.simulated_disks import primary_records
 
 GRACE_S = 20
 TIMING = TimingConfig(hint_ttl_ms=5_000, retry_window_ms=5_000)
@@ -55,7 +56,7 @@ def test_tombstone_is_reaped_on_all_replicas_only_after_grace_period():
     cluster = make_gc_cluster(5)
     delete(cluster, "k")
     cluster.run_for(GRACE_S - 1)
-    assert all(decode_object(record).deleted for record in cluster.primary_records("k").values())
+    assert all(decode_object(record).deleted for record in primary_records(cluster, "k").values())
     assert cluster.run_until(lambda: is_reaped(cluster, "k"), 60)
     assert values(cluster.get("n2", "k")) == []
     assert sum(event["count"] for event in events(cluster, "tombstone_reaped")) == 3
@@ -86,11 +87,11 @@ def test_lost_gc_message_aborts_attempt_and_key_stays_deleted(kind):
 def test_key_recreated_after_reap_uses_new_dots_and_survives_late_records():
     cluster = make_gc_cluster(3)
     cluster.put("n1", "k", "old", w=3)
-    old = decode_object(cluster.primary_records("k")["n1"])
+    old = decode_object(primary_records(cluster, "k")["n1"])
     cluster.put("n1", "k", None, w=3)
     assert cluster.run_until(lambda: is_reaped(cluster, "k"), 60)
     cluster.put("n1", "k", "new", w=3)
-    new = decode_object(cluster.primary_records("k")["n1"])
+    new = decode_object(primary_records(cluster, "k")["n1"])
     assert {sibling.dot for sibling in new.siblings}.isdisjoint(
         {sibling.dot for sibling in old.siblings}
     )
@@ -102,7 +103,7 @@ def test_key_recreated_after_reap_uses_new_dots_and_survives_late_records():
 @pytest.mark.slow
 def test_duplicate_hint_or_repair_after_reap_is_rejected():
     cluster = make_gc_cluster(5, mode="sloppy")
-    primaries = list(cluster.primary_records("k"))
+    primaries = list(primary_records(cluster, "k"))
     cluster.kill(primaries[2])
     cluster.run_for(6)
     cluster.put(primaries[0], "k", "old")
@@ -122,7 +123,7 @@ def test_duplicate_hint_or_repair_after_reap_is_rejected():
 def test_record_in_flight_during_first_query_is_superseded_by_tombstone():
     cluster = make_gc_cluster(3)
     cluster.put("n1", "k", "old", w=3)
-    old = cluster.primary_records("k")["n1"]
+    old = primary_records(cluster, "k")["n1"]
     cluster.put("n1", "k", None, w=3)
     late = []
 
@@ -154,12 +155,12 @@ def test_tombstone_is_kept_while_non_replica_has_old_record():
     outsider = non_replica_for(cluster, "k")
     store(cluster, outsider, "k", version(b"old"))
     cluster.run_for(3 * GRACE_S)
-    assert None not in cluster.primary_records("k").values()
+    assert None not in primary_records(cluster, "k").values()
     cluster.node(outsider).parts.replica.drop(*position_of(cluster, "k"))
     cluster.hosts[outsider].storage.commit()
     cluster.kill(outsider)
     cluster.run_for(3 * GRACE_S)
-    assert None not in cluster.primary_records("k").values()
+    assert None not in primary_records(cluster, "k").values()
     cluster.start(outsider)
     assert cluster.run_until(lambda: is_reaped(cluster, "k"), 60)
 
@@ -238,4 +239,4 @@ def test_order_does_not_reap_a_clock_without_versions():
     replies = watch(cluster, ReapDone)
     inject(cluster, "n1", "n2", ReapOrder(1, keys, cluster.wall_ms + 1000))
     assert replies == [("n2", "n1", ReapDone(1, (False,)))]
-    assert cluster.primary_records("k")["n2"] is not None
+    assert primary_records(cluster, "k")["n2"] is not None

@@ -19,6 +19,7 @@ from tests.scenarios.repair.helpers import (
     watch,
 )
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 def unverified_keys(cluster, name):
@@ -46,7 +47,7 @@ def test_read_does_not_miss_write_acknowledged_by_corrupt_replica(via):
     cluster = cluster_with_corrupt_replica()
     cluster.get(via, "k")  # Read repair replaces the corrupt v2 with v1.
     cluster.run_for(2)
-    assert cluster.primary_records("k")["n1"] == cluster.primary_records("k")["n3"]
+    assert primary_records(cluster, "k")["n1"] == primary_records(cluster, "k")["n3"]
     assert b"k" in unverified_keys(cluster, "n1")
     for reply in (cluster.get(via, "k"), cluster.scan("n3")):
         assert failure_kind(reply) == FailureKind.UNAVAILABLE

@@ -45,6 +45,7 @@ from tests.scenarios.frames import (
 )
 from tests.scenarios.repair.helpers import replicas_agree, watch
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 @pytest.fixture
@@ -94,7 +95,7 @@ def test_divergence_found_after_reply_triggers_read_repair(
     send_batch(cluster, *gets(cluster, *KEYS))
     cluster.heal()
     # n3's response was lost. Deliver it late, as a slow link would.
-    batch_id, theirs = pending_batch_id(cluster), cluster.primary_records("k2")["n3"] or b""
+    batch_id, theirs = pending_batch_id(cluster), primary_records(cluster, "k2")["n3"] or b""
     deliver_to_n1(
         cluster, "n3", ReplicaSame(batch_id, [2]), ReplicaGetReply(batch_id, 1, theirs, b"", 2)
     )
@@ -110,7 +111,7 @@ def test_individual_and_batch_responses_may_arrive_in_any_order(
 ) -> None:
     write_to_one_replica(cluster, "n2", "k3", b"beside")
     requests = begin_gets(cluster)
-    batch_id, theirs = pending_batch_id(cluster), cluster.primary_records("k3")["n2"] or b""
+    batch_id, theirs = pending_batch_id(cluster), primary_records(cluster, "k3")["n2"] or b""
     responses = ReplicaGetReply(batch_id, 1, theirs, b"", 3), ReplicaSame(batch_id, [3])
     for message in responses if reply_first else reversed(responses):
         deliver_to_n1(cluster, "n2", message)

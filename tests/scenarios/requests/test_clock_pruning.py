@@ -26,6 +26,7 @@ from tests.scenarios.repair.helpers import (
 )
 from tests.scenarios.requests.test_updates import ADD, REMOVE, read, update
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 LIMIT = 10
 CHECK_S = 13
@@ -50,13 +51,13 @@ def cluster():
 
 
 def clock(cluster, node="n2"):
-    content = cluster.primary_records("k")[node]
+    content = primary_records(cluster, "k")[node]
     return decode_object(content).context if content else EMPTY_CONTEXT
 
 
 def lengths(cluster):
     cluster.run_for(0.01)
-    return {len(clock(cluster, node).vector) for node in cluster.primary_records("k")}
+    return {len(clock(cluster, node).vector) for node in primary_records(cluster, "k")}
 
 
 def token(context, key=b"k"):
@@ -194,7 +195,7 @@ def test_write_does_not_prune_the_entry_of_a_version_that_it_supersedes(cluster)
 
 def test_entry_outlives_a_delayed_message_with_its_version(cluster):
     put(cluster, "n1", "old")
-    delayed = cluster.primary_records("k")["n1"]
+    delayed = primary_records(cluster, "k")["n1"]
     load(cluster, LIMIT + 2)
     cluster.run_for(1.5)
     overwrite_repeatedly(cluster)
@@ -205,7 +206,7 @@ def test_entry_outlives_a_delayed_message_with_its_version(cluster):
 @pytest.mark.parametrize("holder", ["primary", "fallback"])
 def test_entry_is_kept_if_its_version_appears_between_the_two_queries(holder):
     cluster = make_cluster(4)
-    first, via, last = cluster.primary_records("k")
+    first, via, last = primary_records(cluster, "k")
     put(cluster, first, "old")
     position = position_of(cluster, "k")
     old = replace(cluster.hosts[first].storage.get(*position), my_actor="")
@@ -221,7 +222,7 @@ def test_entry_is_kept_if_its_version_appears_between_the_two_queries(holder):
 
 def test_entry_is_kept_while_a_hint_may_hold_its_version():
     cluster = make_cluster(4)
-    first, via, down = cluster.primary_records("k")
+    first, via, down = primary_records(cluster, "k")
     cluster.kill(down)
     cluster.run_for(6)
     put(cluster, first, "old")

@@ -11,6 +11,7 @@ from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import Forward, PingAck, ReplicaRefused
 from tests.scenarios.repair.helpers import events, inject, restart, watch
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 DAY_MS = 24 * 60 * 60 * 1000
 NODES = ("n1", "n2", "n3")
@@ -116,7 +117,7 @@ def test_skewed_client_is_rejected_and_receives_cluster_time(ahead_ms, word):
     assert failure_kind(reply) == FailureKind.UNAVAILABLE
     assert word in reply.message
     assert reply.wall_ms == pytest.approx(cluster.now.wall_ms, abs=1000)
-    assert set(cluster.primary_records("k").values()) == {None}
+    assert set(primary_records(cluster, "k").values()) == {None}
 
 
 def clock_errors_ms(cluster):
@@ -228,4 +229,4 @@ def test_node_with_a_disputed_clock_rejects_a_forwarded_put(cluster):
     inject(cluster, "n1", "n2", Forward(1, put, cluster.node("n2").identity.generation))
     [(_, _, rejection)] = rejections
     assert rejection.kind == FailureKind.UNAVAILABLE and "clock" in rejection.reason
-    assert not any(cluster.primary_records("k").values())
+    assert not any(primary_records(cluster, "k").values())

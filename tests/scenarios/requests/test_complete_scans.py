@@ -10,6 +10,7 @@ from kvctl_node.protocol.client_messages import ClientScan, PutDone, PutKind, Sc
 from kvctl_node.protocol.peer_messages import ReplicaScan, ReplicaScanReply
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.responses import failure_kind
+from tests.support.simulated_disks import primary_records
 
 
 def keys(reply):
@@ -63,7 +64,7 @@ def test_fails_while_a_paxos_majority_is_unreachable():
 def test_sees_a_record_that_its_fallback_hands_off_during_the_page():
     cluster = three_zones("sloppy")
     write_in_partition(cluster, "n3", "n4")
-    [fallback] = {"n3", "n4"} - cluster.primary_records("k").keys()
+    [fallback] = {"n3", "n4"} - primary_records(cluster, "k").keys()
     [primary] = {"n3", "n4"} - {fallback}
     handoff = cluster.node(fallback).parts.handoff
     handoff.set_paused(True)
@@ -91,7 +92,7 @@ def test_sees_a_record_that_its_fallback_hands_off_during_the_page():
 def five_nodes_and_a_non_replica():
     cluster = SimulatedCluster(5)
     expect_reply(cluster.put("n1", "k", "v"), PutDone)
-    return cluster, min(cluster.hosts.keys() - cluster.primary_records("k").keys())
+    return cluster, min(cluster.hosts.keys() - primary_records(cluster, "k").keys())
 
 
 def test_duplicate_of_a_first_round_reply_is_not_an_empty_page():
@@ -111,7 +112,7 @@ def test_duplicate_of_a_first_round_reply_is_not_an_empty_page():
 
 def test_tolerates_one_node_that_times_out_in_the_first_round():
     cluster, via = five_nodes_and_a_non_replica()
-    silent = min(cluster.primary_records("k"))
+    silent = min(primary_records(cluster, "k"))
     cluster.tap = lambda _, to, message: not (to == silent and isinstance(message, ReplicaScan))
     assert keys(cluster.scan(via, complete=True)) == [b"k"]
 

@@ -17,6 +17,7 @@ from kvctl_node.protocol.trace_messages import IDS_PER_GENERATION, TRACED
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import inject, non_replica_for, restart
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 KEY = "plain"
 
@@ -39,7 +40,7 @@ class HeldForward:
         cluster.stop_holding()
         self.target, frame = cluster.held[-1]
         (self.forward,) = frame.messages
-        self.replica = min(cluster.primary_records(KEY).keys() - {self.target})
+        self.replica = min(primary_records(cluster, KEY).keys() - {self.target})
 
     def deliver(self):
         """Deliver a copy of the forward, and return the client's reply so far."""
@@ -100,7 +101,7 @@ def test_duplicate_of_a_rejected_put_has_no_effect(forget, monkeypatch):
         assert failure_kind(held.deliver()) == FailureKind.OVERLOADED
     forget(held)
     held.deliver()
-    assert not any(held.cluster.primary_records(KEY).values())
+    assert not any(primary_records(held.cluster, KEY).values())
 
 
 @pytest.mark.parametrize("forget", [HeldForward.evict, HeldForward.restart_target])
@@ -121,7 +122,7 @@ def test_new_put_succeeds_before_gossip_reports_a_restart():
     cluster.run_for(3)
     via = non_replica_for(cluster, KEY)
     cluster.hold(receiver=via, kind=GossipDigest | GossipReply | GossipDeltas)
-    for name in cluster.primary_records(KEY):
+    for name in primary_records(cluster, KEY):
         restart(cluster, name)
         cluster.run_for(0.05)
     assert isinstance(cluster.put(via, KEY, "v"), PutDone)

@@ -12,6 +12,7 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from tests.scenarios.repair.helpers import repair, restart, wipe
 from tests.scenarios.responses import context_token, failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 BLIND = PutKind.BLIND
 
@@ -44,7 +45,7 @@ def put(cluster, via, value, *, ttl_ms=None, key="k", **options):
 
 def record(cluster, key="k"):
     """Return the record that all primary replicas hold."""
-    (content,) = set(cluster.primary_records(key).values())
+    (content,) = set(primary_records(cluster, key).values())
     return content
 
 
@@ -165,7 +166,7 @@ def test_an_expired_version_is_replicated_and_what_it_superseded_stays_supersede
     cluster.isolate(["n3"])
     put(cluster, "n1", "brief", ttl_ms=1)
     cluster.run_for(3)
-    written = cluster.primary_records("k")["n1"]
+    written = primary_records(cluster, "k")["n1"]
     if carrier != "hint":
         for name in cluster.hosts:
             cluster.node(name).parts.handoff.set_paused(True)
@@ -175,7 +176,7 @@ def test_an_expired_version_is_replicated_and_what_it_superseded_stays_supersede
         repair(cluster, "n3", "n1")
     elif carrier != "hint":
         assert values(cluster.get("n3", "k", repair=int(carrier != "read repair"))) == []
-    assert cluster.run_until(lambda: cluster.primary_records("k")["n3"] == written, 5)
+    assert cluster.run_until(lambda: primary_records(cluster, "k")["n3"] == written, 5)
     assert values(cluster.get("n3", "k", r=1)) == []
 
 
@@ -183,7 +184,7 @@ def test_a_rebuilt_replica_receives_expired_versions(cluster):
     put(cluster, "n1", "brief", ttl_ms=1, w=3)
     written = record(cluster)
     wipe(cluster, "n3")
-    assert cluster.run_until(lambda: cluster.primary_records("k")["n3"] == written)
+    assert cluster.run_until(lambda: primary_records(cluster, "k")["n3"] == written)
 
 
 # ---------------------------------------------------------------- conflicts

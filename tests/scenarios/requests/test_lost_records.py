@@ -18,6 +18,7 @@ from kvctl_node.protocol.register_messages import KeyAccept, KeyAccepted
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import corrupt_keys, repair, replicas_agree, store, wipe
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 PLAIN = "plain"
 
@@ -44,7 +45,7 @@ def test_overwrite_does_not_reuse_the_dot_of_a_later_put():
     cluster.hold("n1", "n2", ReplicaPut)
     assert isinstance(cluster.write("n1", "y", key=PLAIN, kind=PutKind.BLIND), PutDone)
     cluster.stop_holding()
-    replace_on_n1(cluster, PLAIN, cluster.primary_records(PLAIN)["n2"])
+    replace_on_n1(cluster, PLAIN, primary_records(cluster, PLAIN)["n2"])
     cluster.deliver(ReplicaPutReport)
     assert failure_kind(cluster.await_reply(overwrite.id)) == FailureKind.INDETERMINATE
     cluster.run_for(5)
@@ -63,7 +64,7 @@ def test_increment_does_not_build_on_a_deleted_counter():
     cluster.hold(kind=ReplicaPutReport)
     delete = cluster.begin("n2", None, key=PLAIN)
     cluster.stop_holding()
-    older = cluster.primary_records(PLAIN)["n3"]
+    older = primary_records(cluster, PLAIN)["n3"]
     cluster.deliver(ReplicaPutReport)
     assert isinstance(cluster.await_reply(delete.id), PutDone)
     cluster.hold(kind=ReplicaSame)
@@ -84,7 +85,7 @@ def lose_own_write(how):
         request = cluster.put_request(PLAIN, "2")
         cluster.send("n1", request, *[cluster.put_request("other", "x")] * (how == "batch"))
         cluster.run_for(0.02)
-    replace_on_n1(cluster, PLAIN, cluster.primary_records(PLAIN)["n2"])
+    replace_on_n1(cluster, PLAIN, primary_records(cluster, PLAIN)["n2"])
     assert cluster.run_until(lambda: cluster.node("n1").parts.authority.all_authoritative)
     cluster.held = [(receiver, frame) for receiver, frame in cluster.held if receiver == "n2"]
     return cluster, request
@@ -116,7 +117,7 @@ def test_replica_that_lost_an_in_flight_write_recovers_it_from_the_coordinator(l
     if lost == "disk":
         wipe(cluster, "n1")
     else:
-        replace_on_n1(cluster, PLAIN, cluster.primary_records(PLAIN)["n2"])
+        replace_on_n1(cluster, PLAIN, primary_records(cluster, PLAIN)["n2"])
     assert cluster.run_until(lambda: cluster.node("n1").parts.authority.all_authoritative)
     cluster.deliver(ReplicaPut)
     assert isinstance(cluster.await_reply(request.id), PutDone)
@@ -130,7 +131,7 @@ def lose_own_vote():
     cluster.hold(kind=KeyAccept)
     request = cluster.begin("n1", "new")
     cluster.stop_holding()
-    replace_on_n1(cluster, "k", cluster.primary_records("k")["n2"])
+    replace_on_n1(cluster, "k", primary_records(cluster, "k")["n2"])
     cluster.run_for(0.02)
     assert cluster.run_until(lambda: cluster.may_vote("n1"))
     cluster.held = [(receiver, frame) for receiver, frame in cluster.held if receiver == "n2"]
@@ -153,7 +154,7 @@ def test_lost_vote_does_not_allow_a_one_round_read():
     cluster.hold("n3", kind=KeyAccept)
     swap = cluster.begin("n3", "swapped", if_value=b"old")
     cluster.run_for(0.2)
-    store(cluster, "n1", "k", cluster.primary_records("k")["n2"])
+    store(cluster, "n1", "k", primary_records(cluster, "k")["n2"])
     assert cluster.read_without("n2", "n3") == b"new"
     cluster.deliver(KeyAccept, "n3")
     assert not isinstance(cluster.await_reply(swap.id), PutDone)

@@ -24,6 +24,7 @@ from tests.scenarios.repair.helpers import (
     version,
     watch,
 )
+from tests.support.simulated_disks import primary_records
 
 GARBAGE = b"\xc1"
 
@@ -38,14 +39,14 @@ def test_frame_with_the_name_of_its_receiver():
     cluster = PaxosCluster()
     deliver_put(cluster, "n1")
     assert cluster.node("n1").rejected_messages == 1
-    assert cluster.primary_records("plain")["n1"] is None
+    assert primary_records(cluster, "plain")["n1"] is None
 
 
 def test_malformed_event_clock_does_not_affect_the_messages_in_its_frame():
     cluster = PaxosCluster()
     deliver_put(cluster, "n2", clock=GARBAGE)
     assert cluster.node("n1").rejected_messages == 1
-    assert cluster.primary_records("plain")["n1"] == version(b"v")
+    assert primary_records(cluster, "plain")["n1"] == version(b"v")
 
 
 def test_malformed_record_in_one_of_several_batches():
@@ -55,14 +56,14 @@ def test_malformed_record_in_one_of_several_batches():
     good = replace(bad, id=2, puts=[ObjectPut(b"good", version(b"v"), b"")])
     inject(cluster, "n2", "n1", bad, good)
     assert cluster.node("n1").rejected_messages == 1
-    assert not acks and cluster.primary_records("bad")["n1"] is None
+    assert not acks and primary_records(cluster, "bad")["n1"] is None
 
 
 def test_paxos_accept_without_a_proposal():
     cluster = PaxosCluster()
     inject(cluster, "n2", "n1", KeyAccept(1, b"k", version(b"v"), cluster.wall_ms + 1000))
     assert cluster.node("n1").rejected_messages == 1
-    assert cluster.primary_records("k")["n1"] is None
+    assert primary_records(cluster, "k")["n1"] is None
 
 
 def test_malformed_record_interrupts_a_repair():
@@ -75,7 +76,7 @@ def test_malformed_record_interrupts_a_repair():
     [(_, frame)] = cluster.held
     inject(cluster, "n2", "n1", replace(frame.messages[0], copies=((b"plain", GARBAGE, b""),)))
     assert await_exchange(cluster, "n1", session)["state"] == "interrupted"
-    assert cluster.primary_records("plain")["n1"] is None
+    assert primary_records(cluster, "plain")["n1"] is None
     assert repair(cluster, "n1", "n2")["keys_repaired"] == 1
 
 

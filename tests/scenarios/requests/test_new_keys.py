@@ -41,6 +41,7 @@ from kvctl_node.ring.partitioner import PlacedKeys
 from tests.scenarios.frames import KEYS, Tap, puts, send_batch, write_to_one_replica
 from tests.scenarios.repair.helpers import position_of, replicas_agree, restart, version
 from tests.scenarios.responses import context_token, values
+from tests.support.simulated_disks import primary_records
 
 NAMES = ["n1", "n2", "n3"]
 
@@ -167,7 +168,7 @@ def test_oversized_batch_is_split(
     assert all(isinstance(reply, PutDone) for reply in done)
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (batches * 2, 0)
     cluster.run_for(0.1)
-    assert all(None not in cluster.primary_records(key).values() for key in keys)
+    assert all(None not in primary_records(cluster, key).values() for key in keys)
 
 
 def test_batch_with_new_keys_obeys_byte_limit(
@@ -188,7 +189,7 @@ def test_full_disk_rejects_all_new_keys(cluster: SimulatedCluster) -> None:
         isinstance(reply, Failed) and reply.kind == FailureKind.OVERLOADED for reply in rejections
     )
     cluster.run_for(0.1)
-    assert all(set(cluster.primary_records(key).values()) == {None} for key in KEYS)
+    assert all(set(primary_records(cluster, key).values()) == {None} for key in KEYS)
 
 
 def test_new_key_clears_leftover_conflict_flag(cluster: SimulatedCluster) -> None:
@@ -234,7 +235,7 @@ def test_overwrite_of_key_new_to_coordinator_supersedes_other_replica(
     done = send_batch(cluster, *puts(cluster, *KEYS, kind=PutKind.OVERWRITE))
     assert all(isinstance(reply, PutDone) and reply.siblings == 1 for reply in done)
     cluster.run_for(0.1)
-    assert cluster.primary_records(KEYS[0])["n1"] == cluster.primary_records(KEYS[0])["n2"]
+    assert primary_records(cluster, KEYS[0])["n1"] == primary_records(cluster, KEYS[0])["n2"]
     assert values(cluster.get("n2", KEYS[0])) == [f"v of {KEYS[0]}"]
 
 

@@ -18,11 +18,14 @@ from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaPut, ReplicaPutReport
 from tests.scenarios.repair.helpers import drop_tap, replicas_agree, watch
 from tests.scenarios.responses import failure_kind
+from tests.support.simulated_disks import primary_records
 
 
 def live_values(cluster: SimulatedCluster, key: str) -> set[bytes | None]:
     """Return the values of all siblings on any primary replica."""
-    contents = [content for content in cluster.primary_records(key).values() if content is not None]
+    contents = [
+        content for content in primary_records(cluster, key).values() if content is not None
+    ]
     return {sibling.value for content in contents for sibling in decode_object(content).siblings}
 
 
@@ -129,7 +132,7 @@ def test_overwrite_superseded_between_rounds_waits_for_successor(w):
     cluster.send("n3", cluster.put_request("k", "successor", client=2))
     assert isinstance(cluster.await_reply(overwrite.id), PutDone)
     replica_siblings = [
-        decode_object(content).siblings for content in cluster.primary_records("k").values()
+        decode_object(content).siblings for content in primary_records(cluster, "k").values()
     ]
     assert [[sibling.value for sibling in siblings] for siblings in replica_siblings].count(
         [b"successor"]

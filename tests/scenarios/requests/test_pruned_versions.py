@@ -36,6 +36,7 @@ from tests.scenarios.requests.test_clock_pruning import (
     put,
     token,
 )
+from tests.support.simulated_disks import primary_records
 
 
 def restore_disk(cluster, name, image):
@@ -114,10 +115,10 @@ def test_repair_ignores_a_late_reply_whose_version_was_pruned_in_the_meantime(ki
 
 def test_entry_outlives_a_hint_that_came_and_went_between_the_queries():
     cluster = make_cluster(4)
-    first, via, last = cluster.primary_records("k")
+    first, via, last = primary_records(cluster, "k")
     fallback = non_replica_for(cluster, "k")
     put(cluster, first, "old")
-    old = cluster.primary_records("k")[first]
+    old = primary_records(cluster, "k")[first]
     late = ReplicaPut(1, b"k", old, b"", cluster.now.wall_ms + 2000, stands_for=last)
     load(cluster, LIMIT + 1, via=via)
     cluster.run_for(2)

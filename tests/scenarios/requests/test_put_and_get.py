@@ -19,6 +19,7 @@ from tests.scenarios.repair.helpers import (
     watch,
 )
 from tests.scenarios.responses import context_token, failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 def test_put_is_readable_through_every_node():
@@ -60,7 +61,7 @@ def test_two_deletes_with_same_context_are_not_a_conflict(cluster):
     context = context_token(cluster, "k", cluster.put("n1", "k", "base"))
     for _ in range(2):
         done = cluster.put("n2", "k", None, kind=PutKind.CONTEXT, context=context)
-    assert len(decode_object(cluster.primary_records("k")["n2"]).siblings) == 2
+    assert len(decode_object(primary_records(cluster, "k")["n2"]).siblings) == 2
     assert done.siblings == 1
 
 
@@ -74,7 +75,7 @@ def test_context_of_other_key_is_rejected_and_nothing_is_stored(cluster):
     context = context_token(cluster, "one", cluster.put("n1", "one", "v"))
     rejection = cluster.put("n1", "two", "v", kind=PutKind.CONTEXT, context=context)
     assert failure_kind(rejection) == FailureKind.WRONG_CONTEXT
-    assert set(cluster.primary_records("two").values()) == {None}
+    assert set(primary_records(cluster, "two").values()) == {None}
 
 
 def test_put_without_reachable_quorum_is_unavailable_and_not_stored(cluster):
@@ -86,27 +87,27 @@ def test_put_without_reachable_quorum_is_unavailable_and_not_stored(cluster):
     cluster.start("n2")
     cluster.start("n3")
     cluster.run_for(10)
-    assert set(cluster.primary_records("k").values()) == {None}
+    assert set(primary_records(cluster, "k").values()) == {None}
 
 
 def test_put_that_loses_quorum_after_storing_is_indeterminate(cluster):
     cluster.isolate(["n1"])
     reply = cluster.put("n1", "k", "maybe", kind=PutKind.BLIND)
     assert failure_kind(reply) == FailureKind.INDETERMINATE
-    assert cluster.primary_records("k")["n1"] is not None
+    assert primary_records(cluster, "k")["n1"] is not None
 
 
 def test_retry_without_read_quorum_is_unavailable_and_not_stored(cluster):
     cluster.isolate(["n1"])
     assert failure_kind(cluster.put("n1", "k", "never", attempt=1)) == FailureKind.UNAVAILABLE
-    assert set(cluster.primary_records("k").values()) == {None}
+    assert set(primary_records(cluster, "k").values()) == {None}
 
 
 def test_strict_overwrite_with_fewer_than_r_replicas_is_unavailable():
     cluster = SimulatedCluster(3, w=1, r=3)
     cluster.kill("n3")
     assert failure_kind(cluster.put("n1", "k", "never")) == FailureKind.UNAVAILABLE
-    assert set(cluster.primary_records("k").values()) == {None}
+    assert set(primary_records(cluster, "k").values()) == {None}
 
 
 def test_w_equal_to_n_fails_with_one_node_down():
@@ -128,7 +129,7 @@ def test_request_is_forwarded_once_to_a_replica():
     forwards = watch(cluster, Forward)
     outsider = non_replica_for(cluster, "k")
     done = cluster.put(outsider, "k", "v")
-    assert isinstance(done, PutDone) and done.coordinator in cluster.primary_records("k")
+    assert isinstance(done, PutDone) and done.coordinator in primary_records(cluster, "k")
     assert [(sender, to) for sender, to, _ in forwards] == [(outsider, done.coordinator)]
     assert values(cluster.get(outsider, "k")) == ["v"]
 
@@ -138,8 +139,8 @@ def test_unforwardable_put_is_accepted_only_by_replica():
     rejection = cluster.put(non_replica_for(cluster, "k"), "k", "v", may_forward=False)
     assert failure_kind(rejection) == FailureKind.NOT_OWNER
     cluster.run_for(1)
-    assert not any(cluster.primary_records("k").values())
-    replica = next(iter(cluster.primary_records("k")))
+    assert not any(primary_records(cluster, "k").values())
+    replica = next(iter(primary_records(cluster, "k")))
     assert isinstance(cluster.put(replica, "k", "v", may_forward=False), PutDone)
 
 
@@ -164,7 +165,7 @@ def test_unanswered_forward_gets_no_reply_so_client_can_retry():
 def test_request_is_not_forwarded_to_replica_with_overdue_probe(seed):
     """A replica can be silent for longer than a request timeout before it is marked unreachable."""
     cluster = SimulatedCluster(5, seed=seed)
-    paused, *others = cluster.primary_records("k")
+    paused, *others = primary_records(cluster, "k")
     outsider = non_replica_for(cluster, "k")
     cluster.pause(paused)
     awaiting = cluster.node(outsider).parts.membership.liveness.awaiting_since_s
@@ -179,11 +180,11 @@ def test_read_repair_fixes_stale_replica(cluster):
     cluster.tap = drop_tap("n3", ReplicaPut, HandoffPut)
     cluster.put("n1", "k", "v")
     cluster.run_for(5)
-    assert cluster.primary_records("k")["n3"] is None
+    assert primary_records(cluster, "k")["n3"] is None
     cluster.tap = None
     assert values(cluster.get("n1", "k")) == ["v"]
     assert cluster.run_until(lambda: replicas_agree(cluster, "k"), 5)
-    assert None not in cluster.primary_records("k").values()
+    assert None not in primary_records(cluster, "k").values()
 
 
 def test_read_repair_propagates_tombstone(cluster):
@@ -195,7 +196,7 @@ def test_read_repair_propagates_tombstone(cluster):
     cluster.tap = None
     assert values(cluster.get("n2", "k")) == []
     assert cluster.run_until(lambda: replicas_agree(cluster, "k"), 5)
-    assert decode_object(cluster.primary_records("k")["n3"]).deleted
+    assert decode_object(primary_records(cluster, "k")["n3"]).deleted
 
 
 def test_blocking_read_replies_only_after_quorum_is_repaired(cluster):
@@ -209,7 +210,7 @@ def test_blocking_read_replies_only_after_quorum_is_repaired(cluster):
     assert failure_kind(reply) == FailureKind.UNAVAILABLE and dropped
     cluster.tap = None
     assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["v"]
-    assert sum(record is not None for record in cluster.primary_records("k").values()) >= 2
+    assert sum(record is not None for record in primary_records(cluster, "k").values()) >= 2
 
 
 def test_blocking_read_counts_repaired_coordinator(cluster):
@@ -243,7 +244,7 @@ def test_replica_acknowledges_only_durable_writes(cluster):
     for name in cluster.hosts:
         cluster.start(name)
     assert sorted(sender for sender, _, _ in acks) == ["n2", "n3"]
-    assert None not in cluster.primary_records("k").values()
+    assert None not in primary_records(cluster, "k").values()
 
 
 def test_corrupt_record_is_not_treated_as_absent(cluster):
@@ -260,7 +261,7 @@ def test_put_over_corrupt_record_uses_new_actor(cluster):
     cluster.put("n1", "k", "v", w=3)
     corrupt_keys(cluster, "n1", "k")
     assert isinstance(cluster.put("n1", "k", "w"), PutDone)
-    stored = decode_object(cluster.primary_records("k")["n1"])
+    stored = decode_object(primary_records(cluster, "k")["n1"])
     assert [s.actor for s in stored.siblings] == ["n1#2"]
     replica = cluster.node("n1").parts.replica
     assert cluster.run_until(
@@ -276,7 +277,7 @@ def test_node_over_request_limit_replies_overloaded():
     for request in requests:
         cluster.send("n1", request)
     assert failure_kind(cluster.await_reply(requests[-1].id, 0.1)) == FailureKind.OVERLOADED
-    assert cluster.primary_records("k2")["n1"] is None
+    assert primary_records(cluster, "k2")["n1"] is None
 
 
 def test_full_disk_rejects_writes_and_still_serves_reads(cluster):

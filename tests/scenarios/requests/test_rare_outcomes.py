@@ -37,6 +37,7 @@ from tests.scenarios.repair.helpers import (
     watch,
 )
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 VALUE_AND_TOMBSTONE = BackupObject({"n1": 2}, (("n1", 1, b"5"), ("n1", 2, None)))
 TWO_VALUES = BackupObject({"n1": 2}, (("n1", 1, b"5"), ("n1", 2, b"7")))
@@ -64,7 +65,7 @@ def test_inconsistent_restore_stores_nothing(fields, problem):
     reply = restore(cluster, "plain", replace(VALUE_AND_TOMBSTONE, **fields))
     assert failure_kind(reply) == FailureKind.INVALID
     assert problem in reply.message
-    assert not any(cluster.primary_records("plain").values())
+    assert not any(primary_records(cluster, "plain").values())
 
 
 def test_linearizable_key_restores_a_counter_as_its_total_and_rejects_a_set():
@@ -89,7 +90,7 @@ def test_update_with_a_value_stores_nothing():
     request = cluster.put_request("plain", "v", kind=PutKind.UPDATE)
     cluster.send("n1", ClientUpdate(**asdict(request), by=1))
     assert failure_kind(cluster.await_reply(request.id)) == FailureKind.INVALID
-    assert not any(cluster.primary_records("plain").values())
+    assert not any(primary_records(cluster, "plain").values())
 
 
 def test_sibling_that_would_exceed_the_record_size_is_rejected():
@@ -142,7 +143,7 @@ def test_restore_of_too_many_elements_stores_nothing():
     reply = restore(cluster, "plain", saved)
     assert failure_kind(reply) == FailureKind.INVALID
     assert f"{count} elements" in reply.message
-    assert not any(cluster.primary_records("plain").values())
+    assert not any(primary_records(cluster, "plain").values())
 
 
 @pytest.mark.parametrize("level", [ConsistencyLevel.LOCAL, ConsistencyLevel.EACH])
@@ -152,7 +153,7 @@ def test_linearizable_key_rejects_data_center_levels(level):
     for reply in (cluster.put("n1", "k", "v", w=level), cluster.get("n1", "k", r=level)):
         assert failure_kind(reply) == FailureKind.INVALID
         assert f"{level.name.lower()} on a linearizable key" in reply.message
-    assert not any(cluster.primary_records("k").values())
+    assert not any(primary_records(cluster, "k").values())
 
 
 def test_token_with_an_undecodable_context_stores_nothing():
@@ -160,7 +161,7 @@ def test_token_with_an_undecodable_context_stores_nothing():
     token = encode_token(b"\xc1", cluster_id="virtual", key=b"plain")
     reply = cluster.put("n1", "plain", "v", kind=PutKind.CONTEXT, context=token)
     assert failure_kind(reply) == FailureKind.WRONG_CONTEXT
-    assert not any(cluster.primary_records("plain").values())
+    assert not any(primary_records(cluster, "plain").values())
 
 
 def test_invalid_default_quorum_is_rejected_and_the_old_one_stays(cluster):
@@ -178,7 +179,7 @@ def test_coordinator_that_stalls_during_its_prior_read_stores_nothing():
     cluster.run_for(31)
     cluster.resume("n1")
     assert failure_kind(cluster.await_reply(retry.id)) == FailureKind.UNAVAILABLE
-    assert not any(cluster.primary_records("plain").values())
+    assert not any(primary_records(cluster, "plain").values())
 
 
 def test_overwrite_is_indeterminate_if_the_disk_fills_before_its_second_round():
@@ -187,17 +188,17 @@ def test_overwrite_is_indeterminate_if_the_disk_fills_before_its_second_round():
     cluster.put("n2", "plain", "old")
     cluster.hold(kind=ReplicaPutReport)
     overwrite = cluster.begin("n1", "new", key="plain")
-    first_round = cluster.primary_records("plain")["n1"]
+    first_round = primary_records(cluster, "plain")["n1"]
     cluster.hosts["n1"].storage.full = True
     cluster.deliver(ReplicaPutReport)
     assert failure_kind(cluster.await_reply(overwrite.id)) == FailureKind.INDETERMINATE
-    assert cluster.primary_records("plain")["n1"] == first_round
+    assert primary_records(cluster, "plain")["n1"] == first_round
 
 
 @pytest.mark.parametrize("is_behind", [False, True])
 def test_forward_for_a_range_of_a_newer_topology_is_deferred(is_behind):
     cluster = PaxosCluster(4)
-    sender, *_ = cluster.primary_records("plain")
+    sender, *_ = primary_records(cluster, "plain")
     outsider = non_replica_for(cluster, "plain")
     replies = watch(cluster, ForwardReply, ReplicaRefused)
     generation = cluster.node(outsider).identity.generation

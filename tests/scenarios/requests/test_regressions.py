@@ -14,6 +14,7 @@ from kvctl_node.protocol.repair_messages import MerkleQuery
 from tests.scenarios.frames import write_to_one_replica
 from tests.scenarios.repair.helpers import corrupt_keys, cut_off, non_replica_for, restart
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 def test_get_without_quorum_still_repairs_corrupt_replica(cluster):
@@ -22,7 +23,7 @@ def test_get_without_quorum_still_repairs_corrupt_replica(cluster):
     corrupt_keys(cluster, "n3", "k")
     assert failure_kind(cluster.get("n1", "k", r=3)) == FailureKind.UNAVAILABLE
     cluster.run_for(1)
-    records = cluster.primary_records("k")
+    records = primary_records(cluster, "k")
     assert records["n3"] == records["n1"] is not None
 
 
@@ -55,7 +56,7 @@ def test_duplicated_forward_is_applied_once():
     assert isinstance(cluster.put(via, "k", "v", kind=PutKind.BLIND), PutDone)
     cluster.run_for(2)
     assert {
-        len(decode_object(record).siblings) for record in cluster.primary_records("k").values()
+        len(decode_object(record).siblings) for record in primary_records(cluster, "k").values()
     } == {1}
 
 
@@ -64,7 +65,7 @@ def test_retry_context_does_not_cover_later_write(cluster):
     later = cluster.put("n2", "k", "later", client=8)
     retry = cluster.put("n3", "k", "first", client=9, sequence=1, attempt=1)
     assert isinstance(retry, PutDone) and isinstance(later, PutDone)
-    newest = decode_object(cluster.primary_records("k")["n2"]).siblings[0]
+    newest = decode_object(primary_records(cluster, "k")["n2"]).siblings[0]
     assert newest.value == b"later"
     assert decode_context(later.context).covers(*newest.dot)
     assert not decode_context(retry.context).covers(*newest.dot)
@@ -138,4 +139,4 @@ def test_two_rebuilding_nodes_cannot_rebuild_from_each_other():
     assert cluster.run_until(
         lambda: not any(cluster.node(name).parts.authority.rebuilding for name in ("n1", "n3")), 60
     )
-    assert None not in cluster.primary_records("k").values()
+    assert None not in primary_records(cluster, "k").values()

@@ -31,6 +31,7 @@ from tests.scenarios.frames import (
 )
 from tests.scenarios.repair.helpers import admin, corrupt_keys, replicas_agree, store, watch
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 def test_frame_is_sent_as_one_message_per_replica(
@@ -72,7 +73,7 @@ def test_batched_overwrite_waits_for_r_replicas_when_w_is_one() -> None:
     send_batch(cluster, *puts(cluster, *KEYS))
     cluster.run_for(0.1)
     write_to_one_replica(cluster, "n2", "k4", b"beside")
-    store(cluster, "n3", "k4", cluster.primary_records("k4")["n2"])
+    store(cluster, "n3", "k4", primary_records(cluster, "k4")["n2"])
     send_batch(cluster, *puts(cluster, *KEYS, value="new"))
     cluster.run_for(1.0)
     assert values(cluster.get("n2", "k4", r=3)) == ["new of k4"]
@@ -85,7 +86,7 @@ def test_retry_in_batch_is_applied_once(cluster: SimulatedCluster) -> None:
     done = send_batch(cluster, *puts(cluster, "a"), retry, *puts(cluster, "b"))
     assert all(isinstance(reply, PutDone) for reply in done)
     assert values(cluster.get("n2", "k")) == ["v of k"]
-    stored = decode_object(cluster.primary_records("k")["n1"] or b"")
+    stored = decode_object(primary_records(cluster, "k")["n1"] or b"")
     assert [counter for _, counter, _ in stored.context.vector] == [1]
 
 

@@ -19,6 +19,7 @@ from kvctl_node.protocol.client_messages import ClientPut, PutDone, PutKind
 from tests.scenarios.frames import send_batch
 from tests.scenarios.repair.helpers import replicas_agree
 from tests.scenarios.responses import context_token, failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 BACKUP = BackupObject({"n1": 4, "n2": 1}, (("n1", 3, b"red"), ("n2", 1, b"blue")))
 
@@ -64,7 +65,7 @@ def test_invalid_restore_is_rejected_and_nothing_is_stored(cluster: SimulatedClu
         request = restore_request(cluster, context, content)
         cluster.send("n1", request)
         assert failure_kind(cluster.await_reply(request.id)) == kind
-    assert set(cluster.primary_records("k").values()) == {None}
+    assert set(primary_records(cluster, "k").values()) == {None}
 
 
 def test_concurrent_restores_cannot_grow_a_record_past_the_limit():

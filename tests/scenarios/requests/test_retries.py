@@ -14,6 +14,7 @@ from tests.scenarios.repair.helpers import drop_tap, replicas_agree
 from tests.scenarios.responses import failure_kind, values
 from tests.simulation.options import TIMING
 from tests.support.contexts import includes
+from tests.support.simulated_disks import primary_records
 
 FIRST = {"client": 9, "sequence": 1}
 RETRY = {**FIRST, "attempt": 1}
@@ -69,7 +70,7 @@ def test_retry_during_topology_change_mints_no_dot_for_another_node():
     cluster = move.cluster
     cluster.put(move.a, KEY, "v", **FIRST)
     cluster.put(move.b, KEY, "beside", kind=PutKind.BLIND)
-    before = cluster.primary_records(KEY)[move.b]
+    before = primary_records(cluster, KEY)[move.b]
     move.drop_messages(ReplicaGetReply, to=[move.c])
     retry = cluster.put_request(KEY, "v", **RETRY)
     cluster.send(move.c, retry)
@@ -77,7 +78,7 @@ def test_retry_during_topology_change_mints_no_dot_for_another_node():
     move.drop_messages((), to=[])
     move.activate(move.pending)
     assert isinstance(cluster.await_reply(retry.id), PutDone)
-    assert cluster.primary_records(KEY)[move.b] == before
+    assert primary_records(cluster, KEY)[move.b] == before
 
 
 def test_scan_hides_first_attempt_whose_retry_was_deleted(cluster):
@@ -89,7 +90,7 @@ def test_scan_hides_first_attempt_whose_retry_was_deleted(cluster):
     scanned = cluster.scan("n2")
     assert isinstance(scanned, ScanDone)
     assert scanned.entries == ()
-    assert len(set(cluster.primary_records("k").values())) == 2, "n1 has not been repaired yet"
+    assert len(set(primary_records(cluster, "k").values())) == 2, "n1 has not been repaired yet"
 
 
 @pytest.mark.parametrize("kind", [PutKind.BLIND, PutKind.OVERWRITE])
@@ -99,7 +100,7 @@ def test_expired_put_is_rejected_and_not_stored(cluster, kind):
     cluster.send("n1", request)
     assert failure_kind(cluster.await_reply(request.id)) == FailureKind.UNAVAILABLE
     cluster.run_for(5)
-    assert set(cluster.primary_records("k").values()) == {None}
+    assert set(primary_records(cluster, "k").values()) == {None}
 
 
 def test_paused_coordinator_does_not_store_put_after_deadline(cluster):
@@ -148,8 +149,8 @@ def test_put_superseded_without_knowledge_of_retry_is_not_resurrected(overwrites
     Hints are dropped.
     """
     cluster = SimulatedCluster(5, mode="sloppy", timing=TIMING)
-    key = next(key for key in map(str, range(99)) if "n1" in cluster.primary_records(key))
-    others = [name for name in cluster.primary_records(key) if name != "n1"]
+    key = next(key for key in map(str, range(99)) if "n1" in primary_records(cluster, key))
+    others = [name for name in primary_records(cluster, key) if name != "n1"]
     cluster.isolate(others)
     assert isinstance(cluster.put("n1", key, "old", **FIRST), Failed)
     assert isinstance(cluster.put(others[0], key, "old", **RETRY), PutDone)

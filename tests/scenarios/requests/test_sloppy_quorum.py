@@ -11,6 +11,7 @@ from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
 from tests.scenarios.repair.helpers import corrupt_keys, hint_count
 from tests.scenarios.responses import failure_kind, values
+from tests.support.simulated_disks import primary_records
 
 
 def values_in(content):
@@ -20,7 +21,7 @@ def values_in(content):
 def key_owned_by(cluster, *owners, prefix="k"):
     """Return a key whose primary replicas are exactly these nodes, in any order."""
     keys = (f"{prefix}{number}" for number in range(100_000))
-    return next(key for key in keys if set(cluster.primary_records(key)) == set(owners))
+    return next(key for key in keys if set(primary_records(cluster, key)) == set(owners))
 
 
 def cluster_without_n3(nodes, mode="sloppy", **options):
@@ -48,7 +49,7 @@ def test_hint_is_delivered_on_return_and_fallback_drops_its_record():
     assert hint_count(cluster) == 1
     cluster.start("n3")
     assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
-    assert values_in(cluster.primary_records(key)["n3"]) == ["v"]
+    assert values_in(primary_records(cluster, key)["n3"]) == ["v"]
     partition = cluster.ring.partition_of(key.encode())
     storage = cluster.hosts[fallback].storage
     assert cluster.run_until(lambda: storage.get(partition, key.encode()) is None, 10)
@@ -60,7 +61,7 @@ def test_strict_mode_stores_hints_without_counting_them():
     assert failure_kind(cluster.put("n1", "k", "w", w=3)) == FailureKind.UNAVAILABLE
     cluster.start("n3")
     assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
-    assert values_in(cluster.primary_records("k")["n3"]) == ["v"]
+    assert values_in(primary_records(cluster, "k")["n3"]) == ["v"]
 
 
 def test_writes_on_both_sides_of_partition_converge_to_siblings():
@@ -80,7 +81,7 @@ def test_writes_on_both_sides_of_partition_converge_to_siblings():
         return all(
             record is not None and values_in(record) == ["left", "right"]
             for number in range(20)
-            for record in cluster.primary_records(f"k{number}").values()
+            for record in primary_records(cluster, f"k{number}").values()
         )
 
     assert cluster.run_until(lambda: hint_count(cluster) == 0, 30)
@@ -121,7 +122,7 @@ def test_handoff_completes_after_holder_or_target_crashes(victim):
     cluster.start(name)
     assert cluster.run_until(lambda: hint_count(cluster) == 0, 60)
     for number in range(100):
-        assert values_in(cluster.primary_records(f"k{number}")["n3"]) == [f"v{number}"]
+        assert values_in(primary_records(cluster, f"k{number}")["n3"]) == [f"v{number}"]
 
 
 def test_hint_is_kept_until_current_content_is_acknowledged():
@@ -130,7 +131,7 @@ def test_hint_is_kept_until_current_content_is_acknowledged():
     cluster.tap = lambda sender, receiver, message: not isinstance(message, HandoffAck)
     cluster.start("n3")
     cluster.run_for(5)
-    assert values_in(cluster.primary_records("k")["n3"]) == ["old"] and hint_count(cluster) >= 1
+    assert values_in(primary_records(cluster, "k")["n3"]) == ["old"] and hint_count(cluster) >= 1
     cluster.tap = lambda sender, receiver, message: not isinstance(message, HandoffPut)
     cluster.kill("n3")
     cluster.put("n1", "k", "new")
@@ -139,7 +140,7 @@ def test_hint_is_kept_until_current_content_is_acknowledged():
     assert hint_count(cluster) >= 1
     cluster.tap = None
     assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
-    assert values_in(cluster.primary_records("k")["n3"]) == ["new"]
+    assert values_in(primary_records(cluster, "k")["n3"]) == ["new"]
 
 
 def test_hints_for_same_key_are_merged():
@@ -194,7 +195,7 @@ def test_hint_survives_corruption_of_its_record():
     cluster.tap = lambda sender, _, message: sender == "n1" or not isinstance(message, HandoffPut)
     cluster.start("n3")
     assert cluster.run_until(lambda: cluster.node("n1").parts.handoff.count == 0, 20)
-    assert values_in(cluster.primary_records("k")["n3"]) == ["w"]
+    assert values_in(primary_records(cluster, "k")["n3"]) == ["w"]
 
 
 def test_deleted_key_stays_deleted_when_down_node_returns():

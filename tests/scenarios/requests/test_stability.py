@@ -23,6 +23,7 @@ from tests.scenarios.frames import send_batch
 from tests.scenarios.repair.helpers import position_of, store, version
 from tests.scenarios.requests.test_clock_pruning import token
 from tests.scenarios.responses import values
+from tests.support.simulated_disks import primary_records
 
 
 @pytest.mark.parametrize("is_batched", [False, True])
@@ -89,7 +90,7 @@ def test_every_replica_evicts_its_pinned_records_after_a_fault(kind):
     for _ in range(5):
         puts = [cluster.put_request(key, "v") for key in ["k", "other"][: 1 + (kind == "batch")]]
         if kind == "context":
-            seen = token(decode_object(cluster.primary_records("k")["n1"]).context)
+            seen = token(decode_object(primary_records(cluster, "k")["n1"]).context)
             puts = [cluster.put_request("k", "v", kind=PutKind.CONTEXT, context=seen)]
         send_batch(cluster, *puts)
         cluster.run_for(0.3)

@@ -22,6 +22,7 @@ from tests.scenarios.repair.helpers import (
     replicas_agree,
 )
 from tests.scenarios.responses import failure_kind
+from tests.support.simulated_disks import primary_records
 
 ADD, REMOVE = UpdateOperation.ADD, UpdateOperation.REMOVE
 
@@ -37,7 +38,7 @@ def read(cluster, via="n1"):
 
 def test_both_sides_of_a_partition_count_and_nothing_conflicts():
     cluster = SimulatedCluster(5, mode="sloppy")
-    left, right, _ = cluster.primary_records("k")
+    left, right, _ = primary_records(cluster, "k")
     fallback = non_replica_for(cluster, "k")
     cut_off(cluster, left, fallback)
     for _ in range(20):
@@ -51,7 +52,7 @@ def test_both_sides_of_a_partition_count_and_nothing_conflicts():
 
 def test_side_without_a_primary_applies_nothing():
     cluster = SimulatedCluster(5, mode="sloppy")
-    fallbacks = sorted(cluster.hosts.keys() - cluster.primary_records("k").keys())
+    fallbacks = sorted(cluster.hosts.keys() - primary_records(cluster, "k").keys())
     cut_off(cluster, *fallbacks)
     assert failure_kind(update(cluster, fallbacks[0], by=1)) == FailureKind.UNAVAILABLE
 

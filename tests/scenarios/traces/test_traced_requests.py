@@ -23,6 +23,7 @@ from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.trace_messages import TRACE, TRACED, TraceAnswer, request_span_id
 from tests.scenarios.frames import send_batch
 from tests.scenarios.repair.helpers import drop_tap, non_replica_for
+from tests.support.simulated_disks import primary_records
 
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
 
@@ -117,7 +118,7 @@ def test_non_replica_records_forward_span() -> None:
     assert (forwarded.process, coordinated.parent) == (non_replica, forwarded.id)
     assert forwarded.began_ns < coordinated.began_ns < coordinated.ended_ns < forwarded.ended_ns
     assert {span.process for span in spans_named(spans, "commit")} == set(
-        cluster.primary_records("k")
+        primary_records(cluster, "k")
     )
 
 
@@ -199,7 +200,7 @@ def test_rejected_request_span_carries_error() -> None:
 
 def test_hint_delivery_span_links_to_original_write() -> None:
     cluster = TracedCluster(4, mode="sloppy")
-    coordinator, *_, down = cluster.primary_records("k")
+    coordinator, *_, down = primary_records(cluster, "k")
     cluster.kill(down)
     assert cluster.run_until(lambda: not cluster.can_reach(coordinator, down))
     root = cluster.trace_put(coordinator, "k", "v")
@@ -291,7 +292,7 @@ def test_read_repair_belongs_to_trace_of_its_get(blocking: bool) -> None:
 
 def test_late_hint_delivery_joins_original_trace() -> None:
     cluster = SampledCluster(4, mode="sloppy")
-    coordinator, *_, down = cluster.primary_records("k")
+    coordinator, *_, down = primary_records(cluster, "k")
     cluster.kill(down)
     assert cluster.run_until(lambda: not cluster.can_reach(coordinator, down))
     cluster.put(coordinator, "k", "v")

@@ -11,6 +11,7 @@ from kvctl.dashboard.model.convergence import Convergence, SyncState, convergenc
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, REPAIR
 from tests.support.observed_cluster import ObservedCluster
+from tests.support.simulated_disks import primary_records
 
 PARTITIONS = 8
 
@@ -32,8 +33,8 @@ class CheckedCluster(ObservedCluster):
         if is_busy:
             for key in ("hot", *(f"new{next(self.numbers)}" for _ in range(2))):
                 self.send("n2", self.put_request(key, str(next(self.numbers))))
-            before = self.primary_records("hot")
-            assert self.run_until(lambda: self.primary_records("hot") != before)
+            before = primary_records(self, "hot")
+            assert self.run_until(lambda: primary_records(self, "hot") != before)
         view = self.poll()
         report = self.detector.check(self.admin, serving_nodes(view), (), self.wall_ms)
         self.view = reduce(view, report)

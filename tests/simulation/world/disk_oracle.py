@@ -23,6 +23,7 @@ from tests.simulation.world.keys import CRDTS, Kind, kind_of
 from tests.simulation.world.oracle import Oracle, decode_cached, format_dot, sibling_dots_of
 from tests.simulation.world.violation import Violation
 from tests.support.contexts import includes
+from tests.support.simulated_disks import is_corrupt
 
 decode_log_cached = lru_cache(maxsize=1 << 10)(decode_idempotency_log)
 
@@ -344,7 +345,7 @@ class DiskOracle:
             for hint in kept:
                 assert record is not None
                 self._missed.setdefault(hint.number, record.content)
-            if old is None or self.storage.is_corrupt(position):
+            if old is None or is_corrupt(self.storage, position):
                 continue
             remaining_targets = {hint.target for hint in kept}
             for hint in old.hints:

@@ -20,6 +20,7 @@ from tests.simulation.world.keys import Kind
 from tests.simulation.world.sole_user import SoleUser
 from tests.simulation.world.transfers import Dump, dump_of
 from tests.simulation.world.violation import Violation
+from tests.support.simulated_disks import fail_reads
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
@@ -110,7 +111,7 @@ class Drills:
         world.nemesis.stop(behind)
         acknowledged, attempted = self._write_new_keys(Kind.PLAIN)
         world.record_step(f"# read errors on {unreadable}")
-        world.hosts[unreadable].storage.fail_reads()
+        fail_reads(world.hosts[unreadable].storage)
         world.kill(wiped)
         world.wipe(wiped)
         world.start(behind)

@@ -22,6 +22,7 @@ from kvctl_node.protocol.peer_messages import PeerMessage
 from tests.simulation.operator.commands import Operator
 from tests.simulation.options import CLOCK_FAULTS, MEMBERSHIP_FAULTS, Fault, Options
 from tests.simulation.world.focused_faults import FocusedFaults
+from tests.support.simulated_disks import fail_reads, is_corrupt, recover_reads
 
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
@@ -197,7 +198,7 @@ class Nemesis:
             cluster.set_clock(host.name, self._normal_skew_ms.get(host.name, host.wall_ahead_ms))
             cluster.set_full(host.name, False)
             host.storage.fail_next_commit = False
-            host.storage.recover_reads()
+            recover_reads(host.storage)
             host.storage.unsynced = None
             host.crash_point = None
             if host.paused:
@@ -436,8 +437,8 @@ class Nemesis:
         self._cluster.record_step(f"# read errors on {name} for {duration_s} s")
         if name in self._options.expendable:
             self._cluster.on_disk_lost(name)
-        storage.fail_reads()
-        self._later(duration_s, storage.recover_reads)
+        fail_reads(storage)
+        self._later(duration_s, lambda: recover_reads(storage))
 
     def on_start(self, name: str) -> None:
         """Make read errors end before a write, unless the node's disk is expendable.
@@ -451,8 +452,8 @@ class Nemesis:
         read_for_update = replica.read_for_update
 
         def recover_and_read(partition: int, key: bytes) -> Record | None:
-            if host.storage.is_corrupt(Position(partition, key)):
-                host.storage.recover_reads()
+            if is_corrupt(host.storage, Position(partition, key)):
+                recover_reads(host.storage)
             return read_for_update(partition, key)
 
         replica.read_for_update = recover_and_read

@@ -24,6 +24,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaState,
 )
 from kvctl_node.protocol.repair_messages import HandoffPut, HomeCopies, RepairKeys
+from tests.support.simulated_disks import primary_records
 
 
 @pytest.fixture
@@ -57,7 +58,7 @@ def send_frame(cluster: SimulatedCluster, *messages: PeerMessage) -> list[PeerMe
 
 def stored_content(cluster: SimulatedCluster, key: bytes) -> bytes | None:
     """Return n1's content for the key, or None."""
-    return cluster.primary_records(key.decode())["n1"]
+    return primary_records(cluster, key.decode())["n1"]
 
 
 def test_invalid_message_is_dropped_and_rest_of_frame_is_handled(

@@ -7,6 +7,7 @@ from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.ports import Hint
 from kvctl_node.protocol.repair_messages import HandoffAck, HomeCopies, HomeHeld
 from kvctl_node.replication.handoff import hinted_handoff, stray_cleanup
+from tests.support.simulated_disks import fail_reads, recover_reads
 from tests.unit.node.replication.lone_node import KEY_IN_RANGE, NOW_MS, LoneNode, clock, content
 
 NEWER = content(b"newer", clock(x=(2, NOW_MS)))
@@ -125,9 +126,9 @@ def test_hints_for_a_former_replica_go_to_the_new_replicas(is_reachable, counted
     node.run(node.parts.handoff, 2)
     node.place("abd")
     node.parts.handoff.on_new_ring()
-    node.storage.fail_reads()
+    fail_reads(node.storage)
     node.run(node.parts.handoff, 2)
-    node.storage.recover_reads()
+    recover_reads(node.storage)
     node.run(node.parts.handoff, 2)
     assert [hints(node, key) for key in KEYS[:3]] == [{"b": counted, "d": counted}] * 3
 

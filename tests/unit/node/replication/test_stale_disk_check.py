@@ -13,6 +13,7 @@ from kvctl_node.protocol.repair_messages import MerkleReply, WitnessQuery, Witne
 from kvctl_node.replication.anti_entropy.watermark_adoption import adopt_watermarks
 from kvctl_node.replication.bootstrap import stale_disk_check
 from kvctl_node.replication.replica.gc_marks import GcMarkStore
+from tests.support.simulated_disks import fail_reads, recover_reads
 from tests.unit.node.replication.lone_node import KEY_IN_RANGE, NOW_MS, LoneNode, clock, content
 
 
@@ -185,9 +186,9 @@ def test_disk_check_checks_a_lone_record_in_any_range(key, is_readable):
     node = LoneNode()
     node.store(content(context=clock(x=1)), key)
     if not is_readable:
-        node.storage.fail_reads()
+        fail_reads(node.storage)
     node.parts.stale_disk_check.begin()
-    node.storage.recover_reads()
+    recover_reads(node.storage)
     node.run(node.parts.stale_disk_check, 1, witnesses())
     assert not node.record(key)
 
