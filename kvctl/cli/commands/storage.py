@@ -89,7 +89,13 @@ def salvage(
     """
     if not confirm_inferred_cluster(run, "discard unreadable records in"):
         return ExitCode.NO
-    return _show(run, run.builtin().salvage(node, timeout_s=run.wait_timeout_s), _SALVAGE_COLUMNS)
+    document = run.builtin().salvage(node, timeout_s=run.wait_timeout_s)
+    if any(row.discarded_records for row in document.nodes):
+        run.out.warn(
+            "older records that the discarded ones may have replaced were also moved to lost+found",
+            hint="run `kvctl doctor --fix` to get them back",
+        )
+    return _show(run, document, _SALVAGE_COLUMNS)
 
 
 def _show(run: Invocation, document: StorageDocument, columns: Columns) -> ExitCode:

@@ -195,8 +195,8 @@ class GetCoordinator(RequestCoordinator):
                 f"for the key (rebuilding or corrupt: {', '.join(non_authoritative)})"
             )
             hint = (
-                "rebuilding needs more replicas online; find the down nodes with `kvctl status`, "
-                "then run `kvctl start NODE`, or `kvctl wipe NODE` if the node's disk is lost"
+                "rebuilding needs more replicas online; run `kvctl start NODE` for any that are "
+                "down, and `kvctl doctor` if a disk is corrupt or lost"
             )
         self.respond(Failed(self.origin.request_id, FailureKind.UNAVAILABLE, message, hint))
 

@@ -98,7 +98,8 @@ def test_read_without_authoritative_replicas_suggests_working_fix(cluster, disk_
     cluster.run_for(30)
     rejection = cluster.get("n1", "nothing")
     assert failure_kind(rejection) == FailureKind.UNAVAILABLE
-    assert "`kvctl start NODE`, or `kvctl wipe NODE`" in rejection.hint
+    assert "`kvctl start NODE`" in rejection.hint
+    assert "wipe" not in rejection.hint
     if disk_is_lost:
         cluster.wipe("n3")
     cluster.start("n3")
