@@ -197,9 +197,11 @@ class RedisConnection:
         event.written = tuple(written)
         is_refused = not written and self._action(unit.commands) is Action.WRITE
         use = KeyUse(event.keys, written, results[-1].use.is_conditional, is_refused)
-        self._run.expiries.record(unit.actor.process.number, use)
+        is_lost = unit.loss or self._is_severed
+        if written or is_refused or not is_lost:  # The retry of a lost read is still its first use.
+            self._run.expiries.record(unit.actor.process.number, use)
         event.result = _shorten(_describe_reply(io.BytesIO(reply)))
-        if unit.loss or self._is_severed:
+        if is_lost:
             event.result += f" ({unit.loss or 'connection closed'})"
             return
         is_script_cache = unit.commands[0][0] == b"SCRIPT" and not reply.startswith(b"-")

@@ -69,3 +69,14 @@ def test_a_session_outlives_a_request_that_reads_it_once(sim, port):
     cache.set("session", "ann", ex=120)
     sim.run(lambda: cache.get("session") and cache.incr("visits"))
     assert cache.get("session") == b"ann"
+
+
+@kvctl.simulate(redis=True, faults=["lost-reply", "app-pause"], runs=60)
+def test_a_retried_read_does_not_attract_a_pause_past_the_ttl(sim, port):
+    store = redis.Redis("127.0.0.1", port)
+    store.set("session", "alice", ex=300)
+
+    def read():
+        assert store.get("session") == b"alice"
+
+    sim.run(read, read)
