@@ -42,7 +42,7 @@ Nodes
     wipe        lifecycle    Erase all data on the selected nodes and restart them.
     flush       storage      Write each node's memtable to a new SSTable.
     compact     storage      Merge each node's SSTables into one.
-    salvage     storage      Discard a node's unreadable records and keep the rest.
+    salvage     storage      Keep a node's readable records, and set the rest aside.
     autoscale   autoscale/   Scale the cluster automatically with load.
     node        node/        Add, remove, replace and resize nodes.
     nodetool    nodetool     Run nodetool on a node of a local Cassandra cluster.

@@ -74,7 +74,7 @@ def compact(
 def salvage(
     run: Invocation, node: Annotated[str, "NODE", "Node with corrupt files.", known_nodes]
 ) -> ExitCode:
-    """Keep a node's readable records, and move its corrupt files to lost+found.
+    """Keep a node's readable records, and set the rest aside.
 
     If the node cannot start because its store is corrupt, this builds a new store from everything
     that is readable, which needs free space for a copy, and starts the node.

@@ -6,7 +6,7 @@ import math
 import random
 import warnings
 from collections import Counter
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -124,14 +124,12 @@ def simulate(
     config = _cluster_config(options)
     kinds = parse_kinds(faults, has_redis=bool(redis))
     pinned = None if replay is None else parse_schedule(replay, config.names)
-    possible = {*kinds, *(fault.kind for fault in (pinned.faults if pinned else ()))}
-    has_node_faults = not possible.isdisjoint(NODE_FAULTS)
+    has_node_faults = _has_node_faults(kinds, pinned)
 
     def search_on(test: Callable[[Simulation], object], gateway_reason: str) -> None:
+        server = partial(simulated_redis, gateway_reason, has_node_faults=has_node_faults)
         with (
-            simulated_redis(gateway_reason, has_node_faults=has_node_faults)
-            if redis
-            else nullcontext() as serve_redis,
+            server() if redis else nullcontext() as serve_redis,
             simulated_stdlib(),
             guard_network(network or ("deny" if redis else "warn"), has_redis=bool(redis)),
             failing_subtests(),
@@ -156,6 +154,11 @@ def simulate(
         return search_on(test, reason)
 
     return partial(wrap_test, search=search) if test is None else wrap_test(test, search)
+
+
+def _has_node_faults(kinds: Iterable[str], pinned: Schedule | None) -> bool:
+    possible = {*kinds, *(fault.kind for fault in (pinned.faults if pinned else ()))}
+    return not possible.isdisjoint(NODE_FAULTS)
 
 
 def _gateway_reason(redis: bool | str, linearizable: Sequence[str], has_node_faults: bool) -> str:

@@ -25,7 +25,7 @@ def test_wiped_disk_is_rebuilt_from_other_replicas(only_peers_remember):
     keys = [f"k{number}" for number in range(100)]
     for key in keys:
         cluster.put("n1", key, f"value of {key}", w=3)
-    before = list(map(lambda: primary_records(cluster), keys))
+    before = [primary_records(cluster, key) for key in keys]
     cluster.tap = lambda _, __, message: not isinstance(message, MerkleReply)
     cluster.kill("n2")
     cluster.wipe("n2")
@@ -38,7 +38,7 @@ def test_wiped_disk_is_rebuilt_from_other_replicas(only_peers_remember):
     assert cluster.node("n2").parts.authority.rebuilding
     cluster.tap = None
     assert cluster.run_until(lambda: events(cluster, "rebuild_finished"), 60)
-    assert list(map(lambda: primary_records(cluster), keys)) == before
+    assert [primary_records(cluster, key) for key in keys] == before
     assert cluster.node("n2").parts.authority.rebuilding == set()
 
 

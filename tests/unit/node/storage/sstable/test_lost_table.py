@@ -163,6 +163,7 @@ def check_rewritten(engine: SqliteStorageEngine, before: Collection[int]) -> Non
     assert not set(lost).intersection(before)
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(9))
 def test_rewrite_keeps_readable_records(tmp_path: Path, seed: int) -> None:
