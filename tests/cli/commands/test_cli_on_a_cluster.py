@@ -57,9 +57,9 @@ def test_trace_contains_spans_from_every_participant(kvctl: Command, tmp_path: P
         (get["get"], get["coordinate get"]),
     ):
         assert coordinated["parentSpanId"] == root["spanId"]
-        # Compare durations instead of timestamps. If the host's clock was set after boot, the
-        # clocks of older processes may be off by a millisecond.
-        assert duration_ns(coordinated) < duration_ns(root)
+        # A node's span starts with its turn, possibly before the request, but ends before the reply.
+        # If the host's clock was set after boot, older processes may be off by a few milliseconds.
+        assert int(coordinated["endTimeUnixNano"]) < int(root["endTimeUnixNano"]) + 5_000_000
     for span in (span for spans in traces for found in spans.values() for span in found):
         assert re.fullmatch("[0-9a-f]{32}", span["traceId"])
         assert re.fullmatch("[0-9a-f]{16}", span["spanId"])
