@@ -57,7 +57,7 @@ def test_trace_contains_spans_from_every_participant(kvctl: Command, tmp_path: P
         (get["get"], get["coordinate get"]),
     ):
         assert coordinated["parentSpanId"] == root["spanId"]
-        # A node's span starts with its turn, possibly before the request, but ends before the reply.
+        # A node's span starts with its turn, maybe before the request, but ends before the reply.
         # If the host's clock was set after boot, older processes may be off by a few milliseconds.
         assert int(coordinated["endTimeUnixNano"]) < int(root["endTimeUnixNano"]) + 5_000_000
     for span in (span for spans in traces for found in spans.values() for span in found):
