@@ -24,6 +24,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from kvctl.cluster.lifecycle.nodes import resume_nodes, stop_nodes
+from kvctl.cluster.lifecycle.salvage import failed_on_corruption
 from kvctl.cluster.lifecycle.sidecars import (
     SIDECAR_LABELS,
     find_gateway,
@@ -320,12 +321,14 @@ def _process_diagnoses(state: LockedState, processes: Processes) -> Iterator[Dia
             yield Diagnosis("ended_by_itself", name, exit_record.message, exit_record.hint)
         if actual is None and node_run.pid:
             verb = "should be running" if node_run.wanted == RUNNING else "is stopped"
+            advice = "remove the stale process record"
+            if not failed_on_corruption(state, [name]):  # Otherwise, `up` would fail again.
+                advice += f"; run `kvctl -c {state.config.name} up` to start the node"
             yield Diagnosis(
                 "stale_process",
                 name,
                 f"{name} {verb}, but its registered process {node_run.pid} no longer exists",
-                f"remove the stale process record; run `kvctl -c {state.config.name} up` to start "
-                "the node",
+                advice,
                 partial(state.record_exited, [name]),
             )
         elif actual is not None and actual != node_run.identity:

@@ -328,8 +328,8 @@ def _is_inherited(
     raise DataDirectoryError(
         f"the data directory of {name} contains the data of {description}",
         hint="move each node's directory back to its original location; if the directory of "
-        f"{name} is lost, run `kvctl wipe {name}` to erase the misplaced data and rebuild "
-        "the node from its peers",
+        f"{name} is lost, move this one out of the cluster, so that {name} starts empty and "
+        "rebuilds from any other replicas",
     )
 
 

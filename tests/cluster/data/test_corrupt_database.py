@@ -45,6 +45,7 @@ def test_corrupt_database_is_reported_everywhere_and_salvage_recovers_it(
     assert [
         recovery in finding.fix for finding in findings if finding.kind == "ended_by_itself"
     ] == [True]
+    assert not any(" up`" in finding.fix for finding in findings)
     monkeypatch.setenv("KVCTL_HOME", str(two_nodes.home))
     assert Command(monkeypatch)(*recovery.split()[1:]).code == 0
     eventually(lambda: not client.status("n1").rebuilding)

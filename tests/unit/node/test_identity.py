@@ -186,8 +186,9 @@ def test_other_nodes_disk_is_rejected_with_its_name(
     storage: MemoryStorageEngine, other: dict[str, Any], whose: str
 ) -> None:
     start(storage)
-    with pytest.raises(DataDirectoryError, match=whose):
+    with pytest.raises(DataDirectoryError, match=whose) as caught:
         start(storage, **other)
+    assert "wipe" not in caught.value.hint, "the misplaced data may be the last copy"
 
 
 def test_copied_cluster_adopts_disks_without_rebuild(
