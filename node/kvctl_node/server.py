@@ -28,6 +28,7 @@ import logging
 import os
 import random
 import sys
+import time
 import traceback
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
@@ -63,7 +64,9 @@ from kvctl_node.errors import (
     StoreError,
 )
 from kvctl_node.membership.identity import NodeIdentity, open_identity
+from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.replication.replica.gc_marks import GcMarkStore
+from kvctl_node.replication.replica.promises import Promises
 from kvctl_node.runtime.boot_id import read_boot_id
 from kvctl_node.runtime.deleted_directory_check import DirectoryWatch
 from kvctl_node.runtime.event_loop import EventLoop
@@ -227,6 +230,7 @@ def _open_identity(
     """Load the node's identity from disk and check it against the values kvctl has recorded."""
     last_used_ms = storage.commit_marker.last_used_ms
     GcMarkStore(storage).check_inherited_watermarks(last_used_ms, config.timing)
+    _skip_lost_revisions(config, storage)
     return open_identity(
         storage,
         cluster_id=config.cluster_id,
@@ -244,6 +248,18 @@ def _open_identity(
         nonce=options.nonce,
         pid=os.getpid(),
     )
+
+
+def _skip_lost_revisions(config: ClusterConfig, storage: SqliteStorageEngine) -> None:
+    """Keep revisions growing if the only replica may have lost its ballot ceiling.
+
+    No peer remembers the ballots, but they grow by less than one per microsecond, so the clock
+    exceeds them all. A copy is exempt, because every moved or cloned home looks like one. This must
+    precede the first commit, which marks the disk as current.
+    """
+    is_damaged = storage.stale_disk_reason not in (None, RebuildReason.OLD_COPY)
+    if is_damaged and config.linearizable and config.quorum.n == 1:
+        Promises(storage).raise_floor(time.time_ns() // 1000)
 
 
 def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
