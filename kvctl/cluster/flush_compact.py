@@ -64,4 +64,7 @@ def _row(name: str, before: StorageProgress, after: StorageProgress) -> NodeStor
         discarded_records=max(
             0, after.storage.discarded_records - before.storage.discarded_records
         ),
+        set_aside_records=max(
+            0, after.storage.set_aside_records - before.storage.set_aside_records
+        ),
     )

@@ -27,6 +27,9 @@ class NodeStorage(Document, kw_only=True):
     discarded_records: int | None = 0
     """Number of unreadable records that the node discarded during the command. Null after the
     salvage of a node that could not start, where the number is unknown."""
+    set_aside_records: int = 0
+    """Number of older records moved to `lost+found`, because the discarded ones may have replaced
+    them."""
 
 
 class StorageDocument(Document, kw_only=True):

@@ -12,6 +12,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.storage import StorageDocument
 from kvctl.terminal.output import Columns, Table
+from kvctl.text.plural import pluralize
 
 _FLUSH_COLUMNS: Columns = {
     "NODE": "node",
@@ -90,9 +91,10 @@ def salvage(
     if not confirm_inferred_cluster(run, "discard unreadable records in"):
         return ExitCode.NO
     document = run.builtin().salvage(node, timeout_s=run.wait_timeout_s)
-    if any(row.discarded_records for row in document.nodes):
+    if count := sum(row.set_aside_records for row in document.nodes):
         run.out.warn(
-            "older records that the discarded ones may have replaced were also moved to lost+found",
+            f"also moved {pluralize(count, 'older record')} to lost+found, which the discarded "
+            "records may have replaced",
             hint="run `kvctl doctor --fix` to get them back",
         )
     return _show(run, document, _SALVAGE_COLUMNS)

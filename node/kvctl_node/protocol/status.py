@@ -78,6 +78,8 @@ class StorageStats(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """Number of unreadable records that the node has discarded since it started."""
     background_error: str = ""
     """Why flushing or compaction is failing, such as a full disk, or "" if it is not."""
+    set_aside_records: int = 0
+    """Number of older records that the node has moved to `lost+found` with the discarded ones."""
 
 
 class QuorumSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):

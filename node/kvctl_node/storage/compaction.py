@@ -49,6 +49,8 @@ class CompactionResult(NamedTuple):
     lost_records: int
     hidden: Set[bytes]
     """The sort keys of the older SSTables' records that the holes hide."""
+    set_aside_records: int = 0
+    """Number of hidden records that were copied to `lost+found`."""
 
 
 def size_tier(file_bytes: int, base_bytes: int, fanout: int) -> int:
@@ -111,8 +113,8 @@ def copy_records(
     sort_keys: Set[bytes],
     table_id: int,
     on_step: OnStep,
-) -> None:
-    """Write the newest records of some keys to an SSTable that no manifest will list."""
+) -> int:
+    """Write the newest records of some keys to an unlisted SSTable, and return their number."""
 
     def batches() -> Iterator[EntryBatch]:
         scanners = [TableScanner(table) for table in reversed(tables)]
@@ -121,7 +123,10 @@ def copy_records(
             yield [sort_key for sort_key, _ in entries], [payload for _, payload in entries]
 
     span, bloom = SegmentSpan(0, 0, 0), BloomFilter.for_keys(len(sort_keys), 8)
-    build_table(directory, table_id, span, batches(), bloom, job_name="compaction", on_step=on_step)
+    table = build_table(
+        directory, table_id, span, batches(), bloom, job_name="compaction", on_step=on_step
+    )
+    return table.description.row_count
 
 
 def merge(

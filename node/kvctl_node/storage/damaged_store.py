@@ -28,7 +28,8 @@ from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Record, StoredEntry
 from kvctl_node.storage.commit_log import LogEntry, decode_entries, verify_batch
-from kvctl_node.storage.disk.wal_tail import PAGE_BYTES, apply_frames
+from kvctl_node.storage.disk.first_page import copy_with_new_first_page
+from kvctl_node.storage.disk.wal_tail import apply_frames
 from kvctl_node.storage.metadata import metadata_checksum
 from kvctl_node.storage.migrations import READABLE_FORMATS, v4
 from kvctl_node.storage.migrations.runner import (
@@ -144,22 +145,15 @@ class DamagedStore:
                 return
 
     def _connect(self, path: Path, queries: Sequence[str], schema: str) -> sqlite3.Connection:
-        """Open a file. If its schema is unusable, open a copy that has a new first page.
-
-        `schema` begins a transaction and creates the tables, which get their usual root pages.
-        """
+        """Open a file. If its schema is unusable, open a copy that has a new first page."""
         with suppress(*_ERRORS):
             connection = self._resources.enter_context(closing(connect_immutable(path)))
             for query in queries:
                 connection.execute(f"{query} LIMIT 0")
             return connection
-        scratch = Path(tempfile.mkdtemp(dir=self._scratch))
-        with closing(sqlite3.connect(scratch / "blank", isolation_level=None)) as blank:
-            blank.executescript(f"PRAGMA page_size = {PAGE_BYTES}; {schema} COMMIT;")
-        page = (scratch / "blank").read_bytes()[:PAGE_BYTES]
-        with copyfile(path, scratch / "copy").open("r+b") as copy:
-            copy.write(page[:28] + bytes(4) + page[32:])  # With no page count, the size applies.
-        return self._resources.enter_context(closing(connect_immutable(scratch / "copy")))
+        copy = Path(tempfile.mkdtemp(dir=self._scratch), "copy")
+        copy_with_new_first_page(path, copy, schema)
+        return self._resources.enter_context(closing(connect_immutable(copy)))
 
 
 def _read_rows(

@@ -423,6 +423,7 @@ class SqliteStorageEngine:
             corrupt_records=tables.corrupt_records,
             unreadable_records=sum(table.unreadable_records for table in tables.newest_first),
             discarded_records=self.maintenance.discarded_records,
+            set_aside_records=self.maintenance.set_aside_records,
             background_error=next(iter(self.maintenance.jobs.errors.values()), ""),
         )
 

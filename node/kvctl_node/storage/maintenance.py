@@ -56,8 +56,8 @@ from kvctl_node.storage.disk.durable_file import make_directory, sync_file
 from kvctl_node.storage.lost_found import link_into
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.sqlite_database import Database
+from kvctl_node.storage.sstable.intact_blocks import locate_intact_blocks
 from kvctl_node.storage.sstable.reader import SSTable
-from kvctl_node.storage.sstable.scanner import read_intact_blocks
 from kvctl_node.storage.sstable.table_set import TableSet
 from kvctl_node.storage.sstable.writer import flush
 
@@ -93,7 +93,7 @@ class Maintenance:
         """Background jobs, which create and delete SSTable files."""
         self.frozen: list[Memtable] = []
         """Read-only memtables that are waiting to be flushed, oldest first."""
-        self.flushes = self.compactions = self.discarded_records = 0
+        self.flushes = self.compactions = self.discarded_records = self.set_aside_records = 0
         self._config = config
         self._database = database
         self._log = log
@@ -270,36 +270,38 @@ class Maintenance:
             self.jobs.submit("compaction", partial(self._merge, run, []), self._on_merged)
 
     def _rewrite(self, corrupt: SSTable, older_tables: Sequence[SSTable]) -> CompactionResult:
-        """Locate the intact blocks, which needs no disk space, and rewrite the SSTable."""
+        """Locate the intact blocks, which rarely needs disk space, and rewrite the SSTable."""
         if not corrupt.intact_blocks:
-            corrupt.intact_blocks = sorted(
-                (block.header.sort_keys[0], block.row_id) for block in read_intact_blocks(corrupt)
-            )
+            locate_intact_blocks(corrupt, self._require_space)
         result = self._merge([corrupt], older_tables)
         if result.lost_partitions and corrupt.lost_found_entry is not None:
             with ExitStack() as cleanup:
                 cleanup.callback(result.table.path.unlink)
-                self._set_aside(corrupt.lost_found_entry, result, older_tables)
+                count = self._set_aside(corrupt.lost_found_entry, result, older_tables)
+                result = result._replace(set_aside_records=count)
                 cleanup.pop_all()
         return result
 
     def _set_aside(
         self, entry: Path, result: CompactionResult, older_tables: Sequence[SSTable]
-    ) -> None:
-        """Save a corrupt SSTable and the records that its replacement hides."""
+    ) -> int:
+        """Save a corrupt SSTable and the records that its replacement hides, and count those."""
         make_directory(entry)  # The user may have emptied `lost+found`.
         link_into(entry, result.run[0].path)
-        if result.hidden:
-            table_id = result.table.description.table_id
-            copy_records(entry, older_tables, result.hidden, table_id, self._on_background_step)
+        if not result.hidden:
+            return 0
+        table_id = result.table.description.table_id
+        return copy_records(entry, older_tables, result.hidden, table_id, self._on_background_step)
 
-    def _merge(self, run: Sequence[SSTable], older_tables: Sequence[SSTable]) -> CompactionResult:
-        """Merge SSTables if the disk has space for the output. Runs in a background thread."""
-        needed_bytes = _total_bytes(run)
+    def _require_space(self, needed_bytes: int) -> None:
         if self._free_bytes() - self._config.disk_reserve_bytes < needed_bytes:
             raise StorageFullError(
                 f"not enough disk space: the new SSTable needs {needed_bytes} bytes"
             )
+
+    def _merge(self, run: Sequence[SSTable], older_tables: Sequence[SSTable]) -> CompactionResult:
+        """Merge SSTables if the disk has space for the output. Runs in a background thread."""
+        self._require_space(_total_bytes(run))
         tables, bits = self._tables, self._config.bloom_bits_per_key
         table_id = next(tables.new_ids)
         return compact(
@@ -325,6 +327,7 @@ class Maintenance:
         self._obsolete_files += [table.path for table in merged.run]
         self.compactions += 1
         self.discarded_records += merged.lost_records
+        self.set_aside_records += merged.set_aside_records
         if merged.lost_partitions:
             self._tables.row_cache.clear()
         self._on_step(CrashPoint.COMPACTION_INSTALLED)
@@ -355,7 +358,7 @@ class Maintenance:
 
     def _on_rewritten(self, merged: CompactionResult) -> None:
         [corrupt] = merged.run
-        corrupt.open()  # Retry, in case a transient error prevented opening it at startup.
+        corrupt.reopen()  # It may have a patched copy now, or a transient error may have passed.
         corrupt.corrupt_partitions = merged.lost_partitions
         corrupt.unreadable_records = merged.lost_records
         if not corrupt.corrupt_partitions or self._is_abandoned(corrupt):

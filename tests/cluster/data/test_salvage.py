@@ -96,6 +96,44 @@ def test_recovered_records_overwrite_nothing_newer_and_wipe_asks_first(
     assert run("get", "lost").code == ExitCode.NO
 
 
+def test_salvage_counts_the_older_records_that_it_sets_aside(
+    cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with cluster.client() as client:
+        for value in ("old", "new"):
+            for key in ("a", "b"):
+                client.put(key, value)
+            cluster.flush()
+    cluster.stop("n1")
+    max((cluster.directory.node("n1") / "sstables").iterdir()).unlink()
+    cluster.start("n1")
+    assert "moved 2 older records" in Command(monkeypatch)("salvage", "n1").stderr
+
+
+def test_revisions_keep_growing_after_the_only_replica_loses_its_database_or_log(
+    cluster: kvctl.Cluster,
+) -> None:
+    def acquire(owner: str) -> int:
+        with cluster.client() as client:
+            revision = client.put("lock", owner).revision
+            return client.put("lock", owner, if_revision=revision).revision
+
+    database = cluster.directory.node("n1") / "data.sqlite"
+    revisions = [acquire("first")]
+    cluster.kill("n1")
+    wal = database.with_name("data.sqlite-wal")
+    wal.write_bytes(wal.read_bytes().replace(b"ballot_ceiling", b"ballot_ceilinG"))
+    cluster.start("n1")
+    revisions.append(acquire("second"))
+    cluster.stop("n1")
+    database.unlink()
+    cluster.start("n1")
+    revisions.append(acquire("third"))
+    assert revisions[0] < revisions[1] < revisions[2] < 2**53
+    cluster.reset()
+    assert acquire("fourth") == revisions[0]
+
+
 def test_salvage_resurrects_no_reaped_key(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Command(monkeypatch)
     with kvctl.Cluster(nodes=2) as cluster:

@@ -32,7 +32,7 @@ MATCHES_MAX: Final = 2048
 """A prefix with more matches in one SSTable occurs in most token ranges, so the index saves little.
 """
 
-_CREATE_TABLE: Final = """
+CREATE_KEY_INDEX_SQL: Final = """
 CREATE TABLE key_index (
     run      INTEGER NOT NULL,
     first    BLOB NOT NULL,
@@ -63,7 +63,7 @@ class KeyIndexWriter:
     """Writer for the key index of a new SSTable. Its methods raise `sqlite3.Error`."""
 
     def __init__(self, database: sqlite3.Connection, table_id: int) -> None:
-        database.execute(_CREATE_TABLE)
+        database.execute(CREATE_KEY_INDEX_SQL)
         self._database = database
         self._table_id = table_id
         self._run = 0

@@ -131,6 +131,8 @@ class SSTable:
         """The first sort key and row ID of each block that the rewrite could read. Reads use these
         where SQLite's index is corrupt, so that they see every record that the rewrite will keep.
         """
+        self.patched_copy: Path | None = None
+        """A temporary copy with a new first page, which is read in place of the file."""
         self.abandoned_partitions = frozenset[int]()
         """Token ranges in which the node has abandoned this SSTable's unreadable data."""
         self.lost_found_entry: Path | None = None
@@ -157,7 +159,7 @@ class SSTable:
         try:
             with self.path.open("rb") as file:
                 size = os.fstat(file.fileno()).st_size
-            connection = connect_immutable(self.path)
+            connection = connect_immutable(self.patched_copy or self.path)
         except (OSError, *CORRUPTION_ERRORS) as error:
             if isinstance(error, OSError) and error.errno in _NOT_CORRUPTION:
                 raise
@@ -171,11 +173,28 @@ class SSTable:
         """Open the file, unless it is open. Raises `OSError` as `connect` does."""
         self._connection = self._connection or self.connect()
 
+    def reopen(self) -> None:
+        """Switch to a new connection, if one can be opened. Raises `OSError` as `connect` does."""
+        if (connection := self.connect()) is not None:
+            self._disconnect()
+            self._connection = connection
+
     def close(self) -> None:
+        self._disconnect()
+        with suppress(OSError):  # The next start deletes it.
+            self.remove_patched_copy()
+
+    def _disconnect(self) -> None:
         self._cached_block = None
         if self._connection is not None:
             self._connection.close()
             self._connection = None
+
+    def remove_patched_copy(self) -> None:
+        """Make new connections read the file itself again. Raises `OSError`."""
+        if self.patched_copy is not None:
+            self.patched_copy.unlink(missing_ok=True)
+            self.patched_copy = None
 
     def find(self, sort_key: bytes) -> Record | Absent | None:
         """Look up a key in this SSTable.

@@ -10,8 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from kvctl.processes.polling import poll
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import DataDirectoryError
+from kvctl_node.replication.bootstrap.witness import is_rewriting
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.damaged_store import DamagedStore
 from kvctl_node.storage.disk.wal_tail import has_corrupt_commits
@@ -31,6 +33,8 @@ from tests.unit.node.storage.stores import (
 )
 
 WAL = "data.sqlite-wal"
+OLD, NEW = range(2000), range(2000, 2020)
+WEAK_FILTERS = StorageConfig(bloom_bits_per_key=4)
 
 
 def readable(directory: Path) -> set[int]:
@@ -191,28 +195,78 @@ def test_one_bad_byte_anywhere_costs_at_most_its_page(
         (tmp_path / name).write_bytes(intact)
 
 
+def write_old_and_new(directory: Path) -> Path:
+    """Write two SSTables whose Bloom filters have many false positives. Return the newer one."""
+    with closing(open_engine(directory, WEAK_FILTERS)) as engine:
+        for numbers in (OLD, NEW):
+            for number in numbers:
+                engine.put(*key_position(number), record(number))
+            flush(engine)
+    return max((directory / "sstables").iterdir())
+
+
+@pytest.mark.parametrize("offset", [0, 16, 100], ids=["magic", "page-size", "schema"])
+def test_a_corrupt_first_page_costs_no_record(tmp_path: Path, offset: int) -> None:
+    newest = write_old_and_new(tmp_path)
+    flip(newest, offset)
+    with closing(open_engine(tmp_path, WEAK_FILTERS)) as engine:
+        engine.tables.newest_first[0].quarantine("a read failed")
+        assert wait_until_idle(engine, 30)
+        assert not engine.stats().corrupt_sstables
+        assert has_records(engine, [*OLD, *NEW])
+        assert engine.tables.unlisted_files() == []
+
+
+@pytest.mark.parametrize("offset", [0, 100], ids=["magic", "schema"])
+def test_a_corrupt_first_page_and_record_cost_that_record(tmp_path: Path, offset: int) -> None:
+    newest = write_old_and_new(tmp_path)
+    flip(newest, offset)
+    flip(newest, newest.read_bytes().index(record(NEW[0]).content))
+    corrupt = newest.read_bytes()
+    with closing(open_engine(tmp_path, WEAK_FILTERS)) as engine:
+        engine.tables.newest_first[0].quarantine("a read failed")
+        assert wait_until_idle(engine, 30)
+        assert has_records(engine, NEW[1:]), "reads see what the rewrite will keep"
+        engine.discard_quarantined(range(PARTITIONS))
+        engine.commit()
+        assert wait_until_idle(engine, 30)
+        assert (engine.stats().discarded_records, engine.stats().set_aside_records) == (1, 0)
+        assert has_records(engine, [*OLD, *NEW[1:]])
+        assert engine.tables.unlisted_files() == []
+    [entry] = LostFound(tmp_path).entries()
+    assert (entry.path / newest.name).read_bytes() == corrupt
+
+
+def test_a_corrupt_first_page_is_no_loss_while_the_disk_lacks_space(tmp_path: Path) -> None:
+    newest = write_old_and_new(tmp_path)
+    flip(newest, 0)
+    free_bytes = WEAK_FILTERS.disk_reserve_bytes + newest.stat().st_size
+    with closing(open_engine(tmp_path, WEAK_FILTERS, free_bytes=lambda: free_bytes)) as engine:
+        for _ in poll(30, every_s=0.001):
+            engine.maintain()
+            if not is_rewriting(engine):
+                break
+        assert "disk space" in engine.stats().background_error
+        assert engine.corrupt_partitions() is None
+        assert engine.tables.unlisted_files() == []
+
+
 @pytest.mark.parametrize("has_index", [True, False])
 def test_a_hole_hides_other_keys_only_without_an_index_and_they_are_set_aside(
     tmp_path: Path, has_index: bool
 ) -> None:
-    old, new = range(2000), range(2000, 2020)
-    config = StorageConfig(bloom_bits_per_key=4)
-    with closing(open_engine(tmp_path, config)) as engine:
-        for numbers in (old, new):
-            for number in numbers:
-                engine.put(*key_position(number), record(number))
-            flush(engine)
-    newest = max((tmp_path / "sstables").iterdir())
+    newest = write_old_and_new(tmp_path)
     content = newest.read_bytes()
     newest.write_bytes(content.replace(key(2011), b"bad-02011", 1) if has_index else b"")
-    with closing(open_engine(tmp_path, config)) as engine:
+    with closing(open_engine(tmp_path, WEAK_FILTERS)) as engine:
         engine.tables.newest_first[0].quarantine("a read failed")
         assert wait_until_idle(engine, 30)
         engine.discard_quarantined(range(PARTITIONS))
         engine.commit()
         assert wait_until_idle(engine, 30)
-        assert engine.stats().discarded_records == len(new)
-        hidden = {number for number in old if not has_records(engine, [number])}
+        assert engine.stats().discarded_records == len(NEW)
+        hidden = {number for number in OLD if not has_records(engine, [number])}
+        assert engine.stats().set_aside_records == len(hidden)
     assert bool(hidden) is not has_index
     [entry] = LostFound(tmp_path).entries()
     assert (entry.path / newest.name).exists()
