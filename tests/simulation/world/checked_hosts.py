@@ -167,7 +167,10 @@ class CheckedHosts(SimulatedHosts):
                 self.oracle.check_final_state(key, content)
             elif content:
                 stored = decode_cached(content)
-                self.oracle.typed_dots.check_final_state(key, stored, self.oracle.destroyed)
+                retired = {name for name, host in self.hosts.items() if host.retired}
+                self.oracle.typed_dots.check_final_state(
+                    key, stored, self.oracle.destroyed, retired
+                )
 
     # ------------------------------------------------------------ Host callbacks
 

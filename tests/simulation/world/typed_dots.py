@@ -32,8 +32,17 @@ class TypedDots:
             if stored.context.covers(*dot):
                 self._superseded_on[key, dot].add(node)
 
-    def check_final_state(self, key: bytes, stored: StoredObject, destroyed: Set[str]) -> None:
-        """Check that the converged record holds nothing that an intact disk had superseded."""
+    def check_final_state(
+        self, key: bytes, stored: StoredObject, destroyed: Set[str], retired: Set[str]
+    ) -> None:
+        """Check that the converged record holds nothing that an intact disk had superseded.
+
+        A retired node may have handed an unacknowledged write to only one replica, so it does not
+        count if a destroyed disk had the write too.
+        """
         for sibling in stored.siblings:
-            if sibling.type and (nodes := self._superseded_on[key, sibling.dot] - destroyed):
+            nodes = self._superseded_on[key, sibling.dot]
+            if nodes & destroyed:
+                nodes = nodes - destroyed - retired
+            if sibling.type and nodes:
                 raise Violation(8, key, f"{sibling} survives, but {sorted(nodes)} superseded it")
