@@ -136,6 +136,8 @@ class Reader:
             "PATH": f"{folder}{os.pathsep}{os.environ['PATH']}",
             "HOME": str(folder),
             "KVCTL_HOME": str(home),
+            # Like `default`, a cluster that is selected by name can be erased without a prompt.
+            **({"KVCTL_CLUSTER": cluster} if cluster else {}),
             "NO_COLOR": "1",
         }
 

@@ -151,7 +151,7 @@ def test_no_color_option_emits_no_color_sequences(recording: Path) -> None:
         terminal.press("2")
         terminal.until(lambda text: "commit log" in text)
         terminal.press("?")
-        terminal.until(lambda text: "nodes: node status and details" in text)
+        terminal.until(lambda text: "esc close" in text)
         assert COLOR.search(terminal.output) is None
 
 
