@@ -102,9 +102,12 @@ class LabTab:
         await self.browser.until_true(f"loading.hidden || {json.dumps(text)} === 'Stop'")
         x, y = await self.browser.evaluate(
             f"""{{const all = [...document.querySelectorAll('.xterm-rows span, button')];
-            const box = (all.findLast(item => item.textContent.trim() === {json.dumps(text)})
-                ?? all.findLast(item => item.textContent.includes({json.dumps(text)})))
-                .getBoundingClientRect(); [box.x + box.width / 2, box.y + box.height / 2]}}"""
+            const text = {json.dumps(text)};
+            const found = all.findLast(item => item.textContent.trim() === text)
+                ?? all.findLast(item => item.textContent.includes(text));
+            const box = found.getBoundingClientRect(), content = found.textContent;
+            const middle = (content.lastIndexOf(text) + text.length / 2) / content.length;
+            [box.x + box.width * middle, box.y + box.height / 2]}}"""
         )
         for kind in ("mousePressed", "mouseReleased"):
             await self.browser.call(
