@@ -126,6 +126,7 @@ def unreadable_text(dashboard: Dashboard, system: ColorSystem) -> list[tuple[str
     ]
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("system", [ColorSystem.TRUECOLOR, ColorSystem.STANDARD], ids=repr)
 def test_all_text_contrasts_with_its_background_in_both_themes(

@@ -71,6 +71,7 @@ def test_completion_offers_matching_candidates(
     assert (outcome.code, outcome.text.split()) == (0, offered)
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.skipif(shutil.which("bash") is None, reason="needs bash")
 @pytest.mark.parametrize(
     ("line", "inserted"),

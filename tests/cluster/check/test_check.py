@@ -76,6 +76,7 @@ def test_interrupt_stops_the_workload_and_still_prints_a_verdict(tmp_path: Path)
     assert json.loads(out)["verdict"] == "valid"
 
 
+@pytest.mark.long
 def test_a_running_cluster_is_checked_with_c_and_left_running(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

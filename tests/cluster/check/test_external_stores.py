@@ -125,6 +125,7 @@ def test_benchmark_runs_on_an_external_store_and_removes_its_keys(url: str) -> N
         assert not list(client.scan("bench/"))
 
 
+@pytest.mark.sample(every=2)
 def test_a_check_deletes_its_own_keys_and_no_others(url: str) -> None:
     with connect_external(url) as client:
         with client.batch() as batch:

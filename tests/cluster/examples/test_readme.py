@@ -10,6 +10,7 @@ from tests.cluster.examples.__main__ import PAGES, README
 from tests.cluster.examples.shown_commands import check_page
 
 
+@pytest.mark.long
 def test_readme_examples_run_and_print_the_documented_output(
     tmp_path: Path, pytestconfig: pytest.Config
 ) -> None:

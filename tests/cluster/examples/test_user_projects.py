@@ -212,6 +212,7 @@ def test_user_modules_with_common_names_do_not_break_commands(project_on_path: P
     assert down.returncode == 0, down.stderr
 
 
+@pytest.mark.long
 def test_kvctl_loads_lazily_and_a_broken_install_fails_only_cluster_tests(
     project_on_path: Project,
 ) -> None:

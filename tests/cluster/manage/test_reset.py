@@ -36,6 +36,7 @@ def test_a_blind_put_has_no_sibling_from_before_the_reset(cluster):
     assert cluster.running_pids() == pids
 
 
+@pytest.mark.sample("True")
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_context_from_before_the_reset_supersedes_nothing(cluster, is_killed):
     client = cluster.client()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 from rich.style import Style
 
 from kvctl.dashboard.dialogs.common import HelpDialog
@@ -93,6 +94,7 @@ def test_view_stops_updating_when_frozen_and_is_marked_stale_without_data() -> N
     run_dashboard(scenario, feed=feed, clock=lambda: now_ms[0])
 
 
+@pytest.mark.long
 def test_filters_are_per_page_and_escape_goes_back_one_step() -> None:
     table_by_page = {"2": "#node-list", "4": "#hint-queues", "5": "#pairs", "1": "#operations"}
 

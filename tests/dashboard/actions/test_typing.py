@@ -72,6 +72,7 @@ def test_command_completion(typed: str, whole: str) -> None:
     assert complete_line(typed, TWELVE_NODES, tuple(PAGES.values())) == whole
 
 
+@pytest.mark.long
 def test_prompt_over_a_dialog_captures_keys_and_ctrl_c_quits(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -172,6 +172,7 @@ def test_asciicast_export_reproduces_the_replay(recording: Path) -> None:
     assert "REPLAY" in screen.display[0]
 
 
+@pytest.mark.long
 def test_sixteen_color_output_is_readable_on_any_background(
     recording: Path,
 ) -> None:

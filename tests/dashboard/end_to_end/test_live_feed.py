@@ -222,6 +222,7 @@ def test_feed_tracks_a_node_through_kill_stop_and_restart(cluster: Cluster) -> N
     watch(cluster, scenario)
 
 
+@pytest.mark.long
 def test_events_trigger_a_poll_before_the_next_scheduled_one(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

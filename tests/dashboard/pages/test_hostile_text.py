@@ -98,6 +98,7 @@ def locate_key(dashboard: Dashboard, key: str) -> None:
     dashboard.app.query_one(OverviewPage).locate(key)
 
 
+@pytest.mark.long
 def test_key_location_dialogs_and_notices_escape_hostile_text() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         async def assert_renders_safely() -> None:

@@ -53,6 +53,7 @@ def run_local_load(cluster: SimulatedCluster, via: str, after: int, seconds: flo
     return done
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_join_and_leave_in_one_dc_while_other_is_partitioned() -> None:
     cluster = SimulatedCluster(dc="aaabbb", partitions=16)

@@ -43,6 +43,7 @@ def test_report_is_self_contained_and_shows_the_verdict_and_violations(
     assert not re.search(r"@import|url\((?!#)", page)
 
 
+@pytest.mark.long
 def test_the_page_explains_a_violation_that_does_not_affect_the_verdict() -> None:
     stale = make_history(*sequential("0 write a | 1 read -"))
     tolerant, strict = (
@@ -93,6 +94,7 @@ def test_diagram_starts_at_the_violation_rather_than_the_earliest_write() -> Non
     assert "starting 5.000 s into the run" in draw_violation(late, verdict.violations[0])
 
 
+@pytest.mark.long
 def test_report_size_is_bounded_for_many_rejected_operations(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -92,6 +92,7 @@ def test_every_reference_to_a_json_schema_resolves() -> None:
     assert [name for name in references if section_text(name) is None] == []
 
 
+@pytest.mark.sample(every=4)
 @pytest.mark.parametrize("name", sorted(topics().keys() - {"python"}))  # It has no wide tables.
 def test_no_table_is_truncated_at_80_columns(name: str) -> None:
     text = topic_text(name)

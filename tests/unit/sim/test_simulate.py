@@ -47,6 +47,7 @@ def test_reports_do_not_depend_on_the_hash_seed(request) -> None:
     assert first == second
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("batched", [False, True])
 @pytest.mark.parametrize(
     ("fault", "expected"),

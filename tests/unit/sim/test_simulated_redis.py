@@ -32,6 +32,7 @@ EVIDENCE = {
 }
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_default_settings_find_the_bug(name):
     assert re.search(EVIDENCE[name], search(name))
@@ -41,6 +42,7 @@ def test_a_pause_outlasts_a_lease_on_the_gateway():
     assert "SET total 1 -> OK" in search("expired_lock", server="gateway")
 
 
+@pytest.mark.sample(every=2)
 @pytest.mark.parametrize("name", ["stale_release", "brief_inconsistency"])
 def test_a_takeover_and_a_late_start_replay(name):
     *_, failure, last = search(name).splitlines()
@@ -130,6 +132,7 @@ def test_real_network_io_is_denied():
     assert "redis=True" not in failure.value.hint
 
 
+@pytest.mark.sample(every=2)
 @BOTH_SERVERS
 @pytest.mark.parametrize("is_transaction", [True, False])
 def test_only_a_transaction_is_atomic_across_keys(is_transaction, server):

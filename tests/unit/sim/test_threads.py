@@ -117,6 +117,7 @@ WAITS = {
 }
 
 
+@pytest.mark.sample(every=3)
 @pytest.mark.parametrize("name", WAITS)
 def test_waits_take_simulated_time(name):
     def measure():
