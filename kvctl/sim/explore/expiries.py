@@ -5,6 +5,9 @@ the function uses again. It spares *plain* keys: the others that the function ha
 
 A key is a lease if a conditional write has set it, or if one function has written it and another's
 attempt to do so has had no effect, as with a lock that a script takes.
+
+Only an *explicit* lease, set with a condition and a TTL at once, is sure to be one. A test may rely
+on any other key to outlive it, so a long pause past such a key gets a `Control`.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from kvctl.sim.clock import SimulatedClock
-from kvctl.sim.explore.faults import PAUSES_S, ExpiryTimes
+from kvctl.sim.explore.faults import PAUSES_S, ExpiryTimes, Fault, Kind, Position
 from kvctl.sim.tasks import Signal
 
 WAIT_S_MAX = 300
@@ -36,6 +39,19 @@ class KeyUse(NamedTuple):
     """Whether the request could have written, but changed nothing."""
 
 
+class Control(NamedTuple):
+    """The experiment that tells a race with an expiry from a test that relies on the key.
+
+    If the test also fails when the key expires before the function's first use of it, it does not
+    allow for that expiry at any time.
+    """
+
+    pause: Fault
+    earlier_pause: Fault
+    """A pause that ends at the same time, but starts before that first use."""
+    expiry_s: float
+
+
 @dataclass
 class _Key:
     """A key since its creation."""
@@ -43,17 +59,39 @@ class _Key:
     ends_s: float = math.inf
     writers: set[int] = field(default_factory=set)
     holder: int | None = None
+    is_explicit_lease: bool = False
 
 
 class Expiries:
     """The expiring keys of a run, and the functions that use them, which are known by number."""
 
-    def __init__(self, clock: SimulatedClock) -> None:
-        self._clock = clock
+    def __init__(self, clock: SimulatedClock, relied_on_s: float = math.inf) -> None:
+        """The test relies on a key that expires at `relied_on_s`, so pauses spare that key too."""
+        self.controls: list[Control] = []
+        self.has_outlasted_explicit_lease = False
+        self._clock, self._relied_on_s = clock, relied_on_s
+        self._steps: dict[int, list[tuple[Position, float, Collection[bytes]]]] = defaultdict(list)
         self._keys: dict[bytes, _Key] = defaultdict(_Key)
         self._recent: dict[int, dict[bytes, None]] = defaultdict(dict)
         self._leases: dict[int, dict[bytes, None]] = defaultdict(dict)
         self._paused: dict[int, tuple[dict[bytes, float], Signal]] = {}
+
+    def record_step(self, function: int, position: Position, keys: Collection[bytes]) -> None:
+        """Note the start of a step, and the keys that it may use."""
+        self._steps[function].append((position, self._clock.time_s, keys))
+
+    def record_long_pause(self, function: int, pause: Fault) -> None:
+        """Note the start of a pause that is longer than the ordinary ones."""
+        resumes_s, steps = self._clock.time_s + pause.seconds, self._steps[function]
+        used = self._held(function) | self._foreign(function)
+        outlasted = {key: ends_s for key, ends_s in used.items() if ends_s < resumes_s}
+        if any(self._holds_explicitly(function, key) for key in outlasted):
+            self.has_outlasted_explicit_lease = True
+        elif outlasted:
+            uses = (step for step in steps if not outlasted.keys().isdisjoint(step[2]))
+            position, starts_s, _ = next(uses, steps[0])  # A script need not declare its keys.
+            earlier = Fault(position, Kind.APP_PAUSE, resumes_s - starts_s)
+            self.controls.append(Control(pause, earlier, max(outlasted.values())))
 
     def record(self, function: int, use: KeyUse) -> None:
         """Note a request that has just been executed."""
@@ -97,10 +135,11 @@ class Expiries:
         state.writers.add(function)
         if is_conditional:
             self._grant(function, key)
+            state.is_explicit_lease = ttl_s > 0
         elif state.holder == function:
             self._leases[function][key] = None  # This may be the `EXPIRE` after a `SETNX`.
         else:
-            state.holder = None
+            state.holder, state.is_explicit_lease = None, False
         for ends_s, taken_over in self._paused.values():
             if ends_s.get(key, now_s) < now_s:
                 taken_over.notify()
@@ -113,7 +152,14 @@ class Expiries:
         if (foreign := self._foreign(function)) and self._foreign(function, next_keys):
             spared_s = self._spared_until_s(function) - 1
             targets |= {key: ends_s for key, ends_s in foreign.items() if ends_s < spared_s}
-        return targets
+        return {
+            key: ends_s
+            for key, ends_s in targets.items()
+            if ends_s < self._relied_on_s - 1 or self._holds_explicitly(function, key)
+        }
+
+    def _holds_explicitly(self, function: int, key: bytes) -> bool:
+        return self._keys[key].holder == function and self._keys[key].is_explicit_lease
 
     def _held(self, function: int) -> dict[bytes, float]:
         if not (leases := self._leases[function]):
@@ -128,10 +174,11 @@ class Expiries:
         return {key: at for key, at in expiring.items() if function not in self._keys[key].writers}
 
     def _spared_until_s(self, function: int) -> float:
-        """Return the first expiry of a plain key that an ordinary pause would not outlast."""
+        """Return the first expiry of a spared key that an ordinary pause would not outlast."""
         plain = (k for k in self._keys.values() if function in k.writers and k.holder != function)
         soonest_s = self._clock.time_s + PAUSES_S[-1]
-        return min((key.ends_s for key in plain if key.ends_s > soonest_s), default=math.inf)
+        ends_s = (self._relied_on_s, *(key.ends_s for key in plain))
+        return min((at_s for at_s in ends_s if at_s > soonest_s), default=math.inf)
 
     def _expiring(self, keys: Iterable[bytes]) -> dict[bytes, float]:
         now_s, known = self._clock.time_s, self._keys

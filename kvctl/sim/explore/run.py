@@ -67,8 +67,10 @@ class ClusterNeededError(SimulationError):
 class Run:
     """The state of one run."""
 
-    def __init__(self, config: ClusterConfig | None, limits: Limits, schedule: Schedule) -> None:
-        """Without a `config`, the run has no cluster."""
+    def __init__(
+        self, config: ClusterConfig | None, limits: Limits, schedule: Schedule, relied_on_s: float
+    ) -> None:
+        """Without a `config`, the run has no cluster. `relied_on_s` is as in `Expiries`."""
         self.limits, self.schedule = limits, schedule
         self.events: list[Event] = []
         self.actors: list[Actor] = []
@@ -98,7 +100,7 @@ class Run:
         else:
             self.scheduler = Scheduler(SimulatedClock(), self.started_ms, limits.stall_s)
         self.clock = self.scheduler.clock
-        self.expiries = Expiries(self.clock)
+        self.expiries = Expiries(self.clock, relied_on_s)
         self.start_gate = StartGate(self.clock, self._hurry)
         self._started_s = self.clock.time_s
         self.timeout_s = limits.timeout_s or DEFAULT_TIMEOUT_S

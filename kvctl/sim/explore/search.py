@@ -199,6 +199,8 @@ class Search:
     _garbage: GarbageCollector = field(default_factory=GarbageCollector, init=False)
     _has_requests: bool = field(default=False, init=False)
     _reported_escapes: set[str] = field(default_factory=set, init=False)
+    _relied_on_s: float = field(default=math.inf, init=False)
+    """The first expiry that the test is known not to allow for."""
 
     def explore(
         self,
@@ -239,6 +241,8 @@ class Search:
                 run = self._check_replay(run)
             if run.failure:
                 run = self._shrink(run)
+                if self._spare_relied_on_key(run):
+                    continue
                 self.mark_output(f"output of the reported run ({number} of {runs})")
                 self._check_replay(run)
                 raise _report(run, f"Run {number} of {runs}", in_full=False)
@@ -287,7 +291,7 @@ class Search:
 
     def _execute(self, schedule: Schedule) -> Run:
         self.reset_clocks()
-        run = Run(self.config, self.limits, schedule)
+        run = Run(self.config, self.limits, schedule, self._relied_on_s)
 
         sim = Simulation(run, has_redis=self.serve_redis is not None)
 
@@ -353,6 +357,19 @@ class Search:
             if _symptom(simpler := self._execute(schedule)) == _symptom(run):
                 return self._shrink(simpler)
         return run
+
+    def _spare_relied_on_key(self, run: Run) -> bool:
+        """Return whether a run failed only because the test relies on a key, and spare it if so."""
+        controls = run.expiries.controls
+        if not controls or run.expiries.has_outlasted_explicit_lease:
+            return False
+        moved = {control.pause for control in controls}
+        faults = [control.earlier_pause for control in controls]
+        faults += [fault for fault in run.schedule.faults if fault not in moved]
+        if self._execute(run.schedule.with_faults(faults)).failure is None:
+            return False
+        self._relied_on_s = min(self._relied_on_s, max(control.expiry_s for control in controls))
+        return True
 
 
 def _symptom(run: Run) -> object:

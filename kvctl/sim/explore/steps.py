@@ -38,8 +38,10 @@ def take_step(
     run.start_gate.on_step()
     fault = None
     if function and not actor.process.outage.is_active:
+        position = actor.number, actor.steps
+        run.expiries.record_step(function, position, keys)
         step = Step(
-            (actor.number, actor.steps),
+            position,
             action,
             run.clock.time_s,
             (actor.location, key),
@@ -92,6 +94,8 @@ def _record_fault(actor: Actor, text: str) -> Event:
 def _pause(actor: Actor, fault: Fault) -> None:
     run, process, started_s = actor.run, actor.process, actor.run.clock.time_s
     event = _record_fault(actor, _describe_pause(process.name, fault.seconds))
+    if fault.seconds > PAUSES_S[-1]:
+        run.expiries.record_long_pause(process.number, fault)
     with actor.task.deferring_signals(), process.others_paused():
         run.pauses += 1
         try:

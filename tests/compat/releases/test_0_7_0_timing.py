@@ -80,3 +80,36 @@ def test_a_retried_read_does_not_attract_a_pause_past_the_ttl(sim, port):
         assert store.get("session") == b"alice"
 
     sim.run(read, read)
+
+
+@kvctl.simulate(redis=True, runs=60)
+def test_a_key_of_the_test_outlives_a_function_that_reads_it_twice(sim, port):
+    store = redis.Redis("127.0.0.1", port)
+    store.set("settings", "v", ex=300)
+
+    def work():
+        assert store.get("settings") == b"v"
+        store.incr("hits")
+        assert store.get("settings") == b"v"
+
+    sim.run(work, work)
+
+
+@kvctl.simulate(linearizable=[""], faults=["app-pause"], runs=10)
+def test_a_key_of_the_test_outlives_a_function_that_reads_it_twice_on_a_cluster(sim):
+    def work(client):
+        assert [client.get("settings").value for _ in range(2)] == [b"v", b"v"]
+
+    sim.client().put("settings", "v", ttl_s=240)
+    sim.run(work, work)
+
+
+@kvctl.simulate(redis=True, faults=["app-pause"], runs=60)
+def test_a_cached_value_outlives_the_function_that_only_reads_it(sim, port):
+    cache = redis.Redis("127.0.0.1", port)
+
+    def read():
+        time.sleep(30)
+        assert cache.get("page") and cache.get("page")
+
+    sim.run(lambda: cache.set("page", 1, ex=200), read)
