@@ -1,6 +1,6 @@
 """The finalizers of a run's objects, which must not send their commands to a real server.
 
-The garbage collector is off during a run, and collects the run's garbage once the test has
+The garbage collector is off during a search, and collects a run's garbage once the test has
 returned. An object can still outlive its run, in a global or in the traceback of a failure. Each
 client that a run has used therefore refuses, from then on, to connect on behalf of a finalizer.
 """
@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import gc
 import inspect
+import itertools
 import sys
 import threading
 import traceback
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
 from types import GeneratorType
@@ -25,56 +26,51 @@ from kvctl.sim.explore.run import Run, current_actor
 
 __tracebackhide__ = True
 
+_OLDER_GENERATION_PERIODS = (10, 300)
+"""The runs between two collections of the middle generation, and of the oldest."""
 _is_collecting: ThreadSlot[bool] = ThreadSlot()
 _FINALIZE = weakref.finalize.__call__.__code__
 
 
-class GarbageCollector:
-    """The collections of one search, which keep finalizers from running at arbitrary times."""
+@contextmanager
+def manual_collections() -> Iterator[Callable[[], None]]:
+    """Keep finalizers from running at arbitrary times. Yield a function to call before each run.
 
-    def __init__(self) -> None:
-        self._is_clean = False
-        """Whether the previous run is known to have left no finalizer."""
-
-    @contextmanager
-    def suspended(self) -> Iterator[None]:
-        """Prevent automatic collections for the duration of a run."""
-        was_enabled = gc.isenabled()
-        gc.disable()
-        try:
-            if not self._is_clean:
-                _finalize_young_garbage()  # It does not belong to the run.
-            self._is_clean = False
-            yield
-        finally:
-            if was_enabled:
-                gc.enable()
-
-    def collect(self, run: Run) -> None:
-        """Finalize what a run has left behind. Call this in the test's thread, after the test."""
-        length = len(run.events)
-        for actor in run.actors[1:]:
-            actor.task.forget()
-            _clear_frames(actor.task.error)
-        self._is_clean = not _finalize_young_garbage()
-        if run.failure is None:  # Caches make the garbage differ between a run and its replay.
-            del run.events[length:]
-
-
-def _finalize_young_garbage() -> bool:
-    """Collect the youngest generation if the application has a finalizer in it, and return True.
-
-    A collection in every run would move each run to the oldest generation, which is rarely freed.
+    The previous run is unreachable by then, so it is freed cheaply, in the youngest generation.
     """
+    numbers, was_enabled = itertools.count(1), gc.isenabled()
+
+    def collect() -> None:
+        gc.disable()
+        number = next(numbers)
+        gc.collect(sum(number % period == 0 for period in _OLDER_GENERATION_PERIODS))
+
+    try:
+        yield collect
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+def finalize_garbage(run: Run) -> None:
+    """Finalize what a run has left behind. Call this in the test's thread, after the test."""
+    length = len(run.events)
+    for actor in run.actors[1:]:
+        actor.task.forget()
+        _clear_frames(actor.task.error)
+    if _has_young_finalizer():  # A collection would otherwise age the run for nothing.
+        gc.collect(0)
+    if run.failure is None:  # Caches make the garbage differ between a run and its replay.
+        del run.events[length:]
+
+
+def _has_young_finalizer() -> bool:
+    """Return whether the application has a finalizer in the youngest generation."""
     young = gc.get_objects(0)
     frames = (item.gi_frame for item in young if type(item) is GeneratorType)
-    is_needed = any(map(_has_finalizer, set(map(type, young)))) or any(
+    return any(map(_has_finalizer, set(map(type, young)))) or any(
         frame and is_user_code(frame) for frame in frames
     )
-    del young, frames
-    if is_needed:
-        gc.collect(0)
-    return is_needed
 
 
 def _has_finalizer(cls: type) -> bool:

@@ -37,56 +37,65 @@ OUTAGE_VARIANTS = ((0, Until.ERROR), (0.0001, Until.ERROR), (0, None), (0.0001, 
 """The delay and the end of an outage. The delay lets the request through, but not its reply."""
 REPEATED_OUTAGE_WEIGHT = 0.05
 """The weight of an outage, whose retries are slow, once a request has suffered every variant."""
+_GOLDEN_RATIO = (5**0.5 - 1) / 2
+"""Its multiples spread the late starts of a search evenly."""
+
+
+class SearchPlan:
+    """The options of a search, and what its earlier runs have shown."""
+
+    def __init__(
+        self, seed: int, kinds: Sequence[Kind], nodes: Sequence[str], pause_s_max: float
+    ) -> None:
+        self.seed, self.nodes, self.pause_s_max = seed, nodes, pause_s_max
+        self.kinds = [kind for kind in kinds if kind is not Kind.PARTITION or len(nodes) > 1]
+        self.seeds = random.Random(f"runs {seed}")
+        self.mean_length = 0.0
+        self.times_s: Sequence[float] = ()
+        """The time of each step in the latest run without faults."""
+        self.steps: Counter[int] = Counter()
+        """The steps of each function in the first run."""
+        self.outages: Counter[Hashable] = Counter()
+        """The outages so far, by site."""
+
+    def learn(self, schedule: RandomSchedule, number: int) -> None:
+        """Note the steps of a run that has passed."""
+        if not schedule.faults:
+            self.times_s = schedule.times_s
+        self.mean_length += (schedule.length - self.mean_length) / number
 
 
 class RandomSchedule(Schedule):
     """A schedule that draws its faults as the run proceeds."""
 
-    def __init__(
-        self,
-        seed: int,
-        kinds: Sequence[Kind],
-        nodes: Sequence[str],
-        expected_length: float,
-        expected_times_s: Sequence[float],
-        expected_steps: Mapping[int, int] = {},
-        phase: float = 0,
-        pause_s_max: float = math.inf,
-        outages: Counter[Hashable] | None = None,
-    ) -> None:
-        """Spread a few faults over a run, given the `length` and `times_s` of earlier runs.
-
-        `expected_steps` has the steps of each function in an earlier run. A late start comes after
-        the share `phase` of the other functions' steps. `outages` counts those of the whole search,
-        by site.
-        """
-        super().__init__(seed)
+    def __init__(self, plan: SearchPlan, number: int) -> None:
+        """Spread a few faults over a run. The first run has none, and measures the test."""
+        super().__init__(seed := plan.seeds.getrandbits(32))
         self.length = 0.0
         """The number of steps so far. Repeated steps count less, so polling draws few faults."""
         self.times_s: list[float] = []
         """The time of each step so far."""
         self._rng = random.Random(f"faults {seed}")
-        self._kinds = [kind for kind in kinds if kind is not Kind.PARTITION or len(nodes) > 1]
-        self._nodes, self._expected_steps, self._phase = nodes, expected_steps, phase
-        self._expected_times_s, self._pause_s_max = expected_times_s, pause_s_max
-        self._outages: Counter[Hashable] = Counter() if outages is None else outages
+        self._plan, self._kinds = plan, plan.kinds if number > 1 else ()
+        self._phase = (plan.seed + number) * _GOLDEN_RATIO % 1
+        """The share of the other functions' steps that precede a late start."""
         self._count = 0
         """The number of faults so far, except for the pause that continues a late start."""
         target, self._faults_max = self._rng.choice(INTENSITIES)
-        self._rate = min(0.5, target / max(expected_length, 1))
+        self._rate = min(0.5, target / max(plan.mean_length, 1))
         self._visits: Counter[Hashable] = Counter()
         self._first_fault_index: int | None = None
         self._lease_ends_s = 0.0
         """The time by which a paused function's lease will have expired, until it is used."""
-        if expected_times_s:
+        if plan.times_s:
             rng = random.Random(f"focus {seed}")
-            index = rng.randrange(len(expected_times_s))
-            self.start_ms = _draw_start_ms(rng, expected_times_s[index])
+            index = rng.randrange(len(plan.times_s))
+            self.start_ms = _draw_start_ms(rng, plan.times_s[index])
             if rng.random() < UNIFORM_SHARE:
                 self._first_fault_index = index
 
     def late_start_among(self, first: int, count: int) -> LateStart | None:
-        expected = ((n, self._expected_steps.get(n, 0)) for n in range(first, first + count))
+        expected = ((n, self._plan.steps[n]) for n in range(first, first + count))
         steps = {function: n for function, n in expected if n}
         if self.late_start is None and (count := len(steps)) > 1:
             rng = random.Random(f"late start {self.seed} {first}")
@@ -135,7 +144,7 @@ class RandomSchedule(Schedule):
         """Pause a late function until the step for which its brief start could not wait."""
         if not step.steps_early or Kind.APP_PAUSE not in self._kinds:
             return None
-        seconds = min(PAUSES_S[-1], self._pause_s_max)
+        seconds = min(PAUSES_S[-1], self._plan.pause_s_max)
         return _pause(step, seconds)._replace(steps=step.steps_early)
 
     def _outwait_paused_holder(self, step: Step) -> Fault | None:
@@ -150,7 +159,7 @@ class RandomSchedule(Schedule):
         self._lease_ends_s = 0.0
         if self._rng.random() >= TAKEOVER_PROBABILITY:
             return None
-        return _pause(step, min(round(wait_s + 0.1, 1), self._pause_s_max))
+        return _pause(step, min(round(wait_s + 0.1, 1), self._plan.pause_s_max))
 
     def _strike(self, step: Step, probability: float) -> Fault | None:
         """Draw any of the possible faults, with the given probability."""
@@ -163,7 +172,7 @@ class RandomSchedule(Schedule):
         expiries = self._reachable_expiries(step)
         if expiries.targets_s or self._pause_into_next_minute_s(step):
             weights = _favoring_pauses(weights)
-        if self._outages[step.site] >= len(OUTAGE_VARIANTS):
+        if self._plan.outages[step.site] >= len(OUTAGE_VARIANTS):
             weights = {**weights, Kind.OUTAGE: REPEATED_OUTAGE_WEIGHT}
         (kind,) = self._rng.choices(kinds, [weights[kind] for kind in kinds])
         return (
@@ -174,7 +183,7 @@ class RandomSchedule(Schedule):
 
     def _reachable_expiries(self, step: Step) -> ExpiryTimes:
         targets_s, spared_s = step.expiry_times()
-        return ExpiryTimes([s for s in targets_s if s < self._pause_s_max], spared_s)
+        return ExpiryTimes([s for s in targets_s if s < self._plan.pause_s_max], spared_s)
 
     def _pause_into_next_minute_s(self, step: Step) -> float:
         """Return the shortest pause that crosses a minute boundary, or 0 if none would matter."""
@@ -186,11 +195,11 @@ class RandomSchedule(Schedule):
             return self._draw_pause_past_expiry(step, expiries)
         shortest_s = self._pause_into_next_minute_s(step)
         seconds = self._rng.choice([s for s in PAUSES_S if s >= shortest_s])
-        return _pause(step, min(seconds, self._pause_s_max))
+        return _pause(step, min(seconds, self._plan.pause_s_max))
 
     def _draw_pause_past_expiry(self, step: Step, expiries: ExpiryTimes) -> Fault:
         """Pause until shortly after a key expires, or until another function then writes it."""
-        wait_s, longest_s = self._rng.choice(expiries.targets_s), self._pause_s_max
+        wait_s, longest_s = self._rng.choice(expiries.targets_s), self._plan.pause_s_max
         if expiries.spared_s > wait_s + 1:
             longest_s = min(longest_s, (wait_s + expiries.spared_s) / 2)
         if step.holds_lease:
@@ -204,11 +213,11 @@ class RandomSchedule(Schedule):
         """Start an outage before or during a request, or else while a subscriber is idle."""
         rng = self._rng
         if step.action is not Action.SUBSCRIBE or rng.random() < 0.2:
-            delay_s, until = OUTAGE_VARIANTS[self._outages[step.site] % len(OUTAGE_VARIANTS)]
-            self._outages[step.site] += 1
+            delay_s, until = OUTAGE_VARIANTS[self._plan.outages[step.site] % len(OUTAGE_VARIANTS)]
+            self._plan.outages[step.site] += 1
             return Fault(step.position, Kind.OUTAGE, OUTAGE_S, until=until, delay_s=delay_s)
         # Aim shortly before a later step, which may be the one that publishes.
-        later_s = [at_s - step.time_s for at_s in self._expected_times_s if at_s > step.time_s]
+        later_s = [at_s - step.time_s for at_s in self._plan.times_s if at_s > step.time_s]
         delay_s = round(min(max(rng.choice([*later_s, 1]) - 0.25, 0.02), 9999), 2)
         return Fault(step.position, Kind.OUTAGE, rng.choice((1, OUTAGE_S)), delay_s=delay_s)
 
@@ -220,10 +229,10 @@ class RandomSchedule(Schedule):
             return self._draw_outage(step)
         if kind in (Kind.LOST_REQUEST, Kind.LOST_REPLY):
             return Fault(position, kind)
-        half = len(self._nodes) // 2
+        half = len(self._plan.nodes) // 2
         count = 1 if kind is Kind.NODE_CRASH else rng.choice((half, rng.randint(1, half)))
         seconds = rng.choice((0.1, 1, 4, 10) if position[1] else (6, 10))
-        return Fault(position, kind, seconds, tuple(sorted(rng.sample(self._nodes, count))))
+        return Fault(position, kind, seconds, tuple(sorted(rng.sample(self._plan.nodes, count))))
 
 
 def _pause(step: Step, seconds: float) -> Fault:

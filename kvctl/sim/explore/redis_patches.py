@@ -103,6 +103,7 @@ class SimulatedRedis(ExitStack):
             for connection in self._async_connections:
                 connection._reader = connection._writer = None  # Avoid a `ResourceWarning`.
             self._async_connections = []
+            del self._server
 
     def _connect(self, refusal: type[Exception], actor: Actor, connection: Any) -> _Socket:
         """`refusal` is not a `ConnectionError`, which a connection would retry for seconds."""

@@ -52,11 +52,11 @@ def wrap_test(
     def wrapper(*arguments: Any, **options: Any) -> None:
         # `mock.patch` below this decorator supplies the missing arguments in each run.
         bind = outer.bind_partial if hasattr(test, "__wrapped__") else outer.bind
-        bound = signature.bind_partial()
-        bound.arguments.update(bind(*arguments, **options).arguments)
+        given = bind(*arguments, **options).arguments
 
         def call(sim: Simulation) -> object:
-            bound.arguments[name] = sim
+            bound = signature.bind_partial()
+            bound.arguments.update({**given, name: sim})
             return test(*bound.args, **bound.kwargs)
 
         search(call)

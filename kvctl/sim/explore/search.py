@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import math
-import random
 import warnings
-from collections import Counter
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -25,13 +23,13 @@ from kvctl.errors import SimulationError
 from kvctl.sim.explore.clocks import simulated_clocks
 from kvctl.sim.explore.execution import execute
 from kvctl.sim.explore.faults import NODE_FAULTS, Fault, Kind, parse_kinds
-from kvctl.sim.explore.finalizers import GarbageCollector
+from kvctl.sim.explore.finalizers import finalize_garbage, manual_collections
 from kvctl.sim.explore.locations import is_application
 from kvctl.sim.explore.locks import await_real_threads
 from kvctl.sim.explore.network_guard import NetworkPolicy, guard_network, reject_network_only
 from kvctl.sim.explore.patches import simulated_stdlib
 from kvctl.sim.explore.process_ids import simulated_process_ids
-from kvctl.sim.explore.random_schedule import RandomSchedule
+from kvctl.sim.explore.random_schedule import RandomSchedule, SearchPlan
 from kvctl.sim.explore.redis_choice import ServeRedis, fakeredis_problem, simulated_redis
 from kvctl.sim.explore.replay_check import WarmUps, difference, keyless_requests
 from kvctl.sim.explore.run import ClusterNeededError, Limits, Run, current_actor
@@ -61,8 +59,6 @@ _SQLITE_HINT = (
     "no request and do not sleep inside a transaction, or connect with `timeout=0` and retry after "
     "`time.sleep`"
 )
-_GOLDEN_RATIO = (5**0.5 - 1) / 2
-"""Its multiples spread the late starts of a search evenly."""
 
 
 @with_checked_arguments
@@ -137,11 +133,12 @@ def simulate(
             simulated_threads(),
             simulated_signals(),
             simulated_process_ids(is_separate=separate_pids),
-            output_marker() as mark_output,
+            output_marker() as mark,
+            manual_collections() as collect,
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
             cluster = None if redis and not gateway_reason else config
-            searcher = Search(test, cluster, limits, reset_clocks, mark_output, serve_redis)
+            searcher = Search(test, cluster, limits, collect, reset_clocks, mark, serve_redis)
             searcher.explore(kinds, pause_s_max or math.inf, pinned, **budget)
 
     def search(test: Callable[[Simulation], object]) -> None:
@@ -192,11 +189,16 @@ class Search:
     test: Callable[[Simulation], object]
     config: ClusterConfig | None
     limits: Limits
+    collect_garbage: Callable[[], None]
     reset_clocks: Callable[[], None]
     mark_output: Callable[[str], None]
     serve_redis: ServeRedis | None
     _warm_ups: WarmUps = field(default_factory=WarmUps, init=False)
-    _garbage: GarbageCollector = field(default_factory=GarbageCollector, init=False)
+    _cold_failure: BaseException | None = field(default=None, init=False)
+    """A failure during a warm-up. It does not replay, so any other failure is preferred."""
+    _returned: set[str] = field(default_factory=set, init=False)
+    _errors: dict[str, BaseException] = field(default_factory=dict, init=False)
+    """The errors of functions in runs without faults."""
     _has_requests: bool = field(default=False, init=False)
     _reported_escapes: set[str] = field(default_factory=set, init=False)
     _relied_on_s: float = field(default=math.inf, init=False)
@@ -214,55 +216,38 @@ class Search:
         """Execute the runs, and raise the exception of the first one that fails."""
         if pinned is not None:
             self._replay(pinned)
-        seeds, nodes = random.Random(f"runs {seed}"), self.config.names if self.config else ()
-        mean_length = 0.0
-        returned: set[str] = set()
-        errors: dict[str, BaseException] = {}
-        times_s: list[float] = []
-        steps: Counter[int] = Counter()
-        outages: Counter[Hashable] = Counter()
-        cold_failure = None
+        plan = SearchPlan(seed, kinds, self.config.names if self.config else (), pause_s_max)
         for number in range(1, runs + 1):
-            # The first run has no faults, and measures the test's length.
-            enabled, phase = kinds if number > 1 else (), (seed + number) * _GOLDEN_RATIO % 1
-            schedule = RandomSchedule(
-                seeds.getrandbits(32),
-                enabled,
-                nodes,
-                mean_length,
-                times_s,
-                steps,
-                phase,
-                pause_s_max,
-                outages,
-            )
-            run = first = self._execute(schedule)
-            if run.failure or number == 1:
-                run = self._check_replay(run)
-            if run.failure:
-                run = self._shrink(run)
-                if self._spare_relied_on_key(run):
-                    continue
-                self.mark_output(f"output of the reported run ({number} of {runs})")
-                self._check_replay(run)
-                raise _report(run, f"Run {number} of {runs}", in_full=False)
-            if first.failure:  # Prefer a failure that does not need the warm-up, and so replays.
-                cold_failure = _report(first, f"Run {number} of {runs}", in_full=False)
-            if not schedule.faults:
-                times_s = schedule.times_s
-            for actor in run.actors if number == 1 else ():
-                steps[actor.process.number] += actor.steps
-            mean_length += (schedule.length - mean_length) / number
-            functions = (a.task for a in run.actors[1:] if a.number == a.process.number)
-            for task in (task for task in functions if not task.crashed):
-                if task.error is None:
-                    returned.add(task.name)
-                elif not schedule.faults:
-                    errors[task.name] = task.error
-        if cold_failure:
-            raise cold_failure
+            self._try(plan, number, runs)
+        if self._cold_failure:
+            raise self._cold_failure
         self._warm_ups.check()
-        self._check_coverage(runs, returned, errors)
+        self._check_coverage(runs)
+
+    def _try(self, plan: SearchPlan, number: int, runs: int) -> None:
+        """Execute one random schedule, and raise the exception of a failure."""
+        schedule = RandomSchedule(plan, number)
+        run = first = self._execute(schedule)
+        if run.failure or number == 1:
+            run = self._check_replay(run)
+        if run.failure:
+            run = self._shrink(run)
+            if self._spare_relied_on_key(run):
+                return
+            self.mark_output(f"output of the reported run ({number} of {runs})")
+            self._check_replay(run)
+            raise _report(run, f"Run {number} of {runs}", in_full=False)
+        if first.failure:
+            self._cold_failure = _report(first, f"Run {number} of {runs}", in_full=False)
+        plan.learn(schedule, number)
+        for actor in run.actors if number == 1 else ():
+            plan.steps[actor.process.number] += actor.steps
+        functions = (a.task for a in run.actors[1:] if a.number == a.process.number)
+        for task in (task for task in functions if not task.crashed):
+            if task.error is None:
+                self._returned.add(task.name)
+            elif not schedule.faults:
+                self._errors[task.name] = task.error
 
     def _replay(self, pinned: Schedule) -> None:
         run = self._execute(pinned)
@@ -271,10 +256,9 @@ class Search:
         if run.failure:
             raise _report(run, "The replayed run", in_full=True)
 
-    def _check_coverage(
-        self, runs: int, returned: set[str], errors: Mapping[str, BaseException]
-    ) -> None:
-        """Report a search that passed vacuously. `errors` are those of runs without faults."""
+    def _check_coverage(self, runs: int) -> None:
+        """Report a search that passed vacuously."""
+        returned, errors = self._returned, self._errors
         if not returned:
             raise SimulationError(
                 f"no function completed in {pluralize(runs, 'run')}",
@@ -290,9 +274,19 @@ class Search:
             warnings.warn(message, RuntimeWarning, stacklevel=1)
 
     def _execute(self, schedule: Schedule) -> Run:
+        self.collect_garbage()
         self.reset_clocks()
         run = Run(self.config, self.limits, schedule, self._relied_on_s)
+        self._run_test(run)
+        if run.failure and isinstance(run.failure.error, ClusterNeededError):
+            raise run.failure.error
+        if run.failure and not is_failure(run.failure.error):
+            raise run.failure.error
+        self._report_escapes(run)
+        self._warm_ups.observe(run)
+        return run
 
+    def _run_test(self, run: Run) -> None:
         sim = Simulation(run, has_redis=self.serve_redis is not None)
 
         def prepare_thread() -> None:
@@ -301,21 +295,11 @@ class Search:
 
         def test() -> None:
             complete(run.actors[0], self.test(sim))
-            self._garbage.collect(run)
+            finalize_garbage(run)
 
         run.prepare_thread, run.await_real_threads = prepare_thread, await_real_threads
-        with (
-            self.serve_redis(run) if self.serve_redis else nullcontext(),
-            self._garbage.suspended(),
-        ):
+        with self.serve_redis(run) if self.serve_redis else nullcontext():
             execute(run, test)
-        if run.failure and isinstance(run.failure.error, ClusterNeededError):
-            raise run.failure.error
-        if run.failure and not is_failure(run.failure.error):
-            raise run.failure.error
-        self._report_escapes(run)
-        self._warm_ups.observe(run)
-        return run
 
     def _report_escapes(self, run: Run) -> None:
         """Warn outside the run, where the application cannot catch a warning that is an error."""

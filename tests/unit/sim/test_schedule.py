@@ -1,9 +1,10 @@
 """The choice of faults, and the text that replays them."""
 
+import math
 from collections import Counter
 
 from kvctl.sim.explore.faults import Action, Kind, Step
-from kvctl.sim.explore.random_schedule import RandomSchedule
+from kvctl.sim.explore.random_schedule import RandomSchedule, SearchPlan
 from kvctl.sim.explore.schedule import parse_schedule
 from kvctl.sim.hosts import WALL_START_MS
 
@@ -16,10 +17,11 @@ def test_late_iterations_of_a_loop_draw_first_faults() -> None:
             schedule.fault_at(Step((1, number), Action.WRITE, number / 10))
         return schedule
 
-    first = loop(RandomSchedule(0, (), NODES, 0, ()))
+    plan = SearchPlan(0, list(Kind), NODES, math.inf)
+    plan.learn(loop(RandomSchedule(plan, 1)), 1)
     quarters = Counter()
-    for seed in range(200):
-        schedule = loop(RandomSchedule(seed, list(Kind), NODES, first.length, first.times_s))
+    for number in range(2, 202):
+        schedule = loop(RandomSchedule(plan, number))
         quarters.update((fault.position[1] - 1) // 10 for fault in schedule.faults[:1])
         assert parse_schedule(str(schedule), NODES).start_ms == schedule.start_ms
     assert min(quarters[index] for index in range(4)) >= 15
@@ -34,7 +36,9 @@ def test_replay_without_a_start_time_uses_the_usual_one() -> None:
 def test_a_write_under_a_lease_draws_more_faults() -> None:
     def count_faults(holds_lease):
         step = Step((1, 1), Action.WRITE, 0, holds_lease=holds_lease)
-        schedules = (RandomSchedule(seed, list(Kind), NODES, 20, ()) for seed in range(500))
+        plan = SearchPlan(0, list(Kind), NODES, math.inf)
+        plan.mean_length = 20
+        schedules = (RandomSchedule(plan, number) for number in range(2, 502))
         return sum(schedule.fault_at(step) is not None for schedule in schedules)
 
     assert count_faults(True) > 2 * count_faults(False) > 0

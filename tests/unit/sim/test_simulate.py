@@ -194,6 +194,20 @@ def test_finished_runs_are_freed() -> None:
 
 
 @pytest.mark.slow
+def test_a_search_frees_its_runs_as_it_goes_and_restores_the_collector() -> None:
+    @kvctl.simulate(nodes=1, runs=20, faults=[])
+    def test(sim):
+        alive.append(len(simulations))
+        simulations.add(sim)
+        sim.run(write)
+
+    simulations, alive = weakref.WeakSet(), []
+    test()
+    assert alive[-1] < 5
+    assert gc.isenabled()
+
+
+@pytest.mark.slow
 def test_lease_can_expire_before_its_holder_uses_an_external_resource() -> None:
     @kvctl.simulate(linearizable=["lock"], faults=["app-pause"])
     def test(sim):
