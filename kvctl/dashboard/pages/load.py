@@ -11,7 +11,14 @@ from kvctl.dashboard.model.throughput_history import LoadBucket, bucket_load, su
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.autoscale_pane import autoscale_lines
-from kvctl.dashboard.widgets.fixed_table import Cell, Column, FixedTable, Row, column_widths
+from kvctl.dashboard.widgets.fixed_table import (
+    UNKNOWN,
+    Cell,
+    Column,
+    FixedTable,
+    Row,
+    column_widths,
+)
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     DIM,
@@ -111,7 +118,7 @@ def _row(
         (
             symbol,
             Cell(name, DIM if is_offline else "bold"),
-            Cell("-", DIM) if is_offline else Cell(f"{summary.operations_per_s:.0f}"),
+            UNKNOWN if is_offline else Cell(f"{summary.operations_per_s:.0f}"),
             Cell(rates, symbol.style or OK),
             Cell(_format_latency(summary.p50_ms)),
             Cell(_format_latency(summary.p99_ms)),

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from textual.app import ComposeResult
@@ -27,10 +28,10 @@ from kvctl.dashboard.model.sibling_clocks import PROMPT_RESCAN_KEYS_MAX, scan_fi
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fault_pane import FaultPane
-from kvctl.dashboard.widgets.fixed_table import FixedTable
+from kvctl.dashboard.widgets.fixed_table import Column, FixedTable, Row
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.node_detail import NodeDetail
-from kvctl.dashboard.widgets.node_rows import NODE_COLUMNS, gossip_columns, gossip_rows, node_rows
+from kvctl.dashboard.widgets.node_rows import NODE_COLUMNS, gossip_table, node_rows
 from kvctl.dashboard.widgets.request_rows import OPERATION_COLUMNS, operation_key, operation_rows
 from kvctl.dashboard.widgets.ring_pane import RingPane
 from kvctl.dashboard.widgets.ring_picture import ring_picture
@@ -172,10 +173,7 @@ class OverviewPage(Page):
             self.hasten_lookup(scan_fingerprint(context.view))
         nodes = self.query_one("#nodes", FixedTable)
         nodes.show(NODE_COLUMNS, node_rows(context), context.empty_message("no nodes yet"))
-        gossip = self.query_one("#gossip", FixedTable)
-        columns = gossip_columns(context, last_size(gossip).width or self.app.size.width)
-        gossip.show(columns, gossip_rows(context, columns[-1].width))
-        self._mirror_cursor(nodes if self.table is gossip else gossip)
+        self.show_gossip(partial(gossip_table, context))
         requests = self.query_one("#operations", FixedTable)
         requests.show(
             OPERATION_COLUMNS,
@@ -203,8 +201,11 @@ class OverviewPage(Page):
             else:
                 pane.paint(context, width, None)
 
-    def _mirror_cursor(self, other: FixedTable) -> None:
-        """Keep the cursors of the node table and the gossip matrix on the same node."""
+    def show_gossip(self, build: Callable[[int], tuple[Sequence[Column], list[Row]]]) -> None:
+        """Build the gossip matrix for its width, and keep both tables' cursors on one node."""
+        gossip = self.query_one("#gossip", FixedTable)
+        gossip.show(*build(last_size(gossip).width or self.app.size.width))
+        other = self.query_one("#nodes", FixedTable) if self.table is gossip else gossip
         if other.cursor_key != self.table.cursor_key:
             other.move_to(self.table.cursor_key)
 

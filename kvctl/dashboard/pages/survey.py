@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import accumulate
 from typing import Any, ClassVar
 
@@ -28,7 +29,7 @@ from kvctl.dashboard.widgets.key_hints import cluster_key
 from kvctl.dashboard.widgets.ring_pane import RingOverlay, RingPane, RingPicture
 from kvctl.dashboard.widgets.ring_picture import clip, ring_labels
 from kvctl.dashboard.widgets.sorted_table import HeadTable
-from kvctl.dashboard.widgets.wrapped_text import WrappedText, last_size
+from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.engine.protocols import Ring
 from kvctl.engine.reports import describe_unavailable
 from kvctl.manual.pages import section
@@ -85,11 +86,7 @@ class SurveyOverviewPage(_ManualHelp, OverviewPage):
             return
         columns = (*rows.name_columns(view), *rows.NODE_COLUMNS)
         nodes.show(columns, rows.node_rows(context, view), context.empty_message("no nodes"))
-        gossip = self.query_one("#gossip", FixedTable)
-        gossip.show(
-            *rows.gossip_table(context, view, last_size(gossip).width or self.app.size.width)
-        )
-        self._mirror_cursor(nodes if self.table is gossip else gossip)
+        self.show_gossip(partial(rows.gossip_table, context, view))
         hints = self.query_one("#pending-hints", FixedTable)
         SurveyHintsPage.fill(hints, context)
         caveat, lines = self.query_one("#caveat", WrappedText), _caveats(view)

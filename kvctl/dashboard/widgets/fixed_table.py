@@ -25,7 +25,7 @@ from textual.message import Message
 from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
-from kvctl.dashboard.widgets.glyphs import BLURRED_CURSOR, CURSOR
+from kvctl.dashboard.widgets.glyphs import BLURRED_CURSOR, CURSOR, DIM
 from kvctl.dashboard.widgets.key_hints import link_advice
 from kvctl.text.width import MARKS_MAX, fit_to_width, stabilize_width
 
@@ -96,6 +96,9 @@ class Cell(NamedTuple):
     """
     separator: str = " "
     """The single character drawn between this cell and the next."""
+
+
+UNKNOWN = Cell("-", DIM)
 
 
 class Row(NamedTuple):

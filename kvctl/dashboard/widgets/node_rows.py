@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.connectivity import peer_verdict
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition, NodeView, Onset
 from kvctl.dashboard.charts.sparkline import pulse_trace
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, Cell, Column, Row
+from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, UNKNOWN, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     DIM,
@@ -115,7 +117,7 @@ def _node_cells(context: RenderContext, name: str, index: int) -> tuple[Cell, ..
 def _rtt_cell(node: NodeView) -> Cell:
     """Return the round-trip time, which is gray if the latest poll could not measure it."""
     if not node.answers or node.rtt_ms is None:
-        return Cell("-", DIM)
+        return UNKNOWN
     return Cell(format_latency(node.rtt_ms), DIM if node.answer.rtt_ms is None else "")
 
 
@@ -176,14 +178,14 @@ def _condition_span(context: RenderContext, name: str) -> tuple[str, str]:
 
 def _phi_cell(phi: float | None) -> Cell:
     if phi is None:
-        return Cell("-", DIM)
+        return UNKNOWN
     return Cell(f"{min(phi, 99):.1f}", BAD if phi > PHI_BAD else WARN if phi > PHI_WARN else "")
 
 
 def _load_cells(context: RenderContext, name: str) -> tuple[Cell, ...]:
     node = context.view.nodes[name]
     if not node.answers:
-        return (Cell("-", DIM),) * len(LOAD_COLUMNS)
+        return (UNKNOWN,) * len(LOAD_COLUMNS)
     snapshot, rates = node.snapshot, node.rates
     return (
         Cell(f"{rates.cpu_share:.0%}"),
@@ -193,26 +195,23 @@ def _load_cells(context: RenderContext, name: str) -> tuple[Cell, ...]:
     )
 
 
-def gossip_columns(context: RenderContext, width: int) -> tuple[Column, ...]:
-    """Return the observer column and one column per node, wide enough for ages if they fit."""
-    names = tuple(context.view.nodes)
-    room = (width - OBSERVER_WIDTH - 1 - SCROLLBAR_WIDTH) // max(1, len(names)) - 1
-    column_width = next(
-        (candidate for candidate in LIVENESS_WIDTHS if candidate <= room), LIVENESS_WIDTHS[-1]
-    )
-    headings = column_headings(names, column_width)
-    return (
-        Column("OBSERVER", OBSERVER_WIDTH),
-        *(Column(heading, column_width) for heading in headings),
-    )
+def peer_columns(
+    view: ClusterView, first: Sequence[Column], width: int, choices: Sequence[int]
+) -> tuple[Column, ...]:
+    """Return `first` and a column per node, with the first of the widths `choices` that fits."""
+    names, room = tuple(view.nodes), width - SCROLLBAR_WIDTH - sum(c.width + 1 for c in first)
+    size = next((size for size in choices if (size + 1) * len(names) <= room), choices[-1])
+    return (*first, *(Column(heading, size) for heading in column_headings(names, size)))
 
 
-def gossip_rows(context: RenderContext, column_width: int) -> list[Row]:
-    """Return each node's liveness view: every peer's state and latest heartbeat age.
+def gossip_table(context: RenderContext, width: int) -> tuple[tuple[Column, ...], list[Row]]:
+    """Return each node's liveness view: every peer's state and, if it fits, its heartbeat age.
 
     The row of a node that is not responding is empty, because its last report is out of date.
     """
-    rows = []
+    first = Column("OBSERVER", OBSERVER_WIDTH)
+    columns = peer_columns(context.view, [first], width, LIVENESS_WIDTHS)
+    rows, column_width = [], columns[-1].width
     for observer, node in context.view.nodes.items():
         if not _is_listed(context, observer):
             continue
@@ -222,7 +221,7 @@ def gossip_rows(context: RenderContext, column_width: int) -> list[Row]:
                 for member in context.view.nodes
             ]
         else:
-            cells = [Cell("-", DIM)] * len(context.view.nodes)
+            cells = [UNKNOWN] * len(context.view.nodes)
             if column_width >= STATE_AND_AGE_WIDTH and observer in context.offline:
                 cells[0] = Cell("no response", DIM)
         side = context.side_names.get(observer)
@@ -232,7 +231,7 @@ def gossip_rows(context: RenderContext, column_width: int) -> list[Row]:
             else Cell(observer, "bold" if node.answers else DIM)
         )
         rows.append(Row(observer, (label, *cells)))
-    return rows
+    return columns, rows
 
 
 def _liveness_cell(view: ClusterView, observer: str, member: str, width: int) -> Cell:

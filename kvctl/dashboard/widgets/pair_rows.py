@@ -19,7 +19,7 @@ from kvctl.analysis.merkle_diff import Pair, TreeLevel
 from kvctl.dashboard.model.convergence import SyncState
 from kvctl.dashboard.model.repairs import as_observed
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.fixed_table import Cell, Column, Row
+from kvctl.dashboard.widgets.fixed_table import UNKNOWN, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, WARN
 from kvctl.dashboard.widgets.node_rows import format_compact_bytes, format_count, format_onset
 from kvctl.dashboard.widgets.repair_bar import describe_outcome, progress_bar
@@ -148,7 +148,7 @@ def _pair_row(
     exchange = latest_exchange(context.view, pair)
     start = (Cell("-".join(pair), "bold"), _state_cell(context, pair, exchange, roots_match))
     if exchange is None:
-        blank = (Cell("-", DIM),) * 6
+        blank = (UNKNOWN,) * 6
         return Row(" ".join(pair), (*start, Cell("not run", DIM), Cell(str(shared), DIM), *blank))
     last_repair = "-"
     if repair is not None:

@@ -9,11 +9,10 @@ from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX
 from kvctl.dashboard.charts.sparkline import pulse_trace, sparkline
 from kvctl.dashboard.model.surveyed_view import RequestKind, SurveyedView
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, SCROLLBAR_WIDTH, Cell, Column, Row
+from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, UNKNOWN, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import (
     DIM,
     WARN,
-    column_headings,
     condition_style,
     condition_symbol,
     liveness_condition,
@@ -27,14 +26,14 @@ from kvctl.dashboard.widgets.node_rows import (
     format_count,
     format_latency,
     full_name,
+    peer_columns,
     state_cell,
 )
 from kvctl.engine.node_survey import NodeReport, Validation
 
-UNKNOWN = Cell("-", DIM)
 PULSE_WIDTH = 8
-LABELED_WIDTH = 15
-"""The width of a gossip column that has room for a state's name and a heartbeat."""
+GOSSIP_WIDTHS = (15, 9, 3, 1)
+"""Gossip matrix column widths. The first has room for a state's name and a heartbeat."""
 _Number = TypeVar("_Number", int, float)
 
 NODE_COLUMNS = (
@@ -171,14 +170,11 @@ def gossip_table(
     context: RenderContext, view: SurveyedView, width: int
 ) -> tuple[tuple[Column, ...], list[Row]]:
     """Return each node's view of its peers, with their heartbeats if there is room."""
-    first, names = name_columns(view, "OBSERVER"), tuple(view.nodes)
-    room = width - SCROLLBAR_WIDTH - sum(column.width + 1 for column in first)
-    fitting = room // max(1, len(names)) - 1
-    column_width = next((size for size in (LABELED_WIDTH, 9, 3) if size <= fitting), 1)
-    rows = []
+    columns = peer_columns(view, name_columns(view, "OBSERVER"), width, GOSSIP_WIDTHS)
+    rows, column_width = [], columns[-1].width
     for observer, report in _reports(context, view):
         cells = []
-        for name in names:
+        for name in view.nodes:
             peer = report.gossip.get(name) if report and report.gossip else None
             if peer is None:
                 cells.append(UNKNOWN)
@@ -192,8 +188,7 @@ def gossip_table(
                 Cell(text if len(text) <= column_width else text[0], condition_style(condition))
             )
         rows.append(_row(context, observer, "", *cells))
-    headings = column_headings(names, column_width)
-    return (*first, *(Column(heading, column_width) for heading in headings)), rows
+    return columns, rows
 
 
 def _unknown_note(report: NodeReport | None) -> Cell:
