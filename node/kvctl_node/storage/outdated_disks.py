@@ -1,6 +1,6 @@
-"""Finding the disks of a copied cluster that are older than the others.
+"""The detection of disks in a copied cluster that are older than the others.
 
-Every disk of a copy looks restored, so a node cannot tell by itself whether it was copied together
+Every disk of a copy looks restored, so a node's own files do not show whether it was copied
 with its peers. Treating all disks as stale would keep a copy from starting while a node is missing
 or partitioned. kvctl compares the stopped disks instead. Every member takes part in each round of
 GC, so a disk that has missed one is an older copy, and may hold deleted keys.

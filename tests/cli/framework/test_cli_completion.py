@@ -93,7 +93,7 @@ def test_bash_appends_a_space_only_after_a_complete_word(
     script = kvctl("completion", "show", "bash").text + (
         "blank=' '\ncompopt() { blank=''; }\n"
         'COMP_LINE=$1 COMP_POINT=${#1}\n_kvctl_completion "$2"\n'
-        'for one in "${COMPREPLY[@]}"; do printf "%s%s" "$one" "$blank"; done\n'
+        'for word in "${COMPREPLY[@]}"; do printf "%s%s" "$word" "$blank"; done\n'
     )
     process = subprocess.run(
         ["bash", "-c", script, "bash", line, program], capture_output=True, text=True, check=True

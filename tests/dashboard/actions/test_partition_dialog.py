@@ -79,7 +79,7 @@ def test_the_dialog_predicts_the_confirmation_and_the_letters_and_colors_of_the_
         assert all(line in preview for line in consequences.splitlines())
 
         await dashboard.press("y")
-        links = [(one, other) for one in ("n1", "n2", "n4") for other in ("n3", "n5")]
+        links = [(left, right) for left in ("n1", "n2", "n4") for right in ("n3", "n5")]
         fault = cut_fault(*links, *(link[::-1] for link in links))
         up = (name for name in NAMES if name != "n3")
         await dashboard.observe(*(node_response(n, BEGAN_MS + 2950, faults=[fault]) for n in up))
