@@ -126,7 +126,7 @@ def test_a_race_with_an_expiry_is_found_beside_a_key_that_the_test_relies_on():
         store.set("session", "ann", ex=60)
         sim.run(greet)
 
-    with pytest.raises(AssertionError, match="^race"):
+    with pytest.raises(AssertionError, match=r"^race"):
         test()
 
 
