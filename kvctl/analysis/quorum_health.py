@@ -6,6 +6,7 @@ instead applies `request_model` to the state that the nodes report.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import permutations
 
 from kvctl.analysis.availability import cluster_outlook, format_share
@@ -13,6 +14,7 @@ from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.impairments import Impairments
 from kvctl.analysis.request_model import RequestModel
 from kvctl.engine.reports import ClusterStatus
+from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.ring.partition_map import PartitionMap
@@ -29,6 +31,27 @@ def missing_quorums(status: ClusterStatus, config: ClusterConfig, ring: Partitio
     impairments = Impairments.from_reports(
         snapshots, status.in_force, lost, config.timing.replica_timeout_ms
     )
+    failing = _count_failing_ranges(status, config, ring, impairments)
+    problems = [
+        f"no {needed} in {format_share(count, ring.partitions)} of the token ranges"
+        for needed, count in failing.items()
+        if count
+    ]
+    # A node does not know which keys a corrupt SSTable held, so they could be in any range.
+    if corrupt := [name for name, node in snapshots.items() if node.storage.corrupt_sstables]:
+        unproven = dict(impairments.rebuilding)
+        unproven |= dict.fromkeys(corrupt, frozenset(range(ring.partitions)))
+        worst = replace(impairments, rebuilding=tuple(unproven.items()))
+        if _count_failing_ranges(status, config, ring, worst) != failing:
+            names = summarize_list(corrupt)
+            problems.append(f"some keys may have no read quorum: corrupt SSTables on {names}")
+    return problems
+
+
+def _count_failing_ranges(
+    status: ClusterStatus, config: ClusterConfig, ring: PartitionMap, impairments: Impairments
+) -> dict[str, int]:
+    """Return the number of token ranges that lack each kind of quorum."""
     failing = {}
     if "" not in config.linearizable:
         quorum = with_data_centers(status.quorum, config.centers, config.level)
@@ -39,8 +62,4 @@ def missing_quorums(status: ClusterStatus, config: ClusterConfig, ring: Partitio
         paxos = QuorumConfig(n, majority(n), majority(n), "strict")
         outlook = cluster_outlook(RequestModel(ring, paxos, impairments))
         failing["majority for linearizable keys"] = max(outlook.no_read, outlook.no_write)
-    return [
-        f"no {needed} in {format_share(count, ring.partitions)} of the token ranges"
-        for needed, count in failing.items()
-        if count
-    ]
+    return failing

@@ -45,3 +45,12 @@ def confirm_inferred_cluster(run: Invocation, action: str) -> bool:
         return confirm(run, consequence)
     run.out.warn(consequence, hint=f"add `-c {name}` or set KVCTL_CLUSTER to select it explicitly")
     return True
+
+
+def inferred_ephemeral_cluster(run: Invocation) -> str | None:
+    """Return the cluster that `down` would delete, if the user may not have meant it."""
+    from kvctl.cluster.home import Home  # noqa: PLC0415 - fast startup
+
+    name = run.pin_cluster()
+    clusters = () if name in (None, DEFAULT_CLUSTER) else Home().clusters()
+    return name if any(cluster.ephemeral for cluster in clusters if cluster.name == name) else None

@@ -70,9 +70,9 @@ def _entry_diagnoses(state: LockedState, entry: Entry, is_running: bool) -> Iter
     steps = []
     if count := _count_lines(records):
         steps.append(
-            f"run `{tool} load {shell_quote(str(records))}` to restore "
-            f"{pluralize(count, 'record')}, unless you have done so, because that overwrites later "
-            "writes to these keys and may bring back deleted ones"
+            f"run `{tool} load {shell_quote(str(records))}` once to restore "
+            f"{pluralize(count, 'record')} (this overwrites later writes to these keys, and may "
+            "bring back deleted ones)"
         )
     if count := _count_lines(path / CONFLICTS_FILE):
         steps.append(

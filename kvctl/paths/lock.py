@@ -189,7 +189,7 @@ def read_holder(path: Path) -> LockHolder | None:
 def is_held(path: Path) -> bool:
     """Return True if any process holds the lock. Raises `HomeError` if locking is unsupported."""
     try:
-        descriptor = os.open(path, os.O_RDWR)
+        descriptor = os.open(path, os.O_RDWR if os.access(path, os.W_OK) else os.O_RDONLY)
     except OSError:
         return False
     try:

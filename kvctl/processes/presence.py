@@ -52,12 +52,17 @@ def find_hidden(
     return hidden
 
 
-def has_open(pid: int, path: Path) -> bool:
-    """Return True if this namespace has a process with this pid, and it has the file open."""
+def has_open(pid: int, path: Path, *, if_denied: bool = False) -> bool:
+    """Return True if this namespace has a process with this pid, and it has the file open.
+
+    The result is `if_denied` for a process of another user.
+    """
     try:
         return any(Path(file.path) == path.resolve() for file in psutil.Process(pid).open_files())
+    except psutil.AccessDenied:
+        return if_denied
     except psutil.Error:
-        return False  # The process does not exist, or belongs to another user.
+        return False
 
 
 def is_open_in(marker: str, path: Path) -> bool:

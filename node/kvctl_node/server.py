@@ -230,7 +230,7 @@ def _open_identity(
     """Load the node's identity from disk and check it against the values kvctl has recorded."""
     last_used_ms = storage.commit_marker.last_used_ms
     GcMarkStore(storage).check_inherited_watermarks(last_used_ms, config.timing)
-    _skip_lost_revisions(config, storage)
+    _skip_lost_revisions(options, config, storage)
     return open_identity(
         storage,
         cluster_id=config.cluster_id,
@@ -250,15 +250,19 @@ def _open_identity(
     )
 
 
-def _skip_lost_revisions(config: ClusterConfig, storage: SqliteStorageEngine) -> None:
+def _skip_lost_revisions(
+    options: argparse.Namespace, config: ClusterConfig, storage: SqliteStorageEngine
+) -> None:
     """Keep revisions growing if the only replica may have lost its ballot ceiling.
 
     No peer remembers the ballots, but they grow by less than one per microsecond, so the clock
     exceeds them all. A copy is exempt, because every moved or cloned home looks like one. This must
     precede the first commit, which marks the disk as current.
     """
+    if not config.linearizable or config.quorum.n > 1:
+        return
     is_damaged = storage.stale_disk_reason not in (None, RebuildReason.OLD_COPY)
-    if is_damaged and config.linearizable and config.quorum.n == 1:
+    if is_damaged or LostFound(options.directory).may_await_rebuild(options.name):
         Promises(storage).raise_floor(time.time_ns() // 1000)
 
 

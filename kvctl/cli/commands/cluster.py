@@ -14,7 +14,7 @@ from msgspec.structs import asdict
 
 from kvctl.api import Cluster
 from kvctl.cli.commands.lifecycle import report_nodes_on_interrupt
-from kvctl.cli.confirm import confirm_inferred_cluster
+from kvctl.cli.confirm import confirm_inferred_cluster, inferred_ephemeral_cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.error_handler import hint_with_cluster
 from kvctl.cli.options import (
@@ -45,11 +45,11 @@ from kvctl.errors import (
 )
 from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.settings import GatewaySettings, read_settings
-from kvctl.paths import DEFAULT_CLUSTER, cluster_directory, cluster_names
+from kvctl.paths import cluster_directory, cluster_names
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.foreground_marker import wait_for_removal
 from kvctl.schemas.cluster import UpDocument
-from kvctl.terminal.output import Columns, Table
+from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
@@ -306,7 +306,7 @@ def down(
       kvctl down              stop all nodes and keep their data
       kvctl down --purge      stop all nodes and delete the cluster
     """
-    if (purge or _is_inferred_and_ephemeral(run)) and not confirm_inferred_cluster(run, "delete"):
+    if (purge or inferred_ephemeral_cluster(run)) and not confirm_inferred_cluster(run, "delete"):
         return ExitCode.NO
     report = run.engine.down(purge=purge, grace_s=run.options.timeout or 10.0)
     if report.killed:
@@ -322,13 +322,6 @@ def down(
     else:
         run.out.note(f"cluster {report.cluster!r} was not running")
     return ExitCode.DONE
-
-
-def _is_inferred_and_ephemeral(run: Invocation) -> bool:
-    name = run.pin_cluster()
-    return name not in (None, DEFAULT_CLUSTER) and any(
-        cluster.ephemeral for cluster in Home().clusters() if cluster.name == name
-    )
 
 
 @command("ls")
@@ -372,13 +365,18 @@ def doctor(
       kvctl doctor --fix      repair them
     """
     findings = Home(lock_wait_s=run.wait_timeout_s).doctor(fix=fix)
+    # A table cell would wrap a command in the middle of its path, so that it could not be pasted.
+    is_wrapped = run.out.is_terminal and run.out.format is OutputFormat.TABLE
+    below = [finding for finding in findings if is_wrapped and "/" in finding.fix]
     columns: Columns = {
         "KIND": "kind",
         "SUBJECT": "subject",
         "FINDING": "message",
-        "REMEDY": _remedy,
+        "REMEDY": lambda finding: "see below" if finding in below else _remedy(finding),
     }
     run.out.result({"findings": findings}, Table.from_items(findings, columns), findings)
+    for finding in below:
+        run.out.line(f"{finding.subject}: {_remedy(finding)}")
     if not findings:
         run.out.note_if_table("no problems found")
     for name in cluster_names():

@@ -43,10 +43,14 @@ def _split_program(
             del pending[: 1 if option[1] else 2]
         else:
             kept.append(pending.pop(0))
-    if "".join(pending[1:2]).startswith("-") and not any(word.startswith("-") for word in kept):
+    if _has_option(pending[1:]) and not _has_option(kept):
         _warn(f"the first -- ends kvctl's options, and is not passed to {program!r}")
         del pending[0]
     return [program, *kept, *pending]
+
+
+def _has_option(words: Iterable[str]) -> bool:
+    return any(word.startswith("-") for word in words)
 
 
 def _warn(message: str) -> None:

@@ -10,7 +10,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated
 
-from kvctl.cli.confirm import can_confirm, confirm, confirm_inferred_cluster
+from kvctl.cli.confirm import (
+    can_confirm,
+    confirm,
+    confirm_inferred_cluster,
+    inferred_ephemeral_cluster,
+)
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
@@ -18,6 +23,7 @@ from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterNotFoundError, ExitCode
+from kvctl.paths import cluster_directory
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import summarize_list
@@ -51,7 +57,9 @@ def start(
 
 
 @command("stop", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
-def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
+def stop(
+    run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None
+) -> ExitCode:
     """Stop nodes gracefully.
 
     Each node finishes its current work before it exits. A node that does not exit within the
@@ -61,9 +69,26 @@ def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
       kvctl stop n3
       kvctl stop n3 --for 10s
     """
+    check_selection(nodes, everyone)
+    if (
+        everyone
+        and for_ is None
+        and _ends_ephemeral(run)
+        and not confirm_inferred_cluster(run, "delete")
+    ):
+        return ExitCode.NO
     grace_s = run.options.timeout or 10.0
     affected = _engine_for_selection(run, nodes, everyone).stop(*nodes, for_s=for_, grace_s=grace_s)
     _show(run, "stopped", affected, for_)
+    return ExitCode.DONE
+
+
+def _ends_ephemeral(run: Invocation) -> bool:
+    """Return True if `stop --all` would act as `down`, and so delete an inferred cluster."""
+    from kvctl.processes.foreground_marker import is_attached  # noqa: PLC0415 - fast startup
+
+    name = inferred_ephemeral_cluster(run)
+    return name is not None and is_attached(cluster_directory(name))
 
 
 @command("restart", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)

@@ -35,7 +35,7 @@ def prepare_start(state: LockedState, names: Sequence[str]) -> None:
             "these nodes create; run kvctl as that user instead"
         )
     for name in names:
-        if state.run.node(name).ring_epoch and not directory.node(name).exists():
+        if state.run.node(name).ring_epoch and not lexists(directory.node(name)):
             try:
                 LostFound(directory.path).add_loss(name, "the data directory was missing")
             except OSError as error:
@@ -66,9 +66,9 @@ def warn_of_recovery(state: LockedState, since_ms: int) -> None:
 def has_last_copies(state: LockedState, names: Collection[str], ring: PartitionMap | None) -> bool:
     """Return True if some range on these nodes may have no other replica with all of its data.
 
-    A replica that does not respond counts if it has a database and has not failed to start, unless
-    it may have missed writes to the erased ones. If the ring is unknown, any N nodes may form a
-    replica set.
+    A replica that does not respond counts if it has a database and has not failed to start. If W
+    nodes are erased, they alone may have some writes, so the others count only if they respond and
+    the erased ones report no hints. If the ring is unknown, any N nodes may form a replica set.
     """
     snapshots = state.query_running()
 
@@ -87,7 +87,8 @@ def has_last_copies(state: LockedState, names: Collection[str], ring: PartitionM
     erased = set(filter(has_data, names))
     others = {name for name in state.config.names if name not in names and is_intact(name)}
     if len(erased) >= state.config.quorum.w:
-        others &= snapshots.keys()
+        has_no_hints = all(name in snapshots and not snapshots[name].hints for name in erased)
+        others = others & snapshots.keys() if has_no_hints else set()
     if ring is None:
         return bool(erased) and len(state.config.names) - len(others) >= state.config.quorum.n
     return any(erased & {*owners} and others.isdisjoint(owners) for owners in ring.owners)

@@ -18,7 +18,7 @@ from kvctl.cluster.lifecycle.sidecars import SIDECAR_LABELS, missing_sidecars, s
 from kvctl.cluster.membership.finalize import finalize_change, resume_change
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.monitoring.status import write_rejection_warnings
-from kvctl.cluster.processes.elsewhere import reject_elsewhere
+from kvctl.cluster.processes.elsewhere import reject_elsewhere, reject_unreadable_locks
 from kvctl.cluster.processes.orphans import stop_leftover_processes, stop_orphans
 from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.create import create_cluster, open_existing, start_all
@@ -203,6 +203,7 @@ def take_down(
         remove_stale_sockets()
         remove_marker(directory)
         if purge:
+            reject_unreadable_locks(directory)
             directory.remove()
             Registry(directory.home).delete(directory.name)
     return DownDocument(directory.name, [*stopped, *leftover], [*killed, *forced], purge)

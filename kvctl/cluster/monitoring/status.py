@@ -109,7 +109,7 @@ def run_health_check(
     shares = replica_shares(initial.old.rows)
     epochs = [snapshot.ring_epoch for snapshot in snapshots.values()]
     epochs = epochs or [run.node(name).ring_epoch for name in config.names]
-    losses = _loss_warnings(directory)
+    losses = _loss_warnings(directory, config.names)
     repairs = node_progress(snapshots, config.partitions)
     streaming = {repair.nodes[0]: repair for repair in repairs if repair.is_active}
 
@@ -151,13 +151,13 @@ def run_health_check(
     )
 
 
-def _loss_warnings(directory: ClusterDirectory) -> dict[str, str]:
-    """Return a warning for each node that has a loss in `lost+found`, by node name."""
+def _loss_warnings(directory: ClusterDirectory, names: Iterable[str]) -> dict[str, str]:
+    """Return a warning for each node that has a loss in `lost+found`, or may have one."""
     try:
-        entries = LostFound(directory.path).entries()
+        nodes = {note.node for _, note in LostFound(directory.path).entries() if note.is_loss}
     except OSError:
-        return {}  # `up` and `doctor` report this.
-    return {note.node: _LOSS_WARNING for _, note in entries if note.is_loss}
+        nodes = {""}
+    return dict.fromkeys(names if "" in nodes else nodes, _LOSS_WARNING)  # "" is an unknown node.
 
 
 def write_rejection_warnings(snapshots: Snapshots) -> dict[str, str]:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Container
+from contextlib import suppress
 from pathlib import Path
 
 from kvctl.cluster.processes.spawn import background_log_path
+from kvctl.errors import HomeError
 from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory
-from kvctl.processes.discovery import DEFERRED_MODULE
+from kvctl.processes.discovery import background_arguments
 from kvctl.processes.presence import (
     REJECT_AFTER_S,
     REPORT_AFTER_S,
@@ -18,6 +20,7 @@ from kvctl.processes.presence import (
     reject_hidden,
 )
 from kvctl_node.config.node_layout import NODES_FOLDER
+from kvctl_node.config.permissions import hint_if_denied
 from kvctl_node.storage.disk.directory_lock import LOCK_FILE
 
 _SIDECARS = (*(kind.sidecar for kind in GATEWAYS), "autoscale")
@@ -53,7 +56,22 @@ def sidecars_elsewhere(directory: ClusterDirectory, after_s: float = REPORT_AFTE
 
 def _has_visible_writer(log: Path) -> bool:
     """Check the sidecars first, and then any child of one, such as a script worker."""
-    return is_open_in(DEFERRED_MODULE, log) or is_open_in("kvctl", log)
+    pids = (sidecar.pid for sidecar in background_arguments(log.parent))
+    return any(has_open(pid, log, if_denied=True) for pid in pids) or is_open_in("kvctl", log)
+
+
+def reject_unreadable_locks(directory: ClusterDirectory) -> None:
+    """Raise `HomeError` if a permission hides whether a node runs in another namespace."""
+    try:
+        with suppress(FileNotFoundError, NotADirectoryError):
+            for node in (directory.path / NODES_FOLDER).iterdir():
+                with suppress(FileNotFoundError, NotADirectoryError, IsADirectoryError):
+                    (node / LOCK_FILE).open("rb").close()
+    except OSError as error:
+        raise HomeError(
+            f"cannot check that the nodes have stopped: {error.filename}: {error.strerror}",
+            hint_if_denied(error, Path(error.filename)),
+        ) from error
 
 
 def reject_elsewhere(directory: ClusterDirectory, visible: Container[str] = ()) -> None:

@@ -83,8 +83,9 @@ def adopt_copy(state: LockedState) -> str:
     state.save(adopted)
     state.record_cluster(state.run.for_copy(adopted.cluster_id))
     ports = "new encryption keys and ports" if original_exists else "new encryption keys"
+    origin = "restored from a copy" if source == directory.path else f"copied from {source}"
     return (
-        f"this directory was copied from {source} and is now an independent cluster with {ports}; "
+        f"this directory was {origin} and is now an independent cluster with {ports}; "
         "it rejects causal context tokens from the original"
     )
 

@@ -138,6 +138,13 @@ class LostFound:
         entries = [Entry(path, note) for path in paths if (note := _read_note(path))]
         return sorted(entries, key=lambda entry: entry.note.at_ms)
 
+    def may_await_rebuild(self, node: str) -> bool:
+        """Return True if the node has a loss that it has yet to rebuild, or if that is unknown."""
+        try:
+            return any(note.node == node and note.awaits_rebuild for _, note in self.entries())
+        except OSError:
+            return True
+
     def expire(self) -> None:
         """Delete the entries beyond the age and size limits, except possible last copies.
 

@@ -16,14 +16,17 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.cluster.engine import BuiltinEngine
+from kvctl.cluster.processes.elsewhere import sidecars_elsewhere
 from kvctl.cluster.state.create import open_existing
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
 from kvctl.paths import ClusterDirectory, cluster_names
+from kvctl.processes.discovery import DEFERRED_MODULE
 from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object
 from tests.cli.stopped_cluster import make_cluster
+from tests.support.unprivileged import file_permissions_enforced
 
 pytestmark = pytest.mark.usefixtures("shop")
 
@@ -99,6 +102,18 @@ def test_down_and_stop_all_end_the_foreground_command(
             shop.foreground_path.unlink(missing_ok=True)
 
 
+def test_stop_all_asks_before_it_deletes_an_inferred_cluster(
+    kvctl: Command, shop: ClusterDirectory
+) -> None:
+    make_ephemeral(shop)
+    with shop.foreground_path.open("w") as marker:
+        fcntl.flock(marker, fcntl.LOCK_SH)
+        assert kvctl("stop", "--all", terminal=True, typed=b"\n").code == 1
+        assert cluster_names() == ["shop"]
+        assert kvctl("stop", "--all", terminal=True, typed=b"yes\n").code == 0
+    assert cluster_names() == []
+
+
 def test_stop_all_ignores_a_killed_foreground_command(
     kvctl: Command, shop: ClusterDirectory
 ) -> None:
@@ -136,6 +151,33 @@ def test_hidden_processes_prevent_changes(
     assert (shop.path / file).exists()
 
 
+@pytest.mark.parametrize(
+    ("path", "mode"),
+    [("nodes", 0), ("nodes/n2", 0), ("nodes/n2/lock", 0), ("nodes/n2/lock", 0o400)],
+)
+def test_a_lock_that_cannot_be_opened_does_not_count_as_free(
+    path: str, mode: int, hidden: Any, kvctl: Command, shop: ClusterDirectory
+) -> None:
+    hidden(shop.node("n2") / "lock")
+    (shop.path / path).chmod(mode)
+    with file_permissions_enforced():
+        outcome = kvctl("-c", "shop", "down", "--purge")
+    assert outcome.code != 0
+    assert cluster_names() == ["shop"]
+    (shop.path / path).chmod(0o700)
+
+
+def test_the_sidecar_of_another_user_is_not_elsewhere(
+    hidden: Any, shop: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hidden(shop.path / "deferred-gateway.log")
+    assert sidecars_elsewhere(shop) == ["gateway"]
+    sidecar = ["python", "-m", DEFERRED_MODULE, "--directory", str(shop.path), "--nonce", "1"]
+    monkeypatch.setattr("kvctl.processes.discovery.command_lines", lambda _: [(1, sidecar)])
+    monkeypatch.setattr(psutil.Process, "open_files", Mock(side_effect=psutil.AccessDenied))
+    assert sidecars_elsewhere(shop) == []
+
+
 def test_hidden_nodes_count_as_running(hidden: Any, kvctl: Command, shop: ClusterDirectory) -> None:
     hidden(shop.node("n2") / "lock")
     assert kvctl("ls", "-o", "json").document["clusters"][0]["running"] == 1
@@ -168,6 +210,7 @@ def test_a_visible_lock_holder_is_not_elsewhere(
         ("job --cluster=shop", "shop", "job", True),
         ("job -cshop", "shop", "job", True),
         ("job a -- -v", "default", "job a -v", True),
+        ("job -- tests -x", "default", "job tests -x", True),
     ],
 )
 def test_exec_passes_what_follows_the_program(

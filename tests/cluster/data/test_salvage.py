@@ -19,6 +19,7 @@ from kvctl_node.config.loader import load_config
 from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.storage.engine import SqliteStorageEngine
+from kvctl_node.storage.lost_found import NOTE_FILE, LostFound
 from tests.cli.cli_run import Command
 from tests.old_formats.stores import unpack
 
@@ -49,6 +50,7 @@ def test_one_corrupt_byte_costs_one_record(
 
     assert set(run("scan", "--partial", "--keys-only").text.split()) == intact
     assert run("dump").code == ExitCode.UNAVAILABLE
+    assert run("status", "--check-quorum").code == ExitCode.NO
     doctor = run("doctor", "--fix")
     assert doctor.code == ExitCode.NO
     assert "salvage n1" in doctor.text
@@ -61,6 +63,7 @@ def test_one_corrupt_byte_costs_one_record(
     assert doctor.code == ExitCode.NO
     [entry] = re.findall("`rm -r (.*?)`", doctor.text)
     assert (Path(entry) / table.name).exists()
+    assert f"`rm -r {entry}`" in run("doctor", terminal=True).text, "it can be pasted"
     shutil.rmtree(entry)
     assert run("doctor").code == ExitCode.DONE
 
@@ -129,9 +132,48 @@ def test_revisions_keep_growing_after_the_only_replica_loses_its_database_or_log
     database.unlink()
     cluster.start("n1")
     revisions.append(acquire("third"))
-    assert revisions[0] < revisions[1] < revisions[2] < 2**53
+    cluster.stop("n1")
+    shutil.rmtree(database.parent)
+    cluster.start("n1")
+    revisions.append(acquire("fourth"))
+    assert revisions[0] < revisions[1] < revisions[2] < revisions[3] < 2**53
     cluster.reset()
-    assert acquire("fourth") == revisions[0]
+    assert acquire("fifth") == revisions[0]
+
+
+def test_an_unmounted_disk_is_not_a_loss(
+    cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    run, directory = Command(monkeypatch), cluster.directory.node("n1")
+    cluster.stop("n1")
+    shutil.move(directory, tmp_path / "disk")
+    directory.symlink_to(tmp_path / "unmounted")
+    assert run("start", "n1").code != ExitCode.DONE
+    assert not LostFound(cluster.directory.path).entries()
+
+
+def test_status_reports_a_loss_whose_note_is_unreadable(cluster: kvctl.Cluster) -> None:
+    entry = LostFound(cluster.directory.path).add("n1", "a test", may_be_last_copy=True)
+    (entry / NOTE_FILE).write_text("{")
+    assert "may have lost data" in cluster.status().node("n1").reason
+
+
+def test_wipe_asks_first_while_a_responding_replica_has_missed_writes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    run = Command(monkeypatch)
+    with kvctl.Cluster(nodes=3) as cluster:
+        monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+        monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
+        run("put", "k", "old", "-w", "all")
+        assert "last copy" not in run("wipe", "n1", "n2").stderr
+        cluster.wait("converged")
+        run("hints", "hold")
+        cluster.stop("n3")
+        cluster.wait("noticed")
+        run("put", "k", "new")
+        cluster.start("n3")
+        assert run("wipe", "n1", "n2", terminal=True, typed=b"no\n").code == ExitCode.NO
 
 
 def test_salvage_resurrects_no_reaped_key(monkeypatch: pytest.MonkeyPatch) -> None:
