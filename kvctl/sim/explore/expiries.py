@@ -1,7 +1,7 @@
 """The expiry times of keys, at which the search aims its pauses.
 
-A pause may outlast a lease that the function holds, or a key that was written elsewhere and that
-the function uses again. It spares *plain* keys: the others that the function has written itself.
+A pause may outlast a lease that the function holds, or a key that it has read and is about to use
+again. It spares the other keys that the function has written.
 
 A key is a lease if a conditional write has set it, or if one function has written it and another's
 attempt to do so has had no effect, as with a lock that a script takes.
@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from kvctl.sim.clock import SimulatedClock
-from kvctl.sim.explore.faults import PAUSES_S, ExpiryTimes, Fault, Kind, Position
+from kvctl.sim.explore.faults import PAUSES_S, Expiry, Fault, Kind, Position
 from kvctl.sim.tasks import Signal
 
 WAIT_S_MAX = 300
@@ -57,7 +57,8 @@ class _Key:
     """A key since its creation."""
 
     ends_s: float = math.inf
-    writers: set[int] = field(default_factory=set)
+    writers: dict[int, int] = field(default_factory=dict)
+    """The number of steps that each writer had taken by its latest write."""
     holder: int | None = None
     is_explicit_lease: bool = False
 
@@ -83,11 +84,15 @@ class Expiries:
     def record_long_pause(self, function: int, pause: Fault) -> None:
         """Note the start of a pause that is longer than the ordinary ones."""
         resumes_s, steps = self._clock.time_s + pause.seconds, self._steps[function]
-        used = self._held(function) | self._foreign(function)
+        held = self._held(function)
+        used = held | self._read(function)
         outlasted = {key: ends_s for key, ends_s in used.items() if ends_s < resumes_s}
         if any(self._holds_explicitly(function, key) for key in outlasted):
             self.has_outlasted_explicit_lease = True
         elif outlasted:
+            # A pause before the function's own write would leave the key alive.
+            written = (self._keys[key].writers.get(function, 0) for key in outlasted.keys() - held)
+            steps = steps[max(written, default=0) :] or steps[-1:]
             uses = (step for step in steps if not outlasted.keys().isdisjoint(step[2]))
             position, starts_s, _ = next(uses, steps[0])  # A script need not declare its keys.
             earlier = Fault(position, Kind.APP_PAUSE, resumes_s - starts_s)
@@ -103,23 +108,32 @@ class Expiries:
             if use.is_refused and len(writers) == 1 and function not in writers:
                 self._grant(min(writers), key)
             recent.pop(key, None)
-            recent[key] = None
+            if key not in use.written:
+                recent[key] = None
             if len(recent) > RECENT_KEYS_MAX:
                 del recent[next(iter(recent))]
 
     def holds_lease(self, function: int) -> bool:
         return bool(self._held(function))
 
-    def times(self, function: int, next_keys: Collection[bytes]) -> ExpiryTimes:
+    def targets(self, function: int, next_keys: Collection[bytes]) -> list[Expiry]:
         """Return what a pause may outlast, given the keys that the next request may use."""
-        now_s = self._clock.time_s
-        waits_s = [ends_s - now_s for ends_s in self._targets(function, next_keys).values()]
-        return ExpiryTimes(waits_s, self._spared_until_s(function) - now_s if waits_s else math.inf)
+        held, read, now_s = self._held(function), self._read(function), self._clock.time_s
+        upcoming = self._expiring(next_keys)
+        if not any(key in read or function not in self._keys[key].writers for key in upcoming):
+            read = {}
+        targets = []
+        for key, ends_s in (held | read).items():
+            spared_s = self._spared_until_s(function, key)
+            limit_s = self._relied_on_s if key in held else spared_s
+            if ends_s < limit_s - 1 or self._holds_explicitly(function, key):
+                targets.append(Expiry(ends_s - now_s, spared_s - now_s))
+        return targets
 
     def await_takeover(self, function: int, timeout_s: float) -> None:
         """Block until a key that the function uses has expired, and has been written again."""
         taken_over = Signal(self._clock)
-        self._paused[function] = self._held(function) | self._foreign(function), taken_over
+        self._paused[function] = self._held(function) | self._read(function), taken_over
         try:
             taken_over.wait(timeout_s)
         finally:
@@ -132,7 +146,7 @@ class Expiries:
         if state.ends_s <= now_s or (state.ends_s < math.inf and not ttl_s):
             state = self._keys[key] = _Key()  # The key has expired, or has been deleted.
         state.ends_s = now_s + (ttl_s or math.inf)
-        state.writers.add(function)
+        state.writers[function] = len(self._steps[function])
         if is_conditional:
             self._grant(function, key)
             state.is_explicit_lease = ttl_s > 0
@@ -147,17 +161,6 @@ class Expiries:
     def _grant(self, function: int, key: bytes) -> None:
         self._keys[key].holder, self._leases[function][key] = function, None
 
-    def _targets(self, function: int, next_keys: Collection[bytes]) -> dict[bytes, float]:
-        targets = self._held(function)
-        if (foreign := self._foreign(function)) and self._foreign(function, next_keys):
-            spared_s = self._spared_until_s(function) - 1
-            targets |= {key: ends_s for key, ends_s in foreign.items() if ends_s < spared_s}
-        return {
-            key: ends_s
-            for key, ends_s in targets.items()
-            if ends_s < self._relied_on_s - 1 or self._holds_explicitly(function, key)
-        }
-
     def _holds_explicitly(self, function: int, key: bytes) -> bool:
         return self._keys[key].holder == function and self._keys[key].is_explicit_lease
 
@@ -168,17 +171,19 @@ class Expiries:
         self._leases[function] = dict.fromkeys(held)
         return held
 
-    def _foreign(self, function: int, keys: Iterable[bytes] | None = None) -> dict[bytes, float]:
-        """Return those of `keys`, by default the recently used ones, that others have written."""
-        expiring = self._expiring(self._recent[function] if keys is None else keys)
-        return {key: at for key, at in expiring.items() if function not in self._keys[key].writers}
+    def _read(self, function: int) -> dict[bytes, float]:
+        """Return the keys that the function has recently read, and has not written since."""
+        return self._expiring(self._recent[function])
 
-    def _spared_until_s(self, function: int) -> float:
-        """Return the first expiry of a spared key that an ordinary pause would not outlast."""
-        plain = (k for k in self._keys.values() if function in k.writers and k.holder != function)
+    def _spared_until_s(self, function: int, target: bytes) -> float:
+        """Return the first expiry that a long pause should not outlast, except that of `target`."""
+        own = (
+            state.ends_s
+            for key, state in self._keys.items()
+            if function in state.writers and state.holder != function and key != target
+        )
         soonest_s = self._clock.time_s + PAUSES_S[-1]
-        ends_s = (self._relied_on_s, *(key.ends_s for key in plain))
-        return min((at_s for at_s in ends_s if at_s > soonest_s), default=math.inf)
+        return min((s for s in (self._relied_on_s, *own) if s > soonest_s), default=math.inf)
 
     def _expiring(self, keys: Iterable[bytes]) -> dict[bytes, float]:
         now_s, known = self._clock.time_s, self._keys

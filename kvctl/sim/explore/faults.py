@@ -6,7 +6,6 @@ they strike where the application can notice them, and stay in place when others
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from enum import Enum, StrEnum, auto
 from typing import NamedTuple
@@ -63,12 +62,13 @@ Position = tuple[int, int]
 """A function and one of its steps, both counted from 1. Step 0 precedes the function's start."""
 
 
-class ExpiryTimes(NamedTuple):
-    """The keys that matter to the length of a pause, as the time until they expire."""
+class Expiry(NamedTuple):
+    """A key that a pause may outlast."""
 
-    targets_s: Sequence[float] = ()
-    spared_s: float = math.inf
-    """The first key that the pause should not outlast."""
+    wait_s: float
+    """The time until it expires."""
+    spared_s: float
+    """The time until the first key expires that the pause should not outlast."""
 
 
 class Step(NamedTuple):
@@ -79,7 +79,7 @@ class Step(NamedTuple):
     time_s: float
     site: Hashable = None
     """Equal for the iterations of a retry loop."""
-    expiry_times: Callable[[], ExpiryTimes] = ExpiryTimes
+    expiries: Callable[[], Sequence[Expiry]] = tuple
     holds_lease: bool = False
     has_read_wall_clock: bool = False
     steps_early: int = 0

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Hashable, Mapping, Sequence
 from datetime import UTC, datetime
 
-from kvctl.sim.explore.faults import PAUSES_S, Action, ExpiryTimes, Fault, Kind, Step, Until
+from kvctl.sim.explore.faults import PAUSES_S, Action, Expiry, Fault, Kind, Step, Until
 from kvctl.sim.explore.schedule import LateStart, Schedule
 
 FAULTS_MAX = 6
@@ -169,8 +169,8 @@ class RandomSchedule(Schedule):
             return None
         if step.action is Action.START:
             self._rate /= 2  # Further faults tend to end the functions before this one matters.
-        expiries = self._reachable_expiries(step)
-        if expiries.targets_s or self._pause_into_next_minute_s(step):
+        expiries = [key for key in step.expiries() if key.wait_s < self._plan.pause_s_max]
+        if expiries or self._pause_into_next_minute_s(step):
             weights = _favoring_pauses(weights)
         if self._plan.outages[step.site] >= len(OUTAGE_VARIANTS):
             weights = {**weights, Kind.OUTAGE: REPEATED_OUTAGE_WEIGHT}
@@ -181,27 +181,23 @@ class RandomSchedule(Schedule):
 
     # ------------------------------------------------------------ how long they last
 
-    def _reachable_expiries(self, step: Step) -> ExpiryTimes:
-        targets_s, spared_s = step.expiry_times()
-        return ExpiryTimes([s for s in targets_s if s < self._plan.pause_s_max], spared_s)
-
     def _pause_into_next_minute_s(self, step: Step) -> float:
         """Return the shortest pause that crosses a minute boundary, or 0 if none would matter."""
         left_s = -(self.start_ms / 1000 + step.time_s) % 60
         return next((s for s in PAUSES_S if s > left_s), 0) if step.has_read_wall_clock else 0
 
-    def _draw_pause(self, step: Step, expiries: ExpiryTimes) -> Fault:
-        if expiries.targets_s and self._rng.random() < 0.8:
-            return self._draw_pause_past_expiry(step, expiries)
+    def _draw_pause(self, step: Step, expiries: Sequence[Expiry]) -> Fault:
+        if expiries and self._rng.random() < 0.8:
+            return self._draw_pause_past_expiry(step, *self._rng.choice(expiries))
         shortest_s = self._pause_into_next_minute_s(step)
         seconds = self._rng.choice([s for s in PAUSES_S if s >= shortest_s])
         return _pause(step, min(seconds, self._plan.pause_s_max))
 
-    def _draw_pause_past_expiry(self, step: Step, expiries: ExpiryTimes) -> Fault:
+    def _draw_pause_past_expiry(self, step: Step, wait_s: float, spared_s: float) -> Fault:
         """Pause until shortly after a key expires, or until another function then writes it."""
-        wait_s, longest_s = self._rng.choice(expiries.targets_s), self._plan.pause_s_max
-        if expiries.spared_s > wait_s + 1:
-            longest_s = min(longest_s, (wait_s + expiries.spared_s) / 2)
+        longest_s = self._plan.pause_s_max
+        if spared_s > wait_s + 1:
+            longest_s = min(longest_s, (wait_s + spared_s) / 2)
         if step.holds_lease:
             self._lease_ends_s = step.time_s + wait_s
         if self._rng.random() < 0.5:

@@ -107,7 +107,8 @@ def simulate(
             it is 600, and time in which the cluster is idle does not count either.
         steps_max: The limit on the requests and sleeps of one function.
         stall_s: The limit on the real time between two requests or sleeps.
-        pause_s_max: The limit on each pause, which by default can outlast a TTL of up to 300.
+        pause_s_max: The limit on each pause. By default, a pause can outlast a TTL of up to 300,
+            but not that of a key on which the test relies.
 
     Raises:
         `InvalidRequestError`: An argument is invalid.
@@ -232,7 +233,7 @@ class Search:
             run = self._check_replay(run)
         if run.failure:
             run = self._shrink(run)
-            if self._spare_relied_on_key(run):
+            if plan.pause_s_max == math.inf and self._spare_relied_on_key(run):
                 return
             self.mark_output(f"output of the reported run ({number} of {runs})")
             self._check_replay(run)

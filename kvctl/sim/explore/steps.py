@@ -45,7 +45,7 @@ def take_step(
             action,
             run.clock.time_s,
             (actor.location, key),
-            partial(run.expiries.times, function, keys),
+            partial(run.expiries.targets, function, keys),
             actor.holds_lease,
             run.has_read_wall_clock,
             actor.steps_early if actor.steps == 1 else 0,

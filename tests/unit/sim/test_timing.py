@@ -130,6 +130,43 @@ def test_a_race_with_an_expiry_is_found_beside_a_key_that_the_test_relies_on():
         test()
 
 
+def test_a_race_with_the_expiry_of_an_own_key_is_found_once_it_has_been_read():
+    def count():
+        store.set("n", 0, ex=60)
+        if store.exists("n"):
+            store.incr("n")
+        assert store.ttl("n") != -1
+
+    assert "INCRBY n 1 -> 1" in report_of(count, faults=["app-pause"])
+
+
+@pytest.mark.parametrize("other_ttl_s", [80, 100, 130])
+def test_a_function_may_rely_on_its_own_keys_however_often_it_reads_them(other_ttl_s):
+    def use():
+        store.get("hint")
+        store.set("k", 1, ex=100)
+        assert store.get("k")
+        store.set("other", 1, ex=other_ttl_s)
+        store.get("k")
+        assert store.get("other") and store.get("other")
+
+    @kvctl.simulate(redis=True, faults=["app-pause"], runs=25)
+    def test(sim):
+        store.set("hint", 1, ex=20)
+        sim.run(use)
+
+    test()
+
+
+def test_an_explicit_limit_lets_pauses_outlast_a_key_that_the_test_relies_on():
+    def use():
+        store.set("k", 1, ex=60)
+        assert store.get("k") and store.get("k")
+
+    simulate(use, redis=True, faults=["app-pause"], runs=25)
+    assert "GET k -> nil" in report_of(use, faults=["app-pause"], pause_s_max=300)
+
+
 def test_pauses_spare_a_key_once_the_test_is_known_to_rely_on_it():
     def read_twice():
         values = store.get("settings"), store.get("settings")
