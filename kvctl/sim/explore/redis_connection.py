@@ -111,7 +111,8 @@ class RedisConnection:
 
     def close(self) -> None:
         """Disconnect the session, after the requests that are on their way."""
-        self._outage.connections.pop(self, None)
+        if self._outage.connections.pop(self, None) is None:
+            return  # A new action would keep the run alive if redis-py's finalizer calls this.
         at_s = max(self._last_request_s, self._run.clock.time_s + self._run.latency_s[0])
         self._run.clock.at(at_s, self._session.disconnect)
 
