@@ -72,6 +72,8 @@ class AsyncRequestLoop(RequestLoop):
         self._attachment: LoopAttachment | None = None
         self._waiters: dict[int, list[asyncio.Future[None]]] = {}
         """The futures of the waiting tasks, by request ID."""
+        self._submitted: list[tuple[Pending, asyncio.Future[None]]] = []
+        """The calls since the last turn."""
 
     async def call(self, send: Callable[[], PendingT]) -> PendingT:
         """Wait for a free slot, submit a request with `send`, and return it once it is done.
@@ -83,8 +85,9 @@ class AsyncRequestLoop(RequestLoop):
         try:
             async with attachment.slots:
                 pending = await self._with_topology(attachment, send)
+                self._submitted.append((pending, future := self._wait(attachment, pending)))
                 try:
-                    await self._wait(attachment, pending)
+                    await future
                 except asyncio.CancelledError:
                     with self._lock:
                         self._waiters.pop(pending.request.id, None)
@@ -167,7 +170,7 @@ class AsyncRequestLoop(RequestLoop):
         return attachment
 
     def _detach(self) -> None:
-        attachment, self._attachment = self._attachment, None
+        attachment, self._attachment, self._submitted = self._attachment, None, []
         if attachment is not None:
             self._poll.mirror_to(None)
             attachment.release()
@@ -234,6 +237,10 @@ class AsyncRequestLoop(RequestLoop):
         with self._lock:
             if attachment is not self._attachment:
                 return
+            # A task learns of its cancellation only after this turn, which would send its request.
+            submitted, self._submitted = self._submitted, []
+            if canceled := [pending for pending, future in submitted if future.cancelled()]:
+                self.withdraw(canceled, _CANCELED)
             try:
                 self.turn(blocks=False)
             except Exception as error:

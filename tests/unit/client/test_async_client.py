@@ -144,6 +144,7 @@ def test_a_call_that_is_canceled_before_it_is_sent_is_never_sent(
     cluster: ScriptedCluster, client: AsyncClient
 ) -> None:
     async def scenario() -> None:
+        await client.get("connected", via="n1")
         call = asyncio.create_task(client.put("canceled", "v", via="n1"))
         await asyncio.sleep(0)  # The call queues its request, and no turn has run yet.
         call.cancel()
