@@ -22,14 +22,14 @@ from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.context_token import decode_token, token_from_text
 from kvctl_node.causality.dvvset import StoredObject, decode_object
 from kvctl_node.causality.register import is_proposal, to_proposal
-from kvctl_node.config.node_layout import DATABASE_FILE
+from kvctl_node.config.node_layout import DATABASE_FILE, RECORDS_FILE
 from kvctl_node.ports import StoredEntry
 from kvctl_node.replication.replica.gc_marks import newest_stamp_ms
 from kvctl_node.storage.damaged_store import DamagedStore
 from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.disk.access import translate_os_error
 from kvctl_node.storage.load_format import encode_line
-from kvctl_node.storage.lost_found import RECORDS_FILE, Entry, LostFound
+from kvctl_node.storage.lost_found import Entry, LostFound
 
 CONFLICTS_FILE = "conflicts.jsonl"
 _BATCH_KEYS = 512

@@ -23,6 +23,7 @@ from kvctl_node.config.node_layout import (
     DATABASE_FILE,
     LOST_FOUND_FOLDER,
     NODES_FOLDER,
+    RECORDS_FILE,
     STDERR_FILE,
     node_home,
 )
@@ -103,7 +104,7 @@ class ClusterDirectory:
             paths = [
                 Path(parent)
                 for parent, _, names in os.walk(root, onerror=errors.append, followlinks=True)
-                if any(".sqlite" in name or name == "records.jsonl" for name in names)
+                if any(".sqlite" in name or name == RECORDS_FILE for name in names)
             ]
             paths += [Path(error.filename) for error in errors if error.errno != errno.ENOENT]
             found.update(root.joinpath(*path.relative_to(root).parts[:1]) for path in paths)

@@ -40,7 +40,12 @@ from kvctl_node.storage.migrations.runner import (
 from kvctl_node.storage.sqlite_database import SCHEMA, WAL_SUFFIX, adapt_table_sql
 from kvctl_node.storage.sstable.block import decode_sort_key, encode_sort_key
 from kvctl_node.storage.sstable.manifest import decode_entry
-from kvctl_node.storage.sstable.reader import COLUMNS, CORRUPTION_ERRORS, connect_immutable
+from kvctl_node.storage.sstable.reader import (
+    COLUMNS,
+    CORRUPTION_ERRORS,
+    FILE_PATTERN,
+    connect_immutable,
+)
 from kvctl_node.storage.sstable.record_codec import decode_payload
 from kvctl_node.storage.sstable.scanner import read_block
 from kvctl_node.storage.sstable.writer import CREATE_SSTABLE_SQL
@@ -90,7 +95,7 @@ class DamagedStore:
         """Yield the newest readable record of each key, in order."""
         log_age = 1 + max(self._segments.values(), default=_UNKNOWN_AGE)
         log = [(sort_key, log_age, self._log[sort_key]) for sort_key in sorted(self._log)]
-        paths = sorted(self._directory.rglob("[0-9]" * 8 + ".sqlite"))
+        paths = sorted(self._directory.rglob(FILE_PATTERN))
         merged = heapq.merge(log, *map(self._read_table, paths), key=itemgetter(0))
         for sort_key, group in groupby(merged, key=itemgetter(0)):
             versions = sorted(group, key=itemgetter(1))

@@ -30,14 +30,13 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl_node.config.node_layout import LOST_FOUND_FOLDER
+from kvctl_node.config.node_layout import LOST_FOUND_FOLDER, RECORDS_FILE
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.ports import StoredEntry
 from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.load_format import encode_line
 
 NOTE_FILE = "note.json"
-RECORDS_FILE = "records.jsonl"
 AGE_MAX_MS = 7 * 24 * 3600 * 1000
 BYTES_MAX = 1 << 30
 

@@ -30,7 +30,7 @@ from kvctl_node.ports import StoredEntry
 from kvctl_node.storage.disk.wal_tail import has_corrupt_commits
 from kvctl_node.storage.lost_found import LostFound, copy_durably, move_into, write_note
 from kvctl_node.storage.sqlite_database import WAL_SUFFIX
-from kvctl_node.storage.sstable.reader import SSTable
+from kvctl_node.storage.sstable.reader import FILE_PATTERN, SSTable
 from kvctl_node.storage.sstable.table_set import TableSet
 
 _NO_DATABASE = f"{DATABASE_FILE} was missing or empty"
@@ -99,7 +99,7 @@ class Recovery:
             if is_last or error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise
             for path in paths:  # The manifest is complete, and the node needs the space to start.
-                if path.match("[0-9]" * 8 + ".sqlite"):
+                if path.match(FILE_PATTERN):
                     path.unlink(missing_ok=True)
 
     def _startup_entry(self, reason: str) -> Path:

@@ -94,6 +94,10 @@ class TableDescription(msgspec.Struct, frozen=True, kw_only=True):
         return table_file_name(self.table_id)
 
 
+FILE_PATTERN = "[0-9]" * 8 + ".sqlite"
+"""The glob pattern for the file names of SSTables."""
+
+
 def table_file_name(table_id: int) -> str:
     """Return the file name for a table ID. IDs are assigned in order of creation."""
     return f"{table_id:08d}.sqlite"

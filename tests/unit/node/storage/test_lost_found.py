@@ -19,11 +19,12 @@ from kvctl_node.causality.dvvset import (
     encode_object,
     put_version,
 )
+from kvctl_node.config.node_layout import RECORDS_FILE
 from kvctl_node.errors import StorageError
 from kvctl_node.ports import Record, StoredEntry
 from kvctl_node.storage import lost_found
 from kvctl_node.storage.load_format import encode_line
-from kvctl_node.storage.lost_found import NOTE_FILE, RECORDS_FILE, LostFound, write_note
+from kvctl_node.storage.lost_found import NOTE_FILE, LostFound, write_note
 from tests.unit.node.storage.stores import open_engine
 
 LATER_MS = 4_000_000_000_000
