@@ -61,7 +61,7 @@ def _has_visible_writer(log: Path) -> bool:
 
 
 def reject_unreadable_locks(directory: ClusterDirectory) -> None:
-    """Raise `HomeError` if a permission hides whether a node runs in another namespace."""
+    """Raise `HomeError` if a node's lock is unreadable, because the node may still be running."""
     try:
         with suppress(FileNotFoundError, NotADirectoryError):
             for node in (directory.path / NODES_FOLDER).iterdir():

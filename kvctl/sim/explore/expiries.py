@@ -6,8 +6,8 @@ again. It spares the other keys that the function has written.
 A key is a lease if a conditional write has set it, or if one function has written it and another's
 attempt to do so has had no effect, as with a lock that a script takes.
 
-Only an *explicit* lease, set with a condition and a TTL at once, is sure to be one. A test may rely
-on any other key to outlive it, so a long pause past such a key gets a `Control`.
+An *explicit* lease is written with both a condition and a TTL. A test may assume that any other key
+never expires, so a failure after a pause past such a key is verified with a `Control`.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class KeyUse(NamedTuple):
 
 
 class Control(NamedTuple):
-    """The experiment that tells a race with an expiry from a test that relies on the key.
+    """A second run that distinguishes an expiry race from a test that relies on the key.
 
     If the test also fails when the key expires before the function's first use of it, it does not
     allow for that expiry at any time.

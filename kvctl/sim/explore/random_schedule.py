@@ -38,7 +38,7 @@ OUTAGE_VARIANTS = ((0, Until.ERROR), (0.0001, Until.ERROR), (0, None), (0.0001, 
 REPEATED_OUTAGE_WEIGHT = 0.05
 """The weight of an outage, whose retries are slow, once a request has suffered every variant."""
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
-"""Its multiples spread the late starts of a search evenly."""
+"""Multiples of this ratio spread the late starts of a search evenly."""
 
 
 class SearchPlan:
