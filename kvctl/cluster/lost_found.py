@@ -22,7 +22,7 @@ from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.context_token import decode_token, token_from_text
 from kvctl_node.causality.dvvset import StoredObject, decode_object
 from kvctl_node.causality.register import is_proposal, to_proposal
-from kvctl_node.config.node_layout import DATABASE_FILE, RECORDS_FILE
+from kvctl_node.config.node_layout import DATABASE_FILE, LOST_FOUND_RECORDS
 from kvctl_node.ports import StoredEntry
 from kvctl_node.replication.replica.gc_marks import newest_stamp_ms
 from kvctl_node.storage.damaged_store import DamagedStore
@@ -48,7 +48,7 @@ def lost_found_diagnoses(state: LockedState, *, is_running: bool) -> Iterator[Di
 
 def _entry_diagnoses(state: LockedState, entry: Entry, is_running: bool) -> Iterator[Diagnosis]:
     path, note = entry
-    tool, records = f"kvctl -c {state.config.name}", path / RECORDS_FILE
+    tool, records = f"kvctl -c {state.config.name}", path / LOST_FOUND_RECORDS
     diagnosis = partial(
         Diagnosis,
         "lost_found",
@@ -110,7 +110,7 @@ def _count_lines(path: Path) -> int:
 def _extract_records(state: LockedState, entry: Path) -> None:
     """Write the entry's two files of records. Raises `StoreError` or `OSError`."""
     source = next((path.parent for path in entry.rglob(f"{DATABASE_FILE}*")), entry)
-    draft = entry / f".{RECORDS_FILE}"
+    draft = entry / f".{LOST_FOUND_RECORDS}"
     with (
         connect(state.config.name, home=state.directory.home) as client,
         DamagedStore(source) as store,
@@ -124,7 +124,7 @@ def _extract_records(state: LockedState, entry: Path) -> None:
                 file.write(encode_line(saved))
     for path in (draft, entry / CONFLICTS_FILE):
         durable_file.sync_file(path)
-    durable_file.rename(draft, entry / RECORDS_FILE)
+    durable_file.rename(draft, entry / LOST_FOUND_RECORDS)
 
 
 def _with_contexts(

@@ -22,8 +22,8 @@ from kvctl_node.config.loader import encode_config, load_config
 from kvctl_node.config.node_layout import (
     DATABASE_FILE,
     LOST_FOUND_FOLDER,
+    LOST_FOUND_RECORDS,
     NODES_FOLDER,
-    RECORDS_FILE,
     STDERR_FILE,
     node_home,
 )
@@ -104,7 +104,7 @@ class ClusterDirectory:
             paths = [
                 Path(parent)
                 for parent, _, names in os.walk(root, onerror=errors.append, followlinks=True)
-                if any(".sqlite" in name or name == RECORDS_FILE for name in names)
+                if any(".sqlite" in name or name == LOST_FOUND_RECORDS for name in names)
             ]
             paths += [Path(error.filename) for error in errors if error.errno != errno.ENOENT]
             found.update(root.joinpath(*path.relative_to(root).parts[:1]) for path in paths)

@@ -30,7 +30,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl_node.config.node_layout import LOST_FOUND_FOLDER, RECORDS_FILE
+from kvctl_node.config.node_layout import LOST_FOUND_FOLDER, LOST_FOUND_RECORDS
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.ports import StoredEntry
 from kvctl_node.storage.disk import durable_file
@@ -123,9 +123,9 @@ class LostFound:
         if entry is None or not entry.exists():
             entry = self.add(node, reason, may_be_last_copy=may_be_last_copy)
             self._record_entries[incident] = entry
-        with (entry / RECORDS_FILE).open("ab") as file:
+        with (entry / LOST_FOUND_RECORDS).open("ab") as file:
             file.writelines(lines)
-        durable_file.sync_file(entry / RECORDS_FILE)
+        durable_file.sync_file(entry / LOST_FOUND_RECORDS)
         durable_file.sync_directory(entry)
 
     def entries(self) -> list[Entry]:

@@ -19,7 +19,7 @@ from kvctl_node.causality.dvvset import (
     encode_object,
     put_version,
 )
-from kvctl_node.config.node_layout import RECORDS_FILE
+from kvctl_node.config.node_layout import LOST_FOUND_RECORDS
 from kvctl_node.errors import StorageError
 from kvctl_node.ports import Record, StoredEntry
 from kvctl_node.storage import lost_found
@@ -88,7 +88,7 @@ def test_preserved_records_of_one_incident_share_an_entry(tmp_path: Path) -> Non
     store.close()
     [(path, note)] = found.entries()
     assert (note.node, note.reason, note.may_be_last_copy) == ("n1", "why", True)
-    lines = (path / RECORDS_FILE).read_bytes().splitlines()
+    lines = (path / LOST_FOUND_RECORDS).read_bytes().splitlines()
     assert [parse_record(line).key for line in lines] == ["a", "b"]
 
 
