@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from os import geteuid
 from os.path import lexists
+from pathlib import Path
 
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import NodeStartError
@@ -35,12 +36,22 @@ def prepare_start(state: LockedState, names: Sequence[str]) -> None:
             "these nodes create; run kvctl as that user instead"
         )
     for name in names:
-        if state.run.node(name).ring_epoch and not lexists(directory.node(name)):
+        if state.run.node(name).ring_epoch and _is_missing_or_empty(directory.node(name)):
             try:
-                LostFound(directory.path).add_loss(name, "the data directory was missing")
+                LostFound(directory.path).add_loss(name, "the data directory was missing or empty")
             except OSError as error:
                 failure = translate_os_error(error, directory.path)
                 raise NodeStartError(failure.message, failure.hint) from error
+
+
+def _is_missing_or_empty(path: Path) -> bool:
+    """Return True if a node's files are gone. A wipe does not count, because it keeps the logs."""
+    try:
+        return not any(path.iterdir())
+    except FileNotFoundError:  # A dangling symlink may lead to a disk that is not mounted.
+        return not any(lexists(link) and not link.exists() for link in (path, path.parent))
+    except OSError:
+        return False  # The node reports this when it fails to start.
 
 
 def warn_of_recovery(state: LockedState, since_ms: int) -> None:

@@ -139,12 +139,19 @@ def test_revisions_keep_growing_after_the_only_replica_loses_its_database_or_log
     assert revisions[0] < revisions[1] < revisions[2] < revisions[3] < 2**53
     cluster.reset()
     assert acquire("fifth") == revisions[0]
+    cluster.stop("n1")
+    shutil.rmtree(database.parent)
+    database.parent.mkdir()
+    cluster.start("n1")
+    assert acquire("sixth") > revisions[3]
+    assert LostFound(cluster.directory.path).entries()
 
 
+@pytest.mark.parametrize("link", ["nodes/n1", "nodes"])
 def test_an_unmounted_disk_is_not_a_loss(
-    cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    link: str, cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    run, directory = Command(monkeypatch), cluster.directory.node("n1")
+    run, directory = Command(monkeypatch), cluster.directory.path / link
     cluster.stop("n1")
     shutil.move(directory, tmp_path / "disk")
     directory.symlink_to(tmp_path / "unmounted")
