@@ -7,11 +7,13 @@ from os import geteuid
 from os.path import lexists
 from pathlib import Path
 
+from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import NodeStartError
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY, read_exit_record
 from kvctl_node.errors import DataDirectoryError
+from kvctl_node.protocol.admin_messages import MERKLE_ROOTS, NoArguments
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.storage.disk.access import check_access, translate_os_error
 from kvctl_node.storage.lost_found import LostFound
@@ -78,8 +80,8 @@ def has_last_copies(state: LockedState, names: Collection[str], ring: PartitionM
     """Return True if some range on these nodes may have no other replica with all of its data.
 
     A replica that does not respond counts if it has a database and has not failed to start. If W
-    nodes are erased, they alone may have some writes, so the others count only if they respond and
-    the erased ones report no hints. If the ring is unknown, any N nodes may form a replica set.
+    nodes are erased, they alone may have some writes, so the others count only if they are in sync
+    and the erased ones report no hints. If the ring is unknown, any N nodes may form a replica set.
     """
     snapshots = state.query_running()
 
@@ -99,7 +101,22 @@ def has_last_copies(state: LockedState, names: Collection[str], ring: PartitionM
     others = {name for name in state.config.names if name not in names and is_intact(name)}
     if len(erased) >= state.config.quorum.w:
         has_no_hints = all(name in snapshots and not snapshots[name].hints for name in erased)
-        others = others & snapshots.keys() if has_no_hints else set()
+        others = _in_sync(state, others & snapshots.keys(), erased) if has_no_hints else set()
     if ring is None:
         return bool(erased) and len(state.config.names) - len(others) >= state.config.quorum.n
     return any(erased & {*owners} and others.isdisjoint(owners) for owners in ring.owners)
+
+
+def _in_sync(state: LockedState, others: set[str], erased: set[str]) -> set[str]:
+    """Return the nodes in `others` whose Merkle roots match those of every erased node."""
+    with AdminClient(state.directory, state.config) as nodes:
+        requests = dict.fromkeys(others | erased, NoArguments())
+        responses = nodes.query(requests, MERKLE_ROOTS, may_refuse=True)
+
+    def matches(node: str, peer: str) -> bool:
+        if node not in responses or peer not in responses:
+            return False
+        root = responses[node].roots.get(peer)
+        return root is not None and root == responses[peer].roots.get(node)
+
+    return {other for other in others if all(matches(name, other) for name in erased)}

@@ -183,6 +183,16 @@ def test_wipe_asks_first_while_a_responding_replica_has_missed_writes(
         assert run("wipe", "n1", "n2", terminal=True, typed=b"no\n").code == ExitCode.NO
 
 
+def test_wipe_asks_first_while_a_missed_write_has_no_hint(monkeypatch: pytest.MonkeyPatch) -> None:
+    run = Command(monkeypatch)
+    with kvctl.Cluster(nodes=3) as cluster:
+        monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+        monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
+        run("partition", "n1,n2", "n3")
+        assert run("put", "k", "new", "--via", "n1").code == ExitCode.DONE
+        assert run("wipe", "n1", "n2", terminal=True, typed=b"no\n").code == ExitCode.NO
+
+
 def test_salvage_resurrects_no_reaped_key(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Command(monkeypatch)
     with kvctl.Cluster(nodes=2) as cluster:
