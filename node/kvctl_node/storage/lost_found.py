@@ -196,6 +196,8 @@ def _read_note(entry: Path) -> Note | None:
     """Return an entry's note or a cautious substitute, or None if there is nothing in the entry."""
     try:
         return msgspec.json.decode((entry / NOTE_FILE).read_bytes(), type=Note)
+    except NotADirectoryError:
+        return None  # This is a stray file, such as `.DS_Store`.
     except (OSError, *DECODE_ERRORS):
         with suppress(OSError):  # It may be in the middle of being created or deleted.
             if not entry.exists() or all(path.name.startswith(".") for path in entry.iterdir()):

@@ -141,3 +141,10 @@ def test_entries_expire_by_age_and_size_unless_they_may_be_the_last_copy(
     monkeypatch.setattr(lost_found, "BYTES_MAX", 500)
     found.expire()
     assert [name for name in names if not paths[name].exists()] == ["old", "too much"]
+
+
+def test_a_stray_file_is_not_an_entry(tmp_path: Path) -> None:
+    found = LostFound(tmp_path)
+    entry = found.add("n1", "why", may_be_last_copy=False)
+    (found.path / ".DS_Store").write_text("x")
+    assert [path for path, _ in found.entries()] == [entry]
