@@ -43,7 +43,7 @@ def _split_program(
             del pending[: 1 if option[1] else 2]
         else:
             kept.append(pending.pop(0))
-    if _has_option(pending[1:]) and not _has_option(kept):
+    if _has_option(pending[1:]) and not _has_option(word for word in kept if word != "-"):
         _warn(f"the first -- ends kvctl's options, and is not passed to {program!r}")
         del pending[0]
     return [program, *kept, *pending]

@@ -211,6 +211,7 @@ def test_a_visible_lock_holder_is_not_elsewhere(
         ("job -cshop", "shop", "job", True),
         ("job a -- -v", "default", "job a -v", True),
         ("job -- tests -x", "default", "job tests -x", True),
+        ("job - -- -x", "default", "job - -x", True),
     ],
 )
 def test_exec_passes_what_follows_the_program(
