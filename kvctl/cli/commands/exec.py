@@ -27,7 +27,7 @@ def _split_program(
     """Parse the options before the program, and return the program and its arguments.
 
     Releases up to 0.8.0 also parsed what follows the program, unless `--` came first. Scripts may
-    therefore select their cluster there, or put `--` before the program's first option.
+    therefore select their cluster there, or put `--` before the program's arguments.
     """
     rest = extract_options(name, words, options, given, interspersed=False)
     if not rest or "--" in words[: -len(rest)]:
@@ -43,14 +43,10 @@ def _split_program(
             del pending[: 1 if option[1] else 2]
         else:
             kept.append(pending.pop(0))
-    if _has_option(pending[1:]) and not _has_option(word for word in kept if word != "-"):
+    if pending and not any(word.startswith("-") and word != "-" for word in kept):
         _warn(f"the first -- ends kvctl's options, and is not passed to {program!r}")
         del pending[0]
     return [program, *kept, *pending]
-
-
-def _has_option(words: Iterable[str]) -> bool:
-    return any(word.startswith("-") for word in words)
 
 
 def _warn(message: str) -> None:
@@ -71,7 +67,7 @@ def execute(
     code.
 
     Everything after the command's name is passed to it, with two exceptions that print a warning:
-    `-c NAME` if that cluster exists, and a `--` before its first option. Put `--` before the name
+    `-c NAME` if that cluster exists, and a `--` that no option precedes. Put `--` before the name
     to pass these too.
 
     Examples:

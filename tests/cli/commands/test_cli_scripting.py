@@ -202,7 +202,7 @@ def test_a_visible_lock_holder_is_not_elsewhere(
         ("job -q --timeout 5", "default", "job -q --timeout 5", False),
         ("job -h localhost", "default", "job -h localhost", False),
         ("job -c job.ini -c", "default", "job -c job.ini -c", False),
-        ("job log -- path", "default", "job log -- path", False),
+        ("-- job log -- path", "default", "job log -- path", False),
         ("job -v -- -c shop", "default", "job -v -- -c shop", False),
         ("-q -c shop job -v", "shop", "job -v", False),
         ("-- job -c shop -- -v", "default", "job -c shop -- -v", False),
@@ -212,6 +212,9 @@ def test_a_visible_lock_holder_is_not_elsewhere(
         ("job a -- -v", "default", "job a -v", True),
         ("job -- tests -x", "default", "job tests -x", True),
         ("job - -- -x", "default", "job - -x", True),
+        ("job -- a", "default", "job a", True),
+        ("job log -- path -- b", "default", "job log path -- b", True),
+        ("job --", "default", "job", True),
     ],
 )
 def test_exec_passes_what_follows_the_program(
