@@ -34,6 +34,7 @@ class Session:
         self._rng = random.Random(seed)
         self._acknowledged: set[str] = set()
         self._rejected: set[str] = set()
+        self._killed_pids: list[int] = []
         self.log: list[str] = []
 
     def attempt(self, line: str):
@@ -94,6 +95,8 @@ class Session:
             with suppress(subprocess.TimeoutExpired):
                 process.wait(after_s)
             process.send_signal(signum)
+        if process.returncode == -signal.SIGKILL:
+            self._killed_pids.append(process.pid)
         self.log.append(f"kvctl {line} -> {process.returncode} ({signum.name} at {after_s:.1f}s)")
 
     def _cancel(self, expendable: str) -> None:
@@ -110,6 +113,10 @@ class Session:
         self.run("up")
         self._cluster.members.wait_and_finalize(timeout_s=60)
         self.run("wait converged")
+        # SIGKILL during an atomic write leaves a temporary file, which `doctor` rightly reports.
+        for pid in self._killed_pids:
+            for temporary in self._cluster.directory.path.glob(f".*.{pid}"):
+                temporary.unlink()
 
     def _check(self) -> None:
         self.run("status --timeout 30s")
