@@ -17,7 +17,7 @@ from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClien
 from kvctl.engine.data_loss import DataLossEstimate
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.data_centers import ConsistencyLevel, majority
+from kvctl_node.config.write_quorums import WriteQuorums
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
 from kvctl_node.protocol.client_messages import ClientDescribe, Description
 from kvctl_node.ring.partition_map import PartitionMap
@@ -45,21 +45,14 @@ def estimate_data_loss(
         )
     ring = PartitionMap.from_document(reply.ring)
     lost = {*names, *staying[newest].lost}
-    lost_ranges, write_quorum = count_lost_ranges(ring, lost), _write_quorum_size(config)
+    lost_ranges = count_lost_ranges(ring, lost)
     return DataLossEstimate(
         running,
         partitions=lost_ranges,
         of=ring.partitions,
         keys=_estimate_keys(lost_ranges, staying),
-        enough_for_writes=write_quorum if len(lost) >= write_quorum else 0,
+        enough_for_writes=WriteQuorums.from_config(config).smallest_among(lost),
     )
-
-
-def _write_quorum_size(config: ClusterConfig) -> int:
-    """Return the minimum number of replicas that acknowledge a write with the default settings."""
-    if ConsistencyLevel.parse(config.level) is ConsistencyLevel.LOCAL:
-        return min(map(majority, config.replicas.values()))
-    return config.quorum.w
 
 
 def count_lost_ranges(ring: PartitionMap, lost: Collection[str]) -> int:

@@ -9,6 +9,7 @@ Setting names end with their unit: `_ms`, `_s` or `_bytes`.
 * `cluster`: the top-level configuration and the node definitions.
 * `sections`: the TOML tables, such as `[quorum]` and `[timing]`.
 * `data_centers`: per-data-center replication factors and consistency levels.
+* `write_quorums`: the sets of nodes that may hold the only copies of a write.
 * `dc_defaults`: the settings that a file with data centers can omit.
 * `loader`: reads and writes configuration files.
 * `parsing`: lenient JSON and TOML decoding, with readable error messages.

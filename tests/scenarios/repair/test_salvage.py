@@ -97,3 +97,26 @@ def test_a_loss_is_recovered_only_if_intact_replicas_had_every_write(w, corrupt,
         cluster.hosts[name].storage.settle_loss = lambda **verdict: verdicts.append(verdict)
     assert cluster.run_until(lambda: bool(verdicts), 30)
     assert verdicts[0]["is_recovered"] is is_recovered
+
+
+@pytest.mark.parametrize(
+    ("dc", "level", "lost", "is_recovered"),
+    [
+        ("aaabbb", "local", "n1 n2", False),
+        ("aaabbb", "local", "n1 n4", True),
+        ("aaabbb", "each", "n1 n2", True),
+        ("aaab", "local", "n4", False),
+        ("aaab", "local", "n1", True),  # The rebuild may end before it has consulted everyone.
+        ("aaabbbccc", "local", "n1", True),
+    ],
+)
+def test_a_loss_is_not_recovered_if_it_took_a_local_write_quorum(dc, level, lost, is_recovered):
+    config = SimulatedCluster(dc=dc, partitions=16).config
+    cluster = SimulatedCluster(config=replace(config, level=level))
+    cluster.put("n1", "k", "v", w=len(dc))
+    verdicts = []
+    for name in lost.split():
+        corrupt_keys(cluster, name, "k")
+        cluster.hosts[name].storage.settle_loss = lambda **verdict: verdicts.append(verdict)
+    assert cluster.run_until(lambda: bool(verdicts), 30)
+    assert verdicts[0]["is_recovered"] is is_recovered

@@ -10,7 +10,7 @@ import pytest
 from kvctl.cluster.membership.data_loss import estimate_data_loss
 from kvctl.engine.data_loss import DataLossEstimate
 from kvctl.errors import ClusterUnreachableError
-from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.client_messages import Description
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
@@ -50,10 +50,16 @@ def test_previously_force_removed_nodes_do_not_count_as_replicas() -> None:
     )
 
 
-@pytest.mark.parametrize(("level", "warned"), [("local", True), ("quorum", False)])
-def test_removing_a_write_quorum_of_nodes_warns_about_lost_writes(level: str, warned: bool) -> None:
-    config = ClusterConfig((), QuorumConfig(4, 3, 3), replicas={"a": 3, "b": 1}, level=level)
-    cost = estimate_data_loss(fake_admin_client({"n2": changes_response("n2")}), ["n1"], config)
+@pytest.mark.parametrize(
+    ("level", "node", "warned"),
+    [("local", "n1", True), ("local", "n3", False), ("quorum", "n1", False)],
+)
+def test_removing_a_write_quorum_of_nodes_warns_about_lost_writes(
+    level: str, node: str, warned: bool
+) -> None:
+    nodes = tuple(NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate("baaa", 1))
+    config = ClusterConfig(nodes, QuorumConfig(4, 3, 3), replicas={"a": 3, "b": 1}, level=level)
+    cost = estimate_data_loss(fake_admin_client({"n2": changes_response("n2")}), [node], config)
     assert ("acknowledged writes may be lost" in "".join(cost.warnings())) == warned
 
 
