@@ -39,6 +39,7 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda *_: None)
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+os.environ.pop("CI", None)  # It suppresses kvctl's prompts.
 sys.dont_write_bytecode = False
 settings.register_profile("search", deadline=None, derandomize=False, max_examples=500)
 settings.register_profile("steady", deadline=None, derandomize=True, max_examples=50)

@@ -7,11 +7,21 @@ import sys
 from contextlib import suppress
 
 from kvctl.cli.context import Invocation
-from kvctl.paths import DEFAULT_CLUSTER
+from kvctl.paths import DEFAULT_CLUSTER, was_cluster_deleted
 
 
 def can_confirm(run: Invocation) -> bool:
-    """Return True if the user is at a terminal and can answer a prompt."""
+    """Return True if the user can see and answer a prompt, and nothing suggests a script.
+
+    Use this for a command that goes on without the prompt, so that a script never waits for it.
+    """
+    if run.out.quiet or run.out.is_json or os.environ.get("CI"):
+        return False
+    return sys.stderr.isatty() and is_interactive(run)
+
+
+def is_interactive(run: Invocation) -> bool:
+    """Return True if the command runs in the foreground of a terminal."""
     if not (run.out.is_terminal and sys.stdin.isatty()):
         return False
     with suppress(OSError):  # This is not the controlling terminal, so any process may read it.
@@ -20,7 +30,7 @@ def can_confirm(run: Invocation) -> bool:
 
 
 def confirm(run: Invocation, consequence: str) -> bool:
-    """Warn of a consequence, and return True if the user types yes. Check `can_confirm` first.
+    """Warn of a consequence, and return True if the user types yes.
 
     If the user declines, this reports that the command is canceled. Exit with code 1 then.
     """
@@ -34,11 +44,11 @@ def confirm(run: Invocation, consequence: str) -> bool:
 def confirm_inferred_cluster(run: Invocation, action: str) -> bool:
     """Return True if a command may erase data, in a cluster that the user may not have meant.
 
-    Once `default` is deleted, a repeated command selects the only remaining cluster. Scripts rely
-    on that selection, so without a terminal this only warns. `action` precedes "cluster NAME".
+    Once a cluster is deleted, a repeated command selects the only remaining one. Scripts rely on
+    that selection, so they only get a warning. `action` precedes "cluster NAME".
     """
     name = run.pin_cluster()
-    if name in (None, DEFAULT_CLUSTER):
+    if name in (None, DEFAULT_CLUSTER) or not was_cluster_deleted():
         return True
     consequence = f"about to {action} cluster {name!r}, which was selected as the only cluster"
     if can_confirm(run):

@@ -80,10 +80,10 @@ class Command:
         """Run the command and return its result.
 
         If `stdin` is None, standard input is a terminal that supplies `typed`. `terminal` makes
-        stdout a terminal. `closed` names the streams ("stdout", "stderr") to replace with a broken
-        pipe.
+        stdout a terminal, and also stderr if something is typed. `closed` names the streams
+        ("stdout", "stderr") to replace with a broken pipe.
         """
-        out, err = _Stream(terminal=terminal), _Stream()
+        out, err = _Stream(terminal=terminal), _Stream(terminal=terminal and bool(typed))
         with self._monkeypatch.context() as patch, ExitStack() as stack:
             patch.setattr(sys, "argv", ["kvctl", *arguments])
             patch.setattr(

@@ -50,7 +50,7 @@ from kvctl.engine.reports import UpReport
 from kvctl.engine.up_config import check_contradictions, new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError, HomeError, NewerFormatError, NodeStartError
-from kvctl.paths import make_private_directory, write_private_file
+from kvctl.paths import clear_deletion, make_private_directory, record_deletion, write_private_file
 from kvctl.processes.discovery import kill_processes
 from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.processes.ports import check_ports, find_ports, is_free
@@ -108,6 +108,7 @@ def bring_up(
         check_contradictions(cluster.config, options, ephemeral=cluster.state.ephemeral)
         _check_same_version(cluster, options.cassandra_version)
         apply_up_settings(cluster, options.settings)
+        clear_deletion(directory.home)
         if options.foreground:
             create_marker(directory)
         started = _start_members(cluster, timeout_s, wait=wait or statements is not None)
@@ -274,6 +275,7 @@ def take_down(
         remove_marker(directory)
         if purge:
             directory.remove()
+            record_deletion(directory.home)
     others = sorted(found.role for found in rest if found.is_node)
     return DownDocument(directory.name, [*stopped, *others], list(killed), purge)
 

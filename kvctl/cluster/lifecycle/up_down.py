@@ -28,7 +28,7 @@ from kvctl.engine.caller import Caller
 from kvctl.engine.reports import UpReport
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError, CopiedClusterError, HomeError, NewerFormatError
-from kvctl.paths import ClusterDirectory, make_private_directory
+from kvctl.paths import ClusterDirectory, clear_deletion, make_private_directory, record_deletion
 from kvctl.processes.discovery import GRACE_S, kill_processes
 from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.schemas.cluster import DownDocument
@@ -132,6 +132,7 @@ def _open_or_create(
             state.record_cluster(run)
         else:
             state, announcements = open_existing(directory, options, caller)
+        clear_deletion(directory.home)
         yield state, is_new, ((orphan_message,) if orphan_message else ()) + announcements
 
 
@@ -205,6 +206,7 @@ def take_down(
         if purge:
             reject_unreadable_locks(directory)
             directory.remove()
+            record_deletion(directory.home)
             Registry(directory.home).delete(directory.name)
     return DownDocument(directory.name, [*stopped, *leftover], [*killed, *forced], purge)
 

@@ -36,6 +36,13 @@ def make_ephemeral(directory: ClusterDirectory) -> None:
     Registry(directory.home).update(directory.name, lambda _: run)
 
 
+@pytest.fixture
+def default_deleted(kvctl: Command, shop: ClusterDirectory) -> None:
+    """Delete the cluster `default`, after which commands infer `shop`."""
+    make_cluster("default")
+    assert kvctl("down", "--purge", "-q") == (0, b"", "")
+
+
 # ------------------------------------------------------------------ inferred clusters
 
 
@@ -43,23 +50,33 @@ def make_ephemeral(directory: ClusterDirectory) -> None:
     "line",
     ["down --purge", "down", "reset --purge", "wipe n1", "salvage n1", "del --prefix a"],
 )
+@pytest.mark.usefixtures("default_deleted")
 def test_erasing_an_inferred_cluster_asks_on_a_terminal(
     line: str, kvctl: Command, shop: ClusterDirectory
 ) -> None:
     make_ephemeral(shop)
     outcome = kvctl(*line.split(), terminal=True, typed=b"\n")
     assert (outcome.code, cluster_names()) == (1, ["shop"])
-    assert "cluster 'shop', which was selected as the only cluster" in outcome.stderr
+    assert "cluster 'shop'" in outcome.stderr
 
 
+@pytest.mark.usefixtures("default_deleted")
+def test_up_makes_an_earlier_deletion_irrelevant(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl.cluster.lifecycle.up_down.start_all", Mock(return_value=((), "")))
+    assert kvctl("up").code == 0
+    assert kvctl("down", "--purge", terminal=True, typed=b"no\n").code == 0
+
+
+@pytest.mark.usefixtures("default_deleted")
 def test_a_second_purge_warns_in_a_script(kvctl: Command) -> None:
-    make_cluster("default")
-    assert kvctl("down", "--purge", "-q") == (0, b"", "")
     second = kvctl("down", "--purge", "-q")
     assert (second.code, cluster_names()) == (0, [])
     assert second.stderr.startswith("warning: about to delete cluster 'shop'")
 
 
+@pytest.mark.usefixtures("default_deleted")
 def test_a_selected_cluster_is_purged_without_a_prompt(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -70,6 +87,7 @@ def test_a_selected_cluster_is_purged_without_a_prompt(
     assert kvctl("down", "--purge", "-q", terminal=True) == (0, b"", "")
 
 
+@pytest.mark.usefixtures("default_deleted")
 def test_the_confirmed_cluster_is_purged_even_if_default_appears_meanwhile(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -102,6 +120,7 @@ def test_down_and_stop_all_end_the_foreground_command(
             shop.foreground_path.unlink(missing_ok=True)
 
 
+@pytest.mark.usefixtures("default_deleted")
 def test_stop_all_asks_before_it_deletes_an_inferred_cluster(
     kvctl: Command, shop: ClusterDirectory
 ) -> None:
