@@ -2,6 +2,7 @@
 
 * `runner`: `run_bench` starts the clients and aggregates their results into a `BenchReport`.
 * `workload`: the requests that one client sends, and the verification of every response.
+* `cleanup`: deletes the keys that benchmarks wrote, and no others.
 * `worker`: runs a client in a separate process.
 * `histogram`: stores latencies in bounded memory, with an error of at most 1%.
 * `echo_baseline`: measures similar traffic without a store, to show the cost of sockets and Python

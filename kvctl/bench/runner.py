@@ -9,7 +9,7 @@ The `in_flight` option is per client, whereas the report's `in_flight` is the to
 clients share the in-flight limit of a single batch. A warm-up of one second, or a tenth of the
 duration if that is shorter, is not counted.
 
-A run deletes its keys when it ends. `remove_keys` can also clean up after interrupted runs.
+A run deletes its keys when it ends (see `cleanup`).
 """
 
 from __future__ import annotations
@@ -20,37 +20,16 @@ from typing import Any, Protocol, runtime_checkable
 
 from msgspec.structs import replace
 
+from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.echo_baseline import Baseline, measure_echo, wait_for_compaction
 from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.worker import WorkerConfig, run_workers
-from kvctl.bench.workload import (
-    KEY_PREFIX,
-    BenchClient,
-    Measurement,
-    WorkloadClient,
-    WorkloadOptions,
-)
-from kvctl.client import Client, KeyValueClient
+from kvctl.bench.workload import BenchClient, Measurement, WorkloadClient, WorkloadOptions
+from kvctl.client import Client
 from kvctl.schemas.reports import BenchDocument
 from kvctl.stores.client_adapter import StoreClient
 from kvctl_node.errors import StoreError
 from kvctl_node.runtime.fd_limits import ensure_fd_limit
-
-
-def remove_keys(client: KeyValueClient | StoreClient, run: int | None = None) -> int:
-    """Delete the keys of one run, or of all runs if `run` is None, and return their number.
-
-    Raise the error of the first delete that failed.
-    """
-    prefix = KEY_PREFIX if run is None else f"{KEY_PREFIX}{run:x}/"
-    keys = [result.key for result in client.scan(prefix, keys_only=True)]
-    with client.batch() as batch:
-        deletes = [batch.delete(key) for key in keys]
-    for pending in deletes:
-        if pending.error is not None:
-            raise pending.error
-    return len(keys)
-
 
 _FILES_PER_CLIENT = 6
 """File descriptors for a worker's pipes, including those open only while it starts."""

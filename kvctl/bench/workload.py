@@ -16,7 +16,7 @@ response as `degraded`. A linearizable key must never be stale. Any other respon
 * `incr` cycles through the keys and adds 1 to each. The total that it returns has the same bounds
   as a get: the number of increments acknowledged, and the number sent.
 
-All keys start with `bench/` and the run ID, so that `runner.remove_keys` can find them. An
+All keys start with `bench/` and the run ID, so that `cleanup.remove_keys` can find them. An
 interrupt ends a run early and returns the measurement so far.
 """
 
@@ -41,6 +41,7 @@ from kvctl_node.protocol.client_messages import GetDone, PutDone
 
 KEY_PREFIX = "bench/"
 VALUE_BYTES_MIN = 8
+PADDING = b"."
 SECONDS_MAX = 86_400
 _ERROR_SAMPLES = 5
 _SAMPLE_BATCH = 64
@@ -107,12 +108,17 @@ class Measurement(msgspec.Struct):
     interrupted: bool = False
 
 
+def key_checksum(key: bytes) -> bytes:
+    """Return the four bytes that tie a value to its key."""
+    return zlib.crc32(key).to_bytes(4, "big")
+
+
 class _OwnedKey:
     """The client's record of what it has written to and read from one of its keys."""
 
     def __init__(self, key: bytes) -> None:
         self.key = key  # The key includes the run ID.
-        self.checksum = zlib.crc32(key).to_bytes(4, "big")
+        self.checksum = key_checksum(key)
         self.sent = 0
         self.acked = 0
         self.busy = False
@@ -171,7 +177,7 @@ class WorkloadClient:
         self._client = client
         self._options = options
         self._prefix = f"{KEY_PREFIX}{options.run:x}/{number}/".encode()
-        self._padding = b"." * (options.value_bytes - VALUE_BYTES_MIN)
+        self._padding = PADDING * (options.value_bytes - VALUE_BYTES_MIN)
         self._rng = Random(options.run + number)
         self._keys = [_OwnedKey(b"%s%d" % (self._prefix, index)) for index in range(options.keys)]
         self._by_key = {owned.key: owned for owned in self._keys}

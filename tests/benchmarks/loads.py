@@ -15,7 +15,8 @@ from typing import NamedTuple, Protocol
 
 import psutil
 
-from kvctl.bench.runner import aggregate, remove_keys
+from kvctl.bench.cleanup import remove_keys
+from kvctl.bench.runner import aggregate
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client import Client
 

@@ -7,7 +7,8 @@ from typing import Annotated, Any, Literal
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from kvctl.bench.runner import BenchReport, SimulatedStore, remove_keys, run_bench
+from kvctl.bench.cleanup import remove_keys
+from kvctl.bench.runner import BenchReport, SimulatedStore, run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.cli.commands.load_external_store import connect

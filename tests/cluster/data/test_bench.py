@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterator
 
 import pytest
@@ -27,3 +28,41 @@ def test_workload_has_no_errors_and_leaves_no_keys(
     assert (outcome.code, outcome.document["errors"]) == (0, 0), outcome.stderr
     assert outcome.document["ops"] > 0
     assert not list(cluster.client().scan("bench/"))
+
+
+def value_of_early_releases(run: int, key: bytes) -> bytes:
+    """Return the first value that releases up to 0.2.0 wrote to a key, or to any key if blind."""
+    sequence, padding = (1).to_bytes(4, "big"), b"...."
+    checksum = zlib.crc32(run.to_bytes(8, "big") + key + sequence + padding)
+    return sequence + checksum.to_bytes(4, "big") + padding
+
+
+@pytest.mark.sample("plain")
+@pytest.mark.parametrize("cluster", [(), ("",)], ids=["plain", "linearizable"], indirect=True)
+def test_cleanup_deletes_only_what_a_benchmark_wrote(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+    kvctl, client = Command(monkeypatch), cluster.client()
+    values = {
+        "bench/results/monday": "fast",
+        "bench/2025/10/17": "ops=5000 p99=3ms",
+        "bench/0083c2ed/1/0": "51200",
+        "bench/b9266743/1/0": "pending......",
+    }
+    counters = ("bench/runs", "bench/2025/10/0", "bench/20251017/9/30")
+    for key, value in values.items():
+        client.put(key, value)
+    for key in counters:
+        client.increment(key)
+    client.put("bench/2a/1/7", value_of_early_releases(0x2A, b"bench/2a/1/7"))
+    client.put("bench/2a/1/b7", value_of_early_releases(0x2A, b""))
+    for workload in ("incr", "put --value-size 8", "mixed --put blind"):
+        options = f"--workload {workload} --time 20ms --keys 4 --keep"
+        assert kvctl("bench", "-c", cluster.name, *options.split()).code == 0
+
+    assert kvctl("bench", "-c", cluster.name, "--cleanup").code == 0
+    left = {record.text for record in client.scan("bench/")}
+    for key in left:
+        client.delete(key)
+    assert left == {*values, *counters}

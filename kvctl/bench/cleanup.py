@@ -1,0 +1,87 @@
+"""Deletion of the keys that benchmarks wrote, without touching a user's keys under `bench/`.
+
+A name alone is not evidence, because `bench/2025/10/17` has the form `bench/RUN/CLIENT/INDEX`. The
+value must also be one that the benchmark of this or an earlier release writes to that key.
+
+A counter has no room for a checksum. It belongs to a benchmark if its run ID is long enough to be
+random, and the same client has counters 0 and 1. A run creates those two first, and a cleanup
+deletes them last, so that it can be repeated after a failure.
+"""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Iterable, Sequence
+
+from kvctl.bench.workload import KEY_PREFIX, PADDING, VALUE_BYTES_MIN, key_checksum
+from kvctl.client import GetResult, KeyValueClient
+from kvctl.client.batch_protocols import KeyRecord
+from kvctl.stores.client_adapter import StoreClient
+
+_KEY = re.compile(
+    KEY_PREFIX.encode() + rb"(?P<run>[0-9a-f]{1,8})/[1-9][0-9]*/(?P<blind>b?)(0|[1-9][0-9]*)"
+)
+_RANDOM_RUN_MIN = 0x10000
+
+
+def remove_keys(client: KeyValueClient | StoreClient, run: int | None = None) -> int:
+    """Delete the keys of one run, or of all runs if `run` is None, and return their number.
+
+    Raise the error of the first delete that failed.
+    """
+    if run is None:
+        keys = _benchmark_keys(client.scan(KEY_PREFIX))
+    else:
+        keys = [record.key for record in client.scan(f"{KEY_PREFIX}{run:x}/", keys_only=True)]
+    _delete(client, [key for key in keys if key not in _first_keys(key)])
+    _delete(client, [key for key in keys if key in _first_keys(key)])
+    return len(keys)
+
+
+def _delete(client: KeyValueClient | StoreClient, keys: Sequence[bytes]) -> None:
+    with client.batch() as batch:
+        deletes = [batch.delete(key) for key in keys]
+    for pending in deletes:
+        if pending.error is not None:
+            raise pending.error
+
+
+def _benchmark_keys(records: Iterable[KeyRecord]) -> list[bytes]:
+    keys, counters = [], set()
+    for record in records:
+        name = _KEY.fullmatch(record.key)
+        if name is None:
+            continue
+        if isinstance(record, GetResult) and record.type not in ("value", "counter"):
+            continue
+        values = [value for value in record.values or () if value is not None]
+        if values and all(_is_benchmark_value(name, value) for value in values):
+            keys.append(record.key)
+        elif int(name["run"], 16) >= _RANDOM_RUN_MIN and not name["blind"] and _is_counter(record):
+            counters.add(record.key)
+    return keys + [key for key in counters if _first_keys(key) <= counters]
+
+
+def _first_keys(key: bytes) -> set[bytes]:
+    """Return keys 0 and 1 of the client that owns `key`."""
+    client = key.rpartition(b"/")[0]
+    return {client + b"/0", client + b"/1"}
+
+
+def _is_counter(record: KeyRecord) -> bool:
+    """Return True for a counter, or for an integer in a linearizable key, which `incr` writes."""
+    if not isinstance(record, GetResult):
+        return False
+    return record.type == "counter" or bool(record.revision and (record.value or b"").isdigit())
+
+
+def _is_benchmark_value(name: re.Match[bytes], value: bytes) -> bool:
+    sequence, checksum, padding = value[:4], value[4:VALUE_BYTES_MIN], value[VALUE_BYTES_MIN:]
+    if padding.strip(PADDING):
+        return False
+    if checksum == (bytes(4) if name["blind"] else key_checksum(name[0])):
+        return True
+    # Releases up to 0.2.0 also covered the run ID and the value, but not the key of a blind put.
+    run, key = int(name["run"], 16).to_bytes(8, "big"), b"" if name["blind"] else name[0]
+    return checksum == zlib.crc32(run + key + sequence + padding).to_bytes(4, "big")
