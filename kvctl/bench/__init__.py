@@ -1,4 +1,4 @@
-"""A closed-loop benchmark, in which each response triggers a client's next request.
+"""A benchmark that sends requests as fast as they complete, or at a fixed rate.
 
 * `runner`: `run_bench` starts the clients and aggregates their results into a `BenchReport`.
 * `workload`: the requests that one client sends, and the verification of every response.

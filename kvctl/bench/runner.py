@@ -1,9 +1,11 @@
 """The benchmark runner, which drives the clients and aggregates their measurements.
 
-Each client is a closed loop: it keeps a fixed number of requests in flight, and submits a new
-request for each response. Latency therefore includes time queued behind the client's other
-requests. Every response is verified (see `workload`), and a wrong one counts as an error instead of
-an operation.
+Without a rate, each client is a closed loop: it keeps a fixed number of requests in flight, and
+submits a new request for each response. Latency therefore includes time queued behind the client's
+other requests.
+
+Every response is verified (see `workload`), and a wrong one counts as an error instead of an
+operation.
 
 The `in_flight` option is per client, whereas the report's `in_flight` is the total. By default, the
 clients share the in-flight limit of a single batch. A warm-up of one second, or a tenth of the
@@ -83,7 +85,7 @@ def run_bench(
     """
     ensure_fd_limit(_FILES + _FILES_PER_CLIENT * clients, f"this benchmark ({clients} clients)")
     with config.connect() as client:
-        options = _resolve_options(config.options, client.usual_in_flight // clients)
+        options = _resolve_options(config.options, client.usual_in_flight, clients)
         options.validate()
         config = replace(config, options=options)
         client.describe()  # Fail early if the cluster is unreachable.
@@ -104,11 +106,15 @@ def run_bench(
         return report
 
 
-def _resolve_options(options: WorkloadOptions, share: int) -> WorkloadOptions:
-    """Fill in the per-run options. `share` is one client's share of the default in-flight limit."""
+def _resolve_options(
+    options: WorkloadOptions, usual_in_flight: int, clients: int
+) -> WorkloadOptions:
+    """Return the options of each client, which share the rate and the default in-flight limit."""
+    share = usual_in_flight // clients
     return replace(
         options,
         in_flight=options.in_flight or max(1, min(share, options.keys // 2)),
+        rate=options.rate / clients,
         warm_up_s=min(WARM_UP_S_MAX, options.seconds * WARM_UP_SHARE),
         run=SystemRandom().getrandbits(32),
     )

@@ -16,6 +16,9 @@ response as `degraded`. A linearizable key must never be stale. Any other respon
 * `incr` cycles through the keys and adds 1 to each. The total that it returns has the same bounds
   as a get: the number of increments acknowledged, and the number sent.
 
+With a `rate`, requests follow a fixed schedule, and latency is measured from the scheduled time.
+A stall therefore counts against every request that it delays, which avoids coordinated omission.
+
 All keys start with `bench/` and the run ID, so that `cleanup.remove_keys` can find them. An
 interrupt ends a run early and returns the measurement so far.
 """
@@ -35,6 +38,7 @@ from kvctl.bench.histogram import LatencyHistogram
 from kvctl.client.batch import Batch
 from kvctl.client.batch_protocols import KeyRecord, OnRequest, ReadWriteBatch, TimedRequest
 from kvctl.client.client import Client
+from kvctl.stores.client_adapter import StoreBatch
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError, ProtocolError
 from kvctl_node.protocol.client_messages import GetDone, PutDone
@@ -63,6 +67,10 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The number of keys per client."""
     run: int = 0
     """A random ID that distinguishes this run's keys and values from those of other runs."""
+    rate: float = 0.0
+    """Requests per second, or 0 for no limit. `run_bench` divides them among the clients."""
+    verify: bool = False
+    """Whether to read every key back after the measurement."""
 
     def validate(self) -> None:
         """Raise `InvalidRequestError` for the first invalid option."""
@@ -74,6 +82,8 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             raise InvalidRequestError(f"--put must be overwrite or blind, not {self.put_kind!r}")
         if self.workload == "incr" and self.put_kind == "blind":
             raise InvalidRequestError("--put blind cannot be used with --workload incr")
+        if self.verify and (self.workload == "incr" or self.put_kind == "blind"):
+            raise InvalidRequestError("--verify cannot be used with --put blind or --workload incr")
         if self.in_flight < 1:
             raise InvalidRequestError("--in-flight must be at least 1")
         if self.seconds > SECONDS_MAX:
@@ -187,6 +197,8 @@ class WorkloadClient:
         )
         self._histogram = LatencyHistogram()
         self._measured = Measurement()
+        self._scheduled: dict[bytes, float] = {}
+        """The scheduled time of each request in flight, by key. Empty without a rate."""
         self._measure_from = self._measure_until = float("inf")
         quorum = client.describe().quorum
         self._reads_see_acks = quorum.r + quorum.w > quorum.n
@@ -221,6 +233,8 @@ class WorkloadClient:
         try:
             if not measured.interrupted:
                 self._submit()
+                if self._options.verify:
+                    self._read_back()
         except KeyboardInterrupt:
             measured.interrupted = True
         if measured.interrupted:
@@ -236,7 +250,9 @@ class WorkloadClient:
         reads, writes = self._reads(), self._writes()
         blind = self._writes_new_keys and not self._is_linearizable
         with self._client.batch(self._options.in_flight) as batch:
-            if self._options.workload == "get":
+            if self._options.rate:
+                self._submit_on_schedule(batch, reads, writes, blind=blind)
+            elif self._options.workload == "get":
                 batch.get_all(takewhile(self._has_time, reads), on_done=self._on_get)
             elif self._options.workload == "put":
                 pairs = takewhile(self._has_time, writes)
@@ -249,6 +265,50 @@ class WorkloadClient:
                 for key in takewhile(self._has_time, reads):
                     batch.get(key, on_done=self._on_get)
                     batch.put(*next(writes), blind=blind, on_done=self._on_put)
+
+    def _submit_on_schedule(
+        self,
+        batch: ReadWriteBatch,
+        reads: Iterator[bytes],
+        writes: Iterator[tuple[bytes, bytes]],
+        *,
+        blind: bool,
+    ) -> None:
+        """Submit each request when it is due, or as soon afterward as the batch has room."""
+        workload = self._options.workload
+        idle_keys = (owned for owned in cycle(self._keys) if not owned.busy)
+        for number, due_s in enumerate(self._schedule(batch)):
+            if workload == "incr":
+                owned = next(idle_keys)
+                self._scheduled[owned.key] = due_s
+                self._increment(batch, owned)
+            elif workload == "get" or (workload == "mixed" and number % 2):
+                key = next(reads)
+                self._scheduled[key] = due_s
+                batch.get(key, on_done=self._on_get)
+            else:
+                key, value = next(writes)
+                self._scheduled[key] = due_s
+                batch.put(key, value, blind=blind, on_done=self._on_put)
+
+    def _schedule(self, batch: ReadWriteBatch) -> Iterator[float]:
+        """Yield each request's scheduled time once it has come, handling responses meanwhile."""
+        assert isinstance(batch, Batch | StoreBatch)
+        interval_s = 1 / self._options.rate
+        first_s = self._clock() + self._rng.random() * interval_s  # Keeps clients out of step.
+        for due_s in count(first_s, interval_s):
+            wake_s = min(due_s, self._measure_until)
+            if (left_s := wake_s - self._clock()) > 0:
+                batch.wait(left_s)
+                time.sleep(max(0.0, wake_s - self._clock()))
+            if not self._has_time(due_s):
+                return
+            yield due_s
+
+    def _read_back(self) -> None:
+        """Read and verify every key, because the workload may not have read its last write."""
+        with self._client.batch(self._options.in_flight) as batch:
+            batch.get_all(self._by_key, on_done=self._on_get)
 
     def _has_time(self, _: object) -> bool:
         return self._clock() < self._measure_until
@@ -364,11 +424,13 @@ class WorkloadClient:
         return int.from_bytes(value[:4], "big")
 
     def _count(self, pending: TimedRequest, problem: str) -> None:
-        measured = self._measured
+        measured, started_at = self._measured, pending.started_at
+        if self._scheduled:
+            started_at = self._scheduled.pop(pending.key)
         if problem:
             measured.errors += 1
             if len(measured.samples) < _ERROR_SAMPLES:
                 measured.samples.append(problem)
         elif self._measure_from <= pending.finished_at <= self._measure_until:
             measured.ops += 1
-            self._histogram.record(pending.finished_at - pending.started_at)
+            self._histogram.record(pending.finished_at - started_at)

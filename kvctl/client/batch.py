@@ -459,15 +459,23 @@ class Batch(ReadWriteBatch):
         self._loop.wake_on(descriptor)
         self._loop.turn(blocks=blocks)
 
-    def wait(self) -> None:
+    def wait(self, timeout_s: float | None = None) -> None:
         """Block until every submitted request has completed. Request errors are not raised.
+
+        Args:
+            timeout_s: Seconds after which to return anyway.
 
         Raises:
             `InvalidRequestError`: Requests are outstanding, but the client is closed or
                 `Pending.wait` would raise this error.
         """
-        while self.outstanding:
-            self._loop.turn()
+        if timeout_s is None:
+            while self.outstanding:
+                self._loop.turn()
+            return
+        deadline_s = self._loop.monotonic() + timeout_s
+        while self.outstanding and (left_s := deadline_s - self._loop.monotonic()) > 0:
+            self._loop.turn_for(left_s)
 
     def completed(self) -> Iterator[Pending]:
         """Yield each request as it succeeds or fails, blocking until none is outstanding.

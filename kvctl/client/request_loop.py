@@ -127,6 +127,11 @@ class RequestLoop(ReplyHandler, TimeoutHandler):
         finally:
             self._running_thread = 0
 
+    def turn_for(self, timeout_s: float) -> None:
+        """Run one turn that waits for at most `timeout_s`, rounded up to a millisecond."""
+        self._sweep_at = min(self._sweep_at, self.monotonic() + timeout_s)
+        self.turn()
+
     @property
     def is_in_turn(self) -> bool:
         """Whether a turn is running, in which case the caller is a callback and cannot wait."""

@@ -10,10 +10,10 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from math import ceil
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from threading import Thread
 from typing import Unpack
 
@@ -125,9 +125,11 @@ class StoreBatch(ReadWriteBatch):
         _SUPPORT.validate(GET, options)
         return self._submit(StoreRequest(_text(key), is_read=True), on_done)
 
-    def wait(self) -> None:
-        while self._outstanding:
-            self._finish_one()
+    def wait(self, timeout_s: float | None = None) -> None:
+        deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
+        with suppress(Empty):
+            while self._outstanding:
+                self._finish_one(deadline_s)
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
         self._is_abandoned = error is not None
@@ -148,8 +150,10 @@ class StoreBatch(ReadWriteBatch):
         self._queues[hash(pending.key) % len(self._queues)].put(pending)
         return pending
 
-    def _finish_one(self) -> None:
-        done = self._done.get()
+    def _finish_one(self, deadline_s: float | None = None) -> None:
+        """Handle the next response. Raise `Empty` if none arrives before the deadline."""
+        timeout_s = None if deadline_s is None else max(0.0, deadline_s - time.monotonic())
+        done = self._done.get(timeout=timeout_s)
         if isinstance(done, BaseException):
             raise done
         self._outstanding -= 1

@@ -21,6 +21,9 @@ from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 
+_RATE_SHARE_MIN = 0.9
+"""The share of `--rate` below which a run warns that it fell behind."""
+
 
 class BenchOptions(Struct, frozen=True):
     """Options that define the benchmark's workload and duration."""
@@ -45,6 +48,13 @@ class BenchOptions(Struct, frozen=True):
     seconds: Annotated[Seconds, "--time", "Duration of the measurement."] = Seconds(10)
     value_bytes: Annotated[int, "--value-size", "B", "Value size in bytes.", Between(0)] = 100
     keys: Annotated[int, "K", "Number of distinct keys per client.", Between(1)] = 10_000
+    rate: Annotated[
+        int,
+        "OPS",
+        "Requests per second across all clients (default: unlimited).",
+        Between(1, 10_000_000),
+    ] = 0
+    verify: Annotated[bool, "Also read every key back at the end, to check its last write."] = False
 
 
 @command("bench", needs=Capability.BENCH, unless="target", ignore_broken_pipe=True)
@@ -67,9 +77,11 @@ def bench(
 ) -> ExitCode:
     """Measure throughput and latency, verifying every read.
 
-    The benchmark is closed-loop: each client keeps a fixed number of requests in flight. Every
-    response is verified. An incorrect or stale value counts as an error, and the command then exits
-    with code 1. Press Ctrl-C to stop early and print the results so far.
+    By default, each client keeps a fixed number of requests in flight. With --rate, requests follow
+    a fixed schedule, and latency is measured from each request's scheduled time.
+
+    Every response is verified. An incorrect or stale value counts as an error, and the command then
+    exits with code 1. Press Ctrl-C to stop early and print the results so far.
 
     The keys start with `bench/`. To measure linearizable keys, create the cluster with
     `kvctl up --linearizable bench/`.
@@ -77,6 +89,7 @@ def bench(
     Examples:
       kvctl bench                                    write for 10 seconds
       kvctl bench --workload get --time 5s
+      kvctl bench --rate 500 --time 1m               apply a steady load
       kvctl bench --clients 2 --in-flight 128 --yardstick -o json
       kvctl bench --cleanup                          delete keys left by earlier runs
       kvctl bench --target redis://localhost:6379    run the same load against Redis
@@ -97,7 +110,15 @@ def bench(
     options, cluster = WorkloadOptions(**asdict(what)), "" if target else run.engine.name
     order = WorkerConfig(options, cluster, target, run.request_timeout_s, at.dc, at.level, r, w)
     measure = run.engine.bench if cluster and isinstance(run.engine, SimulatedStore) else run_bench
-    return _show_report(run, measure(order, clients=clients, baseline=yardstick, keep=keep))
+    report = measure(order, clients=clients, baseline=yardstick, keep=keep)
+    code = _show_report(run, report)
+    # At a low rate, each client can miss one request at either end of the measurement.
+    if report.ops + report.errors + 2 * clients < _RATE_SHARE_MIN * what.rate * report.seconds:
+        run.out.warn(
+            f"reached only {report.ops_per_s:.0f} of the {what.rate} requests per second",
+            hint="lower --rate, or raise --in-flight or --clients",
+        )
+    return code
 
 
 def _show_report(run: Invocation, report: BenchReport) -> ExitCode:

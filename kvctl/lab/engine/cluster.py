@@ -110,9 +110,9 @@ class LabEngine(Engine):
     def bench(
         self, worker: WorkerConfig, *, clients: int, baseline: bool, keep: bool
     ) -> BenchReport:
-        if clients > 1 or baseline or keep:
-            raise self.unsupported("--clients, --yardstick or --keep")
         load = worker.options
+        if clients > 1 or baseline or keep or load.rate or load.verify:
+            raise self.unsupported("--clients, --yardstick, --keep, --rate or --verify")
         options = {"--workload": load.workload, "--in-flight": load.in_flight, "--keys": load.keys}
         self._driver.step("bench", options={**options, "--time": f"{load.seconds:g}s"})
         measured = self._driver.cluster.last_bench

@@ -11,6 +11,7 @@ from itertools import chain, repeat
 import msgspec
 import pytest
 
+from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl_node.errors import FailureKind, InvalidRequestError, ProtocolError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, GetDone, PutDone
@@ -148,3 +149,45 @@ def test_invalid_options_are_rejected(wrong: dict[str, object]) -> None:
     with pytest.raises(InvalidRequestError):
         msgspec.structs.replace(SMALL, **wrong).validate()
     SMALL.validate()
+
+
+@pytest.mark.slow
+def test_a_rate_limits_the_number_of_requests(cluster: ScriptedCluster) -> None:
+    options = msgspec.structs.replace(SMALL, workload="mixed", rate=80, seconds=0.5)
+    workload = WorkloadClient(cluster.client(), options, 1)
+    workload.preload()
+    measured = workload.run()
+    assert measured.errors == 0, measured.samples
+    assert 0 < len(cluster.received(ClientGet)) <= 20
+    assert 0 < len(cluster.received(ClientPut)) - SMALL.keys <= 20
+
+
+def test_latency_at_a_rate_includes_the_time_behind_schedule(cluster: ScriptedCluster) -> None:
+    options = msgspec.structs.replace(SMALL, workload="get", rate=1000)
+    now_s = time.monotonic()  # The client stalls for an hour as soon as the schedule starts.
+    times = chain(repeat(now_s - 3600, 2), repeat(now_s, 20), repeat(math.inf))
+    workload = WorkloadClient(cluster.client(), options, 1, clock=times.__next__)
+    workload.preload()
+    measured = workload.run()
+    assert measured.ops > 0
+    assert LatencyHistogram(measured.histogram).percentile_s(1) > 3500
+
+
+@pytest.mark.slow
+def test_waiting_for_a_silent_node_ends_when_the_next_request_is_due(
+    cluster: ScriptedCluster,
+) -> None:
+    client = cluster.client(timeout_s=60)
+    cluster.stop_responding()
+    batch = client.batch()
+    batch.get("k")
+    batch.wait(0.01)
+    assert batch.outstanding == 1
+
+
+@pytest.mark.parametrize(("verify", "errors"), [(False, 0), (True, SMALL.keys)])
+def test_verify_finds_lost_writes_that_the_workload_never_read(
+    cluster: ScriptedCluster, verify: bool, errors: int
+) -> None:
+    alter_gets(cluster, lambda *_: b"")
+    assert preloaded_workload(cluster, verify=verify).run().errors == errors
