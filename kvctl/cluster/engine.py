@@ -10,13 +10,11 @@ so any number of engines and processes can manage the same cluster.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.paths import choose_cluster, cluster_directory, open_cluster
-from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -300,17 +298,10 @@ class BuiltinEngine(Engine):
             return wipe_nodes(state, nodes, timeout_s=self._ready_timeout_s(wait))
 
     def has_last_copies(self, *nodes: str) -> bool:
-        """Return True if wiping these nodes may erase data that no other replica has."""
-        from kvctl.cluster.lifecycle.data_safety import has_last_copies
-        from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S
-        from kvctl.cluster.monitoring.ownership import fetch_ring
+        from kvctl.cluster.lifecycle.last_copies import has_last_copies
 
         state = self._read_state()
-        names, ring = state.select_nodes(nodes), None
-        if state.query_running():
-            with suppress(StoreError):
-                ring = fetch_ring(state.config, lambda: self.connect(timeout_s=RESPONSE_TIMEOUT_S))
-        return has_last_copies(state, names, ring)
+        return has_last_copies(state, state.select_nodes(nodes))
 
     def members(self) -> Members:
         from kvctl.cluster.membership.manager import Members

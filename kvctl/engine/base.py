@@ -244,6 +244,10 @@ class Engine(ABC):
         """
         raise self._missing(Capability.NODE_CONTROL)
 
+    def has_last_copies(self, *nodes: str) -> bool:
+        """Return True if `wipe` may erase data that no other node has, and would not refuse."""
+        return False
+
     def members(self) -> Membership:
         """Return the interface for adding and removing nodes."""
         raise self._missing(Capability.MEMBERSHIP)

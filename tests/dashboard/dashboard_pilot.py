@@ -74,6 +74,11 @@ class FakeCluster:
         self.unchanged_nodes: set[str] = set()
         """Nodes that are already in the state that a command requests."""
         self.config = ClusterConfig(nodes=tuple(map(NodeSpec, NAMES)))
+        self.last_copies: set[str] = set()
+        """Nodes that hold the last copy of some data."""
+
+    def has_last_copies(self, *nodes: str) -> bool:
+        return not self.last_copies.isdisjoint(nodes)
 
     def members(self) -> FakeCluster:
         return self

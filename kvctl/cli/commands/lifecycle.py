@@ -19,7 +19,6 @@ from kvctl.cli.confirm import (
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
-from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterNotFoundError, ExitCode
@@ -175,7 +174,7 @@ def wipe(
     """Erase all data on the selected nodes and restart them.
 
     Simulates replacing a failed disk: the node keeps its name and its position in the ring.
-    Acknowledged writes can be lost if you wipe W (the write quorum) or more nodes before the other
+    Acknowledged writes can be lost if you wipe a write quorum, at once or in turn, before the other
     replicas have caught up. If this may erase the last copy of some data, kvctl asks first on a
     terminal, and otherwise prints a warning. On Cassandra, it then requires --force.
 
@@ -187,7 +186,7 @@ def wipe(
         return ExitCode.NO
     with report_nodes_on_interrupt(run):
         engine = _engine_for_selection(run, nodes, everyone)
-        if not force and isinstance(engine, BuiltinEngine) and engine.has_last_copies(*nodes):
+        if not force and engine.has_last_copies(*nodes):
             consequence = "this may erase the last copy of some data"
             if not can_confirm(run):
                 run.out.warn(consequence)

@@ -92,7 +92,7 @@ def _follow(change: MembershipChange, begun: PlanAnswer) -> Task:
 
 
 def wipe(node: str) -> Action:
-    """Build an action that deletes a node's data, which is then rebuilt from other replicas."""
+    """Build an action that deletes a node's data. It asks again if that may be the last copy."""
     wiped = ActionResult(f"wiped {node}", irreversible_reason="wiped data is permanently deleted")
 
     def run(engine: Engine, _: OnProgress) -> str:
@@ -113,13 +113,19 @@ def wipe(node: str) -> Action:
         engine.wipe(node, wait=False)
         return wiped
 
-    return Action(
-        command_arguments("wipe", [node]),
-        perform,
-        frozenset({node}),
-        preview=(f"All data on {node} will be deleted, then rebuilt from the other replicas.",),
-        confirmation_text=node,
+    unchecked = Action(
+        command_arguments("wipe", [node]), perform, frozenset({node}), confirmation_text=node
     )
+
+    def check(engine: Engine) -> ActionResult:
+        if not engine.has_last_copies(node):
+            return perform(engine)
+        warning = f"Wiping {node} may erase the last copy of some data, which cannot be rebuilt."
+        follow_up = unchecked._replace(preview=(warning,))
+        return ActionResult(f"{node} has not been wiped yet", follow_up=follow_up)
+
+    preview = f"All data on {node} will be deleted. Only what other replicas have is rebuilt."
+    return unchecked._replace(perform=check, preview=(preview,))
 
 
 def _describe_plan(plan: PlanAnswer) -> tuple[str, ...]:

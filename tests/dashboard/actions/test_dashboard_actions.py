@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import re
 import threading
 from pathlib import Path
 
@@ -173,6 +174,21 @@ def test_membership_change_shows_its_plan_and_removal_needs_a_typed_name() -> No
         await dashboard.play(("n tab 2 enter", ("wipe", "n2"), "wiped n2"))
 
     run_dashboard(scenario, replace(cluster, nodes=nodes), *all_up()[1:])
+
+
+def test_wipe_asks_again_before_it_erases_a_last_copy() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.cluster.last_copies = {"n1"}
+        for answer, calls in (("escape", []), ("n 1 enter", [("wipe", "n1")])):
+            await dashboard.press("W", "n", "1", "enter")
+            await dashboard.until(lambda: "last copy" in dashboard.text or dashboard.cluster.calls)
+            assert dashboard.cluster.calls == []
+            await dashboard.until(lambda: is_confirming(dashboard))
+            await dashboard.press(*answer.split())
+            await dashboard.until(lambda: re.search("canceled|wiped n1", dashboard.notice))
+            assert dashboard.cluster.calls == calls
+
+    run_dashboard(scenario, *all_up())
 
 
 def test_plan_groups_nodes_with_equal_shares() -> None:

@@ -126,7 +126,10 @@ class Experiment:
             counts = {op: int(number) for number, op in found}
             warned = [counts.get("write", 0), counts.get("read", 0)]
             self.app.screen.dismiss(True)
-        await self.dashboard.until(lambda: outcomes)
+        await self.dashboard.until(lambda: outcomes or "last copy" in self.dashboard.text)
+        if not outcomes:
+            self.app.screen.dismiss(True)
+            await self.dashboard.until(lambda: outcomes)
         assert outcomes == [True], self.dashboard.notice
         return warned
 

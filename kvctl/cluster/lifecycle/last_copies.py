@@ -1,0 +1,120 @@
+"""The check of whether wiping some nodes may erase the last copy of any data.
+
+The wipe is safe if no write quorum lies among the nodes that are wiped or already lack data (see
+`WriteQuorums`). Otherwise, it is safe only if every token range that has records on a wiped node
+has the same Merkle hash on a node that remains. A running node reports its hashes, and those of any
+other node are computed from its files.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Collection
+from itertools import groupby
+from operator import attrgetter
+from os.path import lexists
+from pathlib import Path
+
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.state.locked_state import LockedState
+from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY, read_exit_record
+from kvctl_node.config.write_quorums import WriteQuorums
+from kvctl_node.membership.identity import REBUILDING
+from kvctl_node.protocol.admin_messages import MERKLE_HASHES, PARENTS_MAX, HashesRequest
+from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
+from kvctl_node.replication.replica.merkle_tree import HASH_BYTES, hash_leaf
+from kvctl_node.ring.partitioner import GROUP_PARTITIONS
+from kvctl_node.storage.damaged_store import DamagedStore
+from kvctl_node.storage.offline_identity import read_metadata
+
+RangeHashes = set[tuple[int, bytes]]
+"""The number and the Merkle hash of each token range in which a node has records."""
+
+
+def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
+    """Return True if these nodes may hold an acknowledged write that no other node has."""
+    stores = _Stores(state)
+    erased = list(filter(stores.has_data, names))
+    remaining = [name for name in state.config.names if name not in names and stores.can_open(name)]
+    lost = {*state.config.names} - {name for name in remaining if stores.is_intact(name)}
+    if not erased or not WriteQuorums.from_config(state.config).smallest_among(lost):
+        return False
+    if not remaining or state.config.quorum.n == 1 or not all(map(stores.can_open, erased)):
+        return True
+    try:
+        unmatched = {hashed for name in erased for hashed in stores.range_hashes(name)}
+        while unmatched and remaining:
+            unmatched -= stores.range_hashes(remaining.pop())
+    except OSError:
+        return True  # Files that cannot be read prove nothing.
+    return bool(unmatched)
+
+
+class _Stores:
+    """What each node reports about its data, or else what its files show."""
+
+    def __init__(self, state: LockedState) -> None:
+        self._state = state
+        self._snapshots = state.query_running()
+        self._processes = state.processes()
+
+    def has_data(self, name: str) -> bool:
+        if snapshot := self._snapshots.get(name):
+            return snapshot.storage.keys_estimate > 0
+        path = self._state.directory.node(name)
+        return lexists(path / DATABASE_FILE) or lexists(path / TABLES_DIRECTORY)
+
+    def can_open(self, name: str) -> bool:
+        """Return True if a node responds, or has a database and has not failed."""
+        path = self._state.directory.node(name)
+        return name in self._snapshots or (
+            lexists(path / DATABASE_FILE) and read_exit_record(path) is None
+        )
+
+    def is_intact(self, name: str) -> bool:
+        """Return False if a node that has a database is known to lack data."""
+        if snapshot := self._snapshots.get(name):
+            return not (snapshot.rebuilding or snapshot.storage.corrupt_sstables)
+        if name in self._processes:
+            return True  # The process is paused or busy, and has its database locked.
+        try:
+            metadata = read_metadata(self._state.directory.node(name))
+        except (sqlite3.Error, OSError):
+            return False
+        return not metadata.get(REBUILDING)
+
+    def range_hashes(self, name: str) -> RangeHashes:
+        """Return a node's hashes. Raises `OSError`.
+
+        The Merkle tree does not cover a fallback node's hints or the ranges with corrupt records.
+        """
+        snapshot = self._snapshots.get(name)
+        is_covered = snapshot and not (snapshot.hints or snapshot.storage.corrupt_sstables)
+        hashes = self._query_hashes(name) if is_covered else None
+        return _read_hashes(self._state.directory.node(name)) if hashes is None else hashes
+
+    def _query_hashes(self, name: str) -> RangeHashes | None:
+        """Return the hashes in a node's Merkle tree, or None if the tree is not available."""
+        config = self._state.config
+        groups = range(-(-config.partitions // GROUP_PARTITIONS))
+        hashes: RangeHashes = set()
+        with AdminClient(self._state.directory, config) as nodes:
+            for first in groups[::PARENTS_MAX]:
+                parents = tuple(groups[first : first + PARENTS_MAX])
+                request = HashesRequest(peer=name, level=MerkleLevel.PARTITION, parents=parents)
+                response = nodes.query({name: request}, MERKLE_HASHES, may_refuse=True).get(name)
+                if response is None or not response.ready:
+                    return None
+                joined = bytes.fromhex(response.hashes)
+                split = (joined[at : at + HASH_BYTES] for at in range(0, len(joined), HASH_BYTES))
+                hashes.update(zip(response.children, split, strict=True))
+        return {(partition, hashed) for partition, hashed in hashes if any(hashed)}
+
+
+def _read_hashes(directory: Path) -> RangeHashes:
+    """Compute the hashes of the readable records in a node's directory. Raises `OSError`."""
+    with DamagedStore(directory) as store:
+        return {  # A range's hash is the XOR of its leaves, so it can be hashed as one leaf.
+            (partition, hash_leaf((entry.key, entry.record.digest) for entry in entries))
+            for partition, entries in groupby(store.records(), attrgetter("partition"))
+        }

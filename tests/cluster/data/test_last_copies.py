@@ -1,0 +1,61 @@
+"""Tests for the warning that `wipe` may erase the last copy of some data."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+import kvctl
+from kvctl.errors import ExitCode
+from tests.cli.cli_run import Command
+
+
+def commands(cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch) -> Callable[..., bool]:
+    """Return a function that runs command lines, and reports whether any of them warned."""
+    monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+    monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
+    run = Command(monkeypatch)
+
+    def warns(*lines: str) -> bool:
+        results = [run(*line.split()) for line in lines]
+        assert [result.code for result in results] == [ExitCode.DONE] * len(lines)
+        return any("last copy" in result.stderr for result in results)
+
+    return warns
+
+
+@pytest.mark.parametrize("is_converged", [False, True])
+def test_wiping_stopped_nodes_in_turn_warns_only_of_the_last_copy(
+    is_converged: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with kvctl.Cluster(nodes=3) as cluster:
+        warns = commands(cluster, monkeypatch)
+        assert not warns("put flushed v -w all", "flush", "put logged v -w all")
+        if not is_converged:
+            assert not warns("stop n3", "put k v")
+        assert not warns("stop --all", "wipe n1")
+        assert warns("wipe n2") is not is_converged
+        assert warns("wipe n3")
+
+
+@pytest.mark.long
+def test_a_node_that_stopped_during_its_rebuild_is_not_intact(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with kvctl.Cluster(nodes=3) as cluster:
+        warns = commands(cluster, monkeypatch)
+        assert not warns("stop n3", "put k v", "stop n2", "wipe n1", "stop n1")
+        assert warns("wipe n2")
+
+
+@pytest.mark.long
+def test_wiping_a_local_write_quorum_warns_only_of_unreplicated_writes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with kvctl.Cluster(dc={"a": 2, "b": 1}, level="local") as cluster:
+        warns = commands(cluster, monkeypatch)
+        assert not warns("put k v -w all", "wait converged", "wipe n3", "wait converged")
+        assert not warns("stop n3", "wipe n3", "start n3", "wait converged")
+        assert not warns("partition n1,n2 n3", "put k new --via n3")
+        assert warns("wipe n3 --no-wait")
