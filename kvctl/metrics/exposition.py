@@ -40,8 +40,8 @@ class TextFormat(StrEnum):
 
 Labels = tuple[tuple[str, str], ...]
 """Label names and values, excluding the `cluster` label."""
-MetricValues = float | Mapping[Labels, float]
-"""A single value, or one value per label set."""
+MetricValues = float | Mapping[Labels, float] | None
+"""A single value, one value per label set, or None if the node does not report the metric."""
 Reader = Callable[[NodeSnapshot], MetricValues]
 
 
@@ -97,6 +97,7 @@ frozen_memtables         gauge   Number of memtables waiting to be flushed.
 commit_log_bytes         gauge   Size of the commit log in bytes.
 sstables                 gauge   Number of live SSTables.
 sstable_bytes            gauge   Total size of all SSTables in bytes.
+row_cache_hits           counter Lookups answered by the row cache, without reading an SSTable.
 bloom_negatives          counter SSTable reads avoided by a Bloom filter.
 bloom_hits               counter SSTable reads that passed the Bloom filter and found the key.
 bloom_false_positives    counter SSTable reads that passed the Bloom filter but found no key.
@@ -205,7 +206,9 @@ def _metric_families(
     for metric in NODE_METRICS:
         samples: list[tuple[Labels, float]] = []
         for node_labels, node in nodes:
-            reading = {} if node.snapshot is None else metric.read(node.snapshot)
+            reading = None if node.snapshot is None else metric.read(node.snapshot)
+            if reading is None:
+                continue
             values = reading if isinstance(reading, Mapping) else {(): reading}
             samples += [((*node_labels, *labels), value) for labels, value in values.items()]
         if samples:

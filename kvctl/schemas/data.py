@@ -65,6 +65,19 @@ class ReadAnswerDocument(Document, kw_only=True):
     """Whether the node's record was up to date."""
 
 
+class ReadPathDocument(Document, kw_only=True):
+    """Where a node's storage engine looked for the key."""
+
+    source: Literal["memtable", "row_cache", "sstable", "none"]
+    """What answered the lookup."""
+    sstable: str
+    """The SSTable that answered, or empty."""
+    ruled_out: list[str]
+    """SSTables whose Bloom filters ruled out the key."""
+    false_positives: list[str]
+    """SSTables that passed their Bloom filter but lacked the key."""
+
+
 class ExplanationDocument(Document, kw_only=True):
     """The nodes that took part in a read, and their responses."""
 
@@ -86,6 +99,8 @@ class ExplanationDocument(Document, kw_only=True):
     """Nodes that had not responded when the read completed."""
     repair: list[str]
     """Nodes that returned stale data and receive a read repair."""
+    storage: dict[str, ReadPathDocument | None] | UnsetType = UNSET
+    """Each responding node's read path, or null if it is unknown."""
 
 
 class GetDocument(Document, kw_only=True):
@@ -113,6 +128,34 @@ class GetDocument(Document, kw_only=True):
     """Details of how the read was served. Present only with `--explain`."""
 
 
+class WritePathDocument(Document, kw_only=True):
+    """How a node stored a write."""
+
+    sequence: int
+    """The commit log batch, or 0 if the record did not change."""
+    synced: bool
+    """Whether the commit used `fsync`."""
+    hints: list[str]
+    """Replicas for which the node stored a hint."""
+
+
+class WriteExplanationDocument(Document, kw_only=True):
+    """The nodes that took part in a write."""
+
+    partition: int
+    """Index of the token range that contains the key."""
+    primaries: list[str] | None
+    """The key's primary replicas, or null if they are unknown."""
+    storage: dict[str, WritePathDocument | None]
+    """Each node's write path, or null if it is unknown."""
+    rejected: dict[str, str]
+    """The reason of each node that rejected the write."""
+    silent: list[str]
+    """Nodes that were sent the write but reported nothing."""
+    attempts: int
+    """Number of attempts. The other fields describe the last."""
+
+
 class PutDocument(Document, kw_only=True):
     """The output of `kvctl put`, `del` and `resolve`."""
 
@@ -137,6 +180,8 @@ class PutDocument(Document, kw_only=True):
     """False if `kvctl del` was given a key that had no value. Omitted otherwise."""
     revision: int | UnsetType = UNSET
     """The revision of a write to a linearizable key. Absent on other keys."""
+    explanation: WriteExplanationDocument | UnsetType = UNSET
+    """Present only with `put --explain`."""
 
 
 class IncrementDocument(PutDocument, kw_only=True):

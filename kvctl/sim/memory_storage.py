@@ -21,6 +21,7 @@ from typing import NamedTuple, Protocol
 from kvctl_node.errors import CorruptRecordError, StorageError, StorageFullError
 from kvctl_node.ports import HintedKey, HintQueue, Position, Record, ScanPage, StoredEntry
 from kvctl_node.protocol.status import StorageStats
+from kvctl_node.protocol.storage_paths import ReadPath, WritePath
 from kvctl_node.ring.partitioner import PlacedKeys
 
 
@@ -163,6 +164,12 @@ class MemoryStorageEngine:
             self._corrupt_reads += 1
             raise CorruptRecordError(f"the record for key {key!r} is corrupt")
         return self._committed.get(position)
+
+    def get_with_path(self, partition: int, key: bytes) -> tuple[Record | None, ReadPath | None]:
+        return self.get(partition, key), None  # There are no memtables or SSTables to report.
+
+    def pending_write_path(self, key: bytes) -> WritePath | None:
+        return None
 
     def may_hold(self, placed: PlacedKeys) -> Collection[int]:
         positions = enumerate(zip(placed.partitions, placed.keys, strict=True))

@@ -23,6 +23,7 @@ status           status
 put              put k v
 get              get k
 get              get k --explain
+put              put k v --explain
 get              get never
 put              put torn a --ttl 1h
 put              put torn b --blind

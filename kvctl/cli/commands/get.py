@@ -8,7 +8,10 @@ code 6 instead.
 from __future__ import annotations
 
 import time
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Annotated, Literal
+
+import msgspec
 
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, ReadQuorum, RequestMode, Trace, Via
@@ -28,6 +31,7 @@ from kvctl.text.durations import format_duration
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
+    from kvctl.cli.render.trace import RequestTrace
     from kvctl.client import GetResult
 
 
@@ -40,7 +44,7 @@ def get(
     mode: RequestMode = None,
     via: Via = None,
     explain: Annotated[
-        bool, "Explain on stderr how the replicas' responses produced the result."
+        bool, "Explain on stderr what each replica returned, and where in its storage it looked."
     ] = False,
     repair: Annotated[
         Literal["async", "blocking"],
@@ -65,21 +69,24 @@ def get(
       kvctl get user:1
       kvctl get photo > photo.jpg
       kvctl get user:1 user:2 -o jsonl
-      kvctl get user:1 --explain      show the version each replica returned
+      kvctl get user:1 --explain      show each replica's version and read path
     """
     worst = ExitCode.DONE
     with run.connect(at, r=r) as client:
         for key in keys:
             try:
-                with maybe_trace(run, client, trace):
+                with maybe_trace(run, client, trace, explain=explain) as traced:
                     result = client.get(
                         key, r=r, mode=mode, level=at.level, repair=repair, via=via, explain=explain
                     )
+                    paths = _add_read_paths(result, traced) if explain and traced else ()
             except StoreError as error:
                 if len(keys) > 1:
                     error.message = f"cannot read key '{_abbreviate(key)}': {error.message}"
                 raise
-            worst = max(worst, _show_get(run, result, explain=explain, is_only_key=len(keys) == 1))
+            if explain and not run.out.is_json:
+                run.out.explain(_explain(run, result, paths))
+            worst = max(worst, _show_get(run, result, is_only_key=len(keys) == 1))
     run.out.note_truncated()
     return worst
 
@@ -88,17 +95,32 @@ def _abbreviate(key: bytes) -> str:
     return escape_line(key[:VALUE_PREVIEW_CHARS]) + "..." * (len(key) > VALUE_PREVIEW_CHARS)
 
 
-def _show_get(run: Invocation, result: GetResult, *, explain: bool, is_only_key: bool) -> ExitCode:
+def _add_read_paths(result: GetResult, traced: RequestTrace) -> Iterable[str]:
+    """Add the replicas' storage paths to the result's explanation, and return them as sentences."""
+    from kvctl.cli.render import storage_path  # noqa: PLC0415 - only for --explain
+
+    if result.explanation is None:
+        return ()
+    paths = storage_path.read_paths(traced.spans(wait=False), result.explanation["answers"])
+    result.explanation["storage"] = msgspec.to_builtins(paths)
+    return storage_path.explain_read_paths(paths)
+
+
+def _explain(run: Invocation, result: GetResult, paths: Iterable[str]) -> Iterable[str]:
+    if (sentences := run.engine.explain_read(result)) is not None:
+        return sentences
+    if result.explanation is None:
+        return ()
+    config = run.engine.config
+    # Omit the write quorum if it is defined per data center.
+    return explain_read(result, None if config.replicas else config.quorum, paths)
+
+
+def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool) -> ExitCode:
     is_table = run.out.format is OutputFormat.TABLE
     run.out.record(result.to_json)
     if run.out.is_json:
         run.out.json_line(result.to_json())
-    elif explain and (sentences := run.engine.explain_read(result)) is not None:
-        run.out.explain(sentences)
-    elif result.explanation is not None:
-        config = run.engine.config
-        # Omit the write quorum if it is defined per data center.
-        run.out.explain(explain_read(result, None if config.replicas else config.quorum))
     if not result.found:
         hint = hint_for_pattern(result.text)
         # Skip the hint for scripts, which often just probe for a key.

@@ -6,6 +6,8 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 from kvctl.cli.confirm import confirm_inferred_cluster
@@ -26,9 +28,15 @@ from kvctl.cli.suggestions import hint_for_pattern, usage_hint
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.streams import open_stdin
-from kvctl_node.errors import InvalidRequestError, TooLargeError
+from kvctl_node.errors import (
+    IndeterminateError,
+    InvalidRequestError,
+    TooLargeError,
+    UnavailableError,
+)
 
 if TYPE_CHECKING:
+    from kvctl.cli.render.trace import RequestTrace
     from kvctl.client import PutResult
     from kvctl.client.operations import WriteOptions
 
@@ -41,6 +49,9 @@ IfRevision = Annotated[
     Capability.REVISIONS,
 ]
 IfValue = Annotated[bytes | None, "V", "Value that the key must have."]
+ExplainWrite = Annotated[
+    bool, "Explain on stderr what each replica did to store the write.", Capability.TRACING
+]
 
 
 @command("put", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
@@ -66,6 +77,7 @@ def put(
     if_value: IfValue = None,
     if_absent: Annotated[bool, "Write only if the key does not exist."] = False,
     via: Via = None,
+    explain: ExplainWrite = False,
     at: DcOptions,
     trace: Trace = None,
 ) -> None:
@@ -81,6 +93,7 @@ def put(
     Examples:
       kvctl put user:1 alice
       kvctl put session:9 alice --ttl 10m    expire after ten minutes
+      kvctl put user:1 alice --explain       show each replica's write path
       kvctl put photo - < photo.jpg
       kvctl put user:1 bob -w 3 -o json
       kvctl put user:1 bob --level each      require a quorum in every data center
@@ -96,22 +109,42 @@ def put(
         raise InvalidRequestError("missing argument VALUE", hint=_HINT_NO_VALUE)
     if value == b"-":
         value = _read_stdin(run)
-    with run.connect(at, w=w) as client, maybe_trace(run, client, trace):
-        result = client.put(
-            key,
-            value,
-            w=w,
-            mode=mode,
-            level=at.level,
-            context=context,
-            blind=blind,
-            via=via,
-            ttl_s=ttl_s,
-            if_revision=if_revision,
-            if_value=if_value,
-            if_absent=if_absent,
-        )
+    with run.connect(at, w=w) as client, maybe_trace(run, client, trace, explain=explain) as traced:
+        write = partial(
+            client.put, key, value, w=w, mode=mode, level=at.level, context=context, blind=blind,
+            via=via, ttl_s=ttl_s, if_revision=if_revision, if_value=if_value, if_absent=if_absent,
+        )  # fmt: skip
+        if explain and traced:
+            _put_and_explain(run, key, write, traced)
+            return
+        result = write()
     show_put(run, result, "stored")
+
+
+def _put_and_explain(
+    run: Invocation, key: bytes, write: Callable[[], PutResult], traced: RequestTrace
+) -> None:
+    """Write, and explain what the replicas did, even if the write misses its quorum."""
+    from kvctl.cli.render.storage_path import WriteReport, explain_write  # noqa: PLC0415 - only for --explain
+
+    partitions = run.engine.config.partitions
+    try:
+        result = write()
+    except (UnavailableError, IndeterminateError):
+        if not run.out.is_json and (spans := traced.spans(wait=True)):
+            run.out.explain(
+                explain_write(WriteReport.from_spans(spans, partitions, key, None), None)
+            )
+        raise
+    if not run.out.is_json:
+        show_put(run, result, "stored")  # Do not wait for the slower replicas to print this.
+    report = WriteReport.from_spans(traced.spans(wait=True), partitions, key, result)
+    if run.out.is_json:
+        document = {**result.to_json(), "explanation": report.to_json()}
+        run.out.record(lambda: document)
+        run.out.json_line(document)
+    else:
+        run.out.explain(explain_write(report, result))
 
 
 def _read_stdin(run: Invocation) -> bytes:

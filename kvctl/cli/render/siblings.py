@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -16,6 +16,7 @@ from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
+    from kvctl.cli.render.trace import RequestTrace
     from kvctl.client import GetResult, KeyValueClient, PutResult, Version
     from kvctl_node.config import QuorumConfig
 
@@ -28,10 +29,10 @@ class KeyNotFoundError(KvctlError):
 
 
 def maybe_trace(
-    run: Invocation, client: KeyValueClient, file: Path | None
-) -> AbstractContextManager[None]:
-    """Return a context manager that traces a request to `file`, or a no-op if it is None."""
-    if file is None:
+    run: Invocation, client: KeyValueClient, file: Path | None, *, explain: bool = False
+) -> AbstractContextManager[RequestTrace | None]:
+    """Return a context manager that traces a request for `file` or `--explain`, or else a no-op."""
+    if file is None and not (explain and Capability.TRACING in run.engine.capabilities):
         return nullcontext()
     if str(file) == "-":
         raise InvalidRequestError(
@@ -39,7 +40,7 @@ def maybe_trace(
             "command's output",
             hint="specify a file, or use --trace /dev/stderr to print the trace",
         )
-    from kvctl.cli.render.trace import trace  # noqa: PLC0415 - only for --trace
+    from kvctl.cli.render.trace import trace  # noqa: PLC0415 - only for tracing
 
     return trace(client, *run.builtin().open(), file)
 
@@ -162,10 +163,13 @@ def describe_clock(version: Sequence[tuple[str, int]]) -> str:
 # ------------------------------------------------------------------ read explanation
 
 
-def explain_read(result: GetResult, quorum: QuorumConfig | None = None) -> Iterator[str]:
+def explain_read(
+    result: GetResult, quorum: QuorumConfig | None = None, paths: Iterable[str] = ()
+) -> Iterator[str]:
     """Explain a read: the key's replicas, their responses, and the resulting versions.
 
     If `quorum` is given, also explain whether the read quorum overlaps its write quorum.
+    `paths` are the sentences about the replicas' storage paths.
     """
     explanation = result.explanation or {}
     primaries, r = explanation.get("primaries", []), explanation.get("r", 0)
@@ -177,6 +181,7 @@ def explain_read(result: GetResult, quorum: QuorumConfig | None = None) -> Itera
         from kvctl.cli.render.paxos_read import explain_paxos_read  # noqa: PLC0415 - only for --explain
 
         yield from explain_paxos_read(result)
+        yield from paths
         return
     responses = "response" if r == 1 else "responses"
     yield f"{result.coordinator} coordinated the read and waited for R={r} {responses}."
@@ -208,6 +213,7 @@ def explain_read(result: GetResult, quorum: QuorumConfig | None = None) -> Itera
     silent = [node for node in explanation.get("silent", []) if node not in unreachable]
     if silent:
         yield f"{_join_with_and(silent)} had not responded when the read completed."
+    yield from paths
     yield from _explain_result(result, responses_by_node)
 
 

@@ -1,4 +1,4 @@
-"""The `--trace` option, which appends an OpenTelemetry trace of one request to a file.
+"""The trace of one request, which `--trace` appends to a file and `--explain` describes.
 
 The client enables tracing on the nodes before the request. Afterward it polls them for spans until
 the trace is complete or the replica timeout expires (see `kvctl_node.protocol.trace_messages`). A
@@ -24,7 +24,7 @@ import secrets
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
@@ -59,30 +59,71 @@ SILENT_ATTRIBUTE = "kvctl.silent"
 _CLOCK = "this machine's monotonic clock, aligned to the client's wall clock"
 
 
+class RequestTrace:
+    """A lease on the nodes' tracers, and the spans of the request that a client makes under it."""
+
+    def __init__(self, client: Client, nodes: AdminClient, timeout_s: float) -> None:
+        self._client, self._nodes, self._timeout_s = client, nodes, timeout_s
+        self._holder = 1 + secrets.randbits(_REQUEST_ID_BITS)
+        self._responsive = list(self._query(nodes.names))
+        self._complete: list[Span] | None = None
+        client.remember(_RECENT_REQUESTS)
+        client.set_next_request_id(TRACED + secrets.randbits(_REQUEST_ID_BITS))
+
+    def spans(self, *, wait: bool) -> list[Span]:
+        """Return the spans of the request, or none if it was never sent.
+
+        They include those of every node that contributed to the response. With `wait`, poll for
+        the other nodes until the trace is complete or times out.
+        """
+        if self._complete is not None:
+            return self._complete
+        sent = [
+            request
+            for request in self._client.remembered
+            if isinstance(request, PendingPut | PendingGet) and request.done
+        ]
+        if not sent:
+            return []
+        spans = [root := _client_span(sent[-1])]
+        for _ in poll(self._timeout_s if wait else 0.0, every_s=_POLL_INTERVAL_S):
+            responses = self._query(self._responsive).values()
+            spans = assemble_trace(
+                root, [span for response in responses for span in response.spans]
+            )
+            is_open = any(response.is_open for response in responses)
+            if not is_open and all(SILENT_ATTRIBUTE not in span.attributes for span in spans):
+                break
+        self._complete = spans if wait else None
+        return spans
+
+    def release(self) -> None:
+        """End the lease, so that later requests do not pay for tracing."""
+        self._query(self._responsive, release=True)
+
+    def _query(self, names: Iterable[str], *, release: bool = False) -> dict[str, TraceAnswer]:
+        request = TraceRequest(self._holder, release)
+        return self._nodes.query(dict.fromkeys(names, request), TRACE, may_refuse=True)
+
+
 @contextmanager
 def trace(
-    client: KeyValueClient, directory: ClusterDirectory, config: ClusterConfig, file: Path
-) -> Iterator[None]:
-    """Trace the request that the client makes inside the `with` block.
+    client: KeyValueClient, directory: ClusterDirectory, config: ClusterConfig, file: Path | None
+) -> Iterator[RequestTrace]:
+    """Trace the request that the client makes inside the `with` block, and append it to `file`.
 
     Raises `OSError` before the request if the file cannot be opened. A later write failure is only
     a warning, because the request has already been made.
     """
     assert isinstance(client, Client)  # Only the built-in engine has `Capability.TRACING`.
-    with _open(file) as output, AdminClient(directory, config) as nodes:
-        responsive = list(_query_spans(nodes, nodes.names))
-        client.remember(_RECENT_REQUESTS)
-        client.set_next_request_id(TRACED + secrets.randbits(_REQUEST_ID_BITS))
+    with _open(file) if file else nullcontext() as output, AdminClient(directory, config) as nodes:
+        request = RequestTrace(client, nodes, config.timing.replica_timeout_ms / 1000)
         try:
-            yield
+            yield request
         finally:
-            for request in client.remembered:
-                if isinstance(request, PendingPut | PendingGet) and request.done:
-                    root = _client_span(request)
-                    spans = _collect(
-                        nodes, responsive, root, config.timing.replica_timeout_ms / 1000
-                    )
-                    _write(output, spans, config.name)
+            if output is not None and (spans := request.spans(wait=True)):
+                _write(output, spans, config.name)
+            request.release()
 
 
 def _open(file: Path) -> BinaryIO:
@@ -98,24 +139,6 @@ def _write(output: BinaryIO, spans: Sequence[Span], cluster: str) -> None:
         output.write(trace + b"\n")
     except OSError as error:
         print_error(f"warning: cannot write the trace: {error.strerror}")
-
-
-def _query_spans(nodes: AdminClient, names: Iterable[str]) -> dict[str, TraceAnswer]:
-    return nodes.query(dict.fromkeys(names, TraceRequest()), TRACE, may_refuse=True)
-
-
-def _collect(
-    nodes: AdminClient, responsive: Sequence[str], root: Span, timeout_s: float
-) -> list[Span]:
-    """Poll the nodes until the trace is complete or times out, and return its spans."""
-    spans = [root]
-    for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
-        responses = _query_spans(nodes, responsive).values()
-        spans = assemble_trace(root, [span for response in responses for span in response.spans])
-        is_open = any(response.is_open for response in responses)
-        if not is_open and all(SILENT_ATTRIBUTE not in span.attributes for span in spans):
-            break
-    return spans
 
 
 def assemble_trace(root: Span, reported: Sequence[Span]) -> list[Span]:

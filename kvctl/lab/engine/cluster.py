@@ -105,7 +105,7 @@ class LabEngine(Engine):
             content = self._driver.cluster.stored_content(name, result.key)
             record = "a tombstone" if content and is_deleted(content) else format_record(content)
             sentences.append(f"{name} holds {record}.")
-        return sentences
+        return [*sentences, "The storage path is unknown: simulated nodes have no SSTables."]
 
     def bench(
         self, worker: WorkerConfig, *, clients: int, baseline: bool, keep: bool

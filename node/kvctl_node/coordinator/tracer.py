@@ -9,8 +9,8 @@ The node calls the tracer at four points:
 
 While tracing is off, each call site costs a single check of `active`. Tracing is enabled by
 `[tracing] one_in` in the configuration, or by an admin command that takes out a lease of a few
-seconds. The dashboard sends `operations` repeatedly, and `--trace` sends `trace` before and after
-its request.
+seconds. The dashboard sends `operations` repeatedly. `--trace` and `--explain` send `trace` before
+and after their request, and then release their lease.
 
 Each node records only its own part of a request. The ID of the coordinator's messages determines
 whether a request is traced, so all nodes make the same choice.
@@ -24,14 +24,16 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
 from kvctl_node.coordinator.recent_operations import RecentOperations, RequestSubject
+from kvctl_node.coordinator.storage_tracer import Attributes, StorageTracer
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import OperationsAnswer, OperationsRequest
-from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed
+from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed, PutDone
 from kvctl_node.protocol.otlp import AttributeValue, Span, SpanKind
 from kvctl_node.protocol.peer_messages import (
     Forward,
@@ -46,6 +48,7 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.register_messages import KeyAccept, KeyPrepare, KeyRead, RegisterRequest
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
+from kvctl_node.protocol.storage_paths import PRIMARIES_ATTRIBUTE
 from kvctl_node.protocol.trace_messages import (
     ROUND_BITS,
     TRACED,
@@ -65,6 +68,7 @@ REMEMBERED_MAX: Final = 1024
 
 _ReplicaRequest = ReplicaPut | ReplicaPuts | ReplicaGet | ReplicaGets
 _PAXOS_SPANS = {KeyRead: "read copy", KeyPrepare: "prepare", KeyAccept: "accept"}
+_Dispatch = Callable[[str, Sequence[PeerMessage], Instant], None]
 _FORWARD_REPLIES = (ForwardReply, ReplicaRefused)
 """The possible replies to a forwarded request."""
 
@@ -109,7 +113,15 @@ class RecordedSpan(NamedTuple):
 class RequestTracer:
     """The recorder of one node's spans and recent operations."""
 
-    def __init__(self, name: str, outbox: Outbox, clock: ClusterClock, *, one_in: int = 0) -> None:
+    def __init__(
+        self,
+        name: str,
+        outbox: Outbox,
+        clock: ClusterClock,
+        storage: StorageTracer,
+        *,
+        one_in: int = 0,
+    ) -> None:
         self.active = one_in > 0
         """Whether tracing is enabled, either by the configuration or by a lease."""
         self.is_watched = False
@@ -117,12 +129,19 @@ class RequestTracer:
         self.on_sampled: Callable[[Sequence[tuple[str, Span]]], None] = lambda _: None
         """Callback that receives each turn's sampled spans as (trace ID, span) pairs."""
         self._name, self._one_in = name, one_in
-        self._outbox, self._clock = outbox, clock
-        self._lease_ends_s = 0.0
+        self._outbox, self._clock, self._storage = outbox, clock, storage
+        self._lease_ends_s: dict[int, float] = {}
+        """When each lease ends, by holder."""
         self._operations = RecentOperations()
         self._traced_spans: deque[Span] = deque(maxlen=BUFFERED_SPANS_MAX)
         self._coordinated: deque[TraceableRequest] = deque(maxlen=BUFFERED_SPANS_MAX)
         """The traced requests that this node has started to coordinate."""
+        self._coordinating: list[tuple[TraceableRequest, Attributes]] = []
+        """The traced requests that were in flight in this turn, and their spans' attributes."""
+        self._replica_writes: list[tuple[bytes, Span]] = []
+        """The key and span of each traced write that this turn received from a coordinator."""
+        self._written: set[int] = set()
+        """The IDs of traced Paxos writes that this node, as coordinator, accepted in this turn."""
         self._contacted: dict[str, list[str]] = {}
         """The nodes contacted for each traced request, once per message, by span ID."""
         self._ending: list[RecordedSpan] = []
@@ -145,22 +164,28 @@ class RequestTracer:
         self._renew_lease(now)
         return self._operations.rows_after(arguments.after)
 
-    def on_trace(self, _: TraceRequest, now: Instant) -> TraceAnswer:
-        """Renew the lease and return the spans of all traced requests."""
-        self._renew_lease(now)
+    def on_trace(self, arguments: TraceRequest, now: Instant) -> TraceAnswer:
+        """Renew or release a lease, and return the spans of all traced requests."""
+        if arguments.release:
+            self._lease_ends_s.pop(arguments.holder, None)
+        else:
+            self._renew_lease(now, arguments.holder)
         return TraceAnswer(
             list(self._traced_spans), any(not request.done for request in self._coordinated)
         )
 
-    def _renew_lease(self, now: Instant) -> None:
+    def _renew_lease(self, now: Instant, holder: int = 0) -> None:
         if not self.is_watched:
             self.is_watched = self.active = True
             self._operations.begin(now)
-        self._lease_ends_s = now.monotonic_s + LEASE_S
+        leases = self._lease_ends_s.items()
+        self._lease_ends_s = {other: ends_s for other, ends_s in leases if ends_s > now.monotonic_s}
+        self._lease_ends_s[holder] = now.monotonic_s + LEASE_S
 
     def _end_lease(self) -> None:
         self.is_watched, self.active = False, self._one_in > 0
         self._operations.clear()
+        self._coordinating.clear()
         for buffer in (self._traced_spans, self._coordinated, self._contacted, self._forwarded):
             buffer.clear()
         if not self.active:
@@ -174,23 +199,51 @@ class RequestTracer:
 
     # ------------------------------------------------------------ hooks
 
-    def on_messages(self, sender: str, messages: Sequence[PeerMessage], now: Instant) -> None:
-        """Trace a peer's messages: each replica request starts a span, and each reply ends one."""
-        for message in messages:
-            if isinstance(message, RelayedPut):
-                self._on_replica_request(message.origin, message.put, now)
-            elif isinstance(message, _ReplicaRequest):
-                self._on_replica_request(sender, message, now)
-            elif isinstance(message, RegisterRequest):
-                self._on_paxos_request(sender, message, now)
-            elif isinstance(message, HandoffAck) and (sender, message.id) in self._handoffs:
-                self._ending.append(self._handoffs.pop((sender, message.id)))
-            elif isinstance(message, _FORWARD_REPLIES) and message.id in self._forwarded:
-                self._ending.append(self._forwarded.pop(message.id))
+    def on_messages(
+        self, sender: str, messages: Sequence[PeerMessage], now: Instant, dispatch: _Dispatch
+    ) -> list[PeerMessage]:
+        """Trace a peer's messages, and return those that the caller must still dispatch.
 
-    def _on_replica_request(self, coordinator: str, message: _ReplicaRequest, now: Instant) -> None:
+        A traced read is passed to `dispatch` on its own, so that the storage path in its span is
+        never that of another request.
+        """
+        remaining = []
+        for message in messages:
+            span = self._on_message(sender, message, now)
+            if span is None or not isinstance(message, ReplicaGet | KeyRead):
+                remaining.append(message)
+                continue
+            self._storage.trace_next_read(span.attributes, message.key.__eq__)
+            dispatch(sender, (message,), now)
+            self._storage.cancel_read()
+        return remaining
+
+    def _on_message(self, sender: str, message: PeerMessage, now: Instant) -> Span | None:
+        """Start a span for a replica request, or end one for a reply.
+
+        Return the new span if a client is tracing its request.
+        """
+        if isinstance(message, RelayedPut):
+            sender, message = message.origin, message.put
+        if isinstance(message, HandoffAck) and (sender, message.id) in self._handoffs:
+            self._ending.append(self._handoffs.pop((sender, message.id)))
+        elif isinstance(message, _FORWARD_REPLIES) and message.id in self._forwarded:
+            self._ending.append(self._forwarded.pop(message.id))
+        if not isinstance(message, _ReplicaRequest | RegisterRequest):
+            return None
         if not self._should_record(message.id):
-            return
+            return None
+        if isinstance(message, RegisterRequest):
+            span = self._on_paxos_request(sender, message, now)
+        else:
+            span = self._on_replica_request(sender, message, now)
+        if not message.id & TRACED:
+            return None
+        if isinstance(message, ReplicaPut | KeyAccept):
+            self._replica_writes.append((message.key, span))
+        return span
+
+    def _on_replica_request(self, coordinator: str, message: _ReplicaRequest, now: Instant) -> Span:
         parent = request_span_id(coordinator, message.id)
         read_id = replica_span_id(coordinator, message.id, self._name, "get")
         if isinstance(message, ReplicaGet | ReplicaGets):
@@ -206,18 +259,25 @@ class RequestTracer:
         if isinstance(message, ReplicaPut) and message.stands_for:
             span.attributes["kvctl.hint_for"] = message.stands_for
             _remember(self._hints, (message.stands_for, message.key), recorded)
+        return span
 
-    def _on_paxos_request(self, coordinator: str, message: RegisterRequest, now: Instant) -> None:
-        if self._should_record(message.id):
-            name = _PAXOS_SPANS[type(message)]
-            span_id = replica_span_id(coordinator, message.id, self._name, name)
-            span = self._new_span(name, span_id, request_span_id(coordinator, message.id), now)
-            span.attributes |= _key_attributes(message.key)
-            self._ending.append(RecordedSpan(coordinator, message.id, span))
+    def _on_paxos_request(self, coordinator: str, message: RegisterRequest, now: Instant) -> Span:
+        name = _PAXOS_SPANS[type(message)]
+        span_id = replica_span_id(coordinator, message.id, self._name, name)
+        span = self._new_span(name, span_id, request_span_id(coordinator, message.id), now)
+        span.attributes |= _key_attributes(message.key)
+        self._ending.append(RecordedSpan(coordinator, message.id, span))
+        return span
 
     def on_begin(self, request: TraceableRequest) -> None:
-        """Register a traced request that this node starts to coordinate."""
+        """Register a traced request that this node starts to coordinate.
+
+        The request starts next, so the next quorum read is its own if it makes one right away.
+        """
+        attributes: Attributes = {}
         self._coordinated.append(request)
+        self._coordinating.append((request, attributes))
+        self._storage.trace_next_read(attributes, partial(_is_get_of, request))
 
     def on_stored(self, message_id: int) -> None:
         """Record that a put coordinated by this node has been stored locally."""
@@ -236,6 +296,16 @@ class RequestTracer:
         if request.id & TRACED:
             span.parent = request_span_id(*request.requester)
             span.asked = self._contacted_list(span_id)
+            # Share the dict, because hints can be added to it after the response.
+            span.attributes = next(
+                (own for other, own in self._coordinating if other is request), {}
+            )
+            span.attributes[PRIMARIES_ATTRIBUTE] = [
+                *subject.plan.by_node.values(),
+                *subject.plan.missing,
+            ]
+            if isinstance(reply, PutDone) and reply.revision and not span.asked:
+                self._written.add(request.id)  # A sole replica sends no `KeyAccept`.
         is_single = bool(subject.key)
         span.attributes |= (
             _key_attributes(subject.key) if is_single else {"kvctl.requests": request.size}
@@ -248,6 +318,7 @@ class RequestTracer:
         for peer, messages in self._outbox.to_peers.items():
             for message in messages:
                 self._on_sent(peer, message, began)
+        self._record_write_paths()
         commit_began = now()
         store()
         ended = self._clock.read(now())
@@ -265,15 +336,35 @@ class RequestTracer:
             self.on_sampled(sampled)
         if self.is_watched:
             self._operations.end_turn(ended)
-            if ended.monotonic_s >= self._lease_ends_s:
+            if ended.monotonic_s >= max(self._lease_ends_s.values(), default=0.0):
                 self._end_lease()
 
     # ------------------------------------------------------------ spans
+
+    def _record_write_paths(self) -> None:
+        """Add the storage path of each traced write to its span. Call this before the commit."""
+        self._storage.cancel_read()
+        for key, span in self._replica_writes:
+            if not span.error:
+                self._storage.add_write(key, span.attributes)
+        written = {message_id & ~ROUND_BITS for message_id in (*self._stored, *self._written)}
+        for request, attributes in self._coordinating:
+            if (subject := request.subject()) is None:
+                continue
+            if request.id & ~ROUND_BITS in written:
+                self._storage.add_write(subject.key, attributes)
+            else:
+                self._storage.add_late_hints(subject.key, attributes)
+        self._replica_writes, self._written = [], set()
+        in_flight = [entry for entry in self._coordinating if not entry[0].done]
+        self._coordinating = in_flight[-BUFFERED_SPANS_MAX:]
 
     def _on_sent(self, peer: str, message: PeerMessage, began: Instant) -> None:
         """Update the spans of recorded requests for a message that this node is sending."""
         if isinstance(message, _ReplicaRequest | RegisterRequest):
             self._add_contacted(message.id, peer)
+            if isinstance(message, KeyAccept):
+                self._written.add(message.id)
         elif isinstance(message, RelayedPut) and message.origin == self._name:
             self._add_contacted(message.put.id, peer, *message.onward)
         elif isinstance(message, ReplicaRefused):
@@ -338,6 +429,11 @@ class RequestTracer:
             began_ns=_to_ns(began),
             ended_ns=0,
         )
+
+
+def _is_get_of(request: TraceableRequest, key: bytes) -> bool:
+    subject = request.subject()
+    return subject is not None and (subject.op, subject.key) == ("get", key)
 
 
 def _to_ns(instant: Instant) -> int:

@@ -355,7 +355,7 @@ class Node:
         if frame.ring_epoch != ring.epoch:
             messages = self._fence.admit(frame)
         if self.tracer.active:
-            self.tracer.on_messages(sender, messages, now)
+            messages = self.tracer.on_messages(sender, messages, now, self._dispatch)
         if len(messages) > 1:  # Messages in a frame may be handled in any order.
             puts = [message for message in messages if type(message) is ReplicaPuts]
             if len(puts) > 1:

@@ -17,6 +17,7 @@ from kvctl_node.coordinator.in_flight import RequestsInFlight
 from kvctl_node.coordinator.linearizable.proposer import Proposers
 from kvctl_node.coordinator.replica_plan import ReplicaPlanner
 from kvctl_node.coordinator.routing import RequestRouter
+from kvctl_node.coordinator.storage_tracer import StorageTracer
 from kvctl_node.coordinator.tracer import RequestTracer
 from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.core.admin.status import build_liveness_view
@@ -139,7 +140,8 @@ class NodeParts:
             quarantine=self.quarantine,
             handoff=handoff,
         )
-        tracer = RequestTracer(identity.name, outbox, clock, one_in=config.tracing.one_in)
+        paths = StorageTracer(replica)
+        tracer = RequestTracer(identity.name, outbox, clock, paths, one_in=config.tracing.one_in)
         here = CoordinatingNode(config, ring, quorum, liveness, replica, handoff, outbox, tracer)
         self.requests = RequestParts(here, self.membership, identity, self.acceptor, rng)
 

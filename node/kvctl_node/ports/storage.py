@@ -12,6 +12,7 @@ from typing import NamedTuple, Protocol
 import msgspec
 
 from kvctl_node.protocol.status import StorageStats
+from kvctl_node.protocol.storage_paths import ReadPath, WritePath
 from kvctl_node.ring.partitioner import PlacedKeys
 
 
@@ -130,6 +131,12 @@ class HintQueues(Protocol):
         """
 
 
+class RecordReader(Protocol):
+    """The part of `StorageEngine` that a quorum read uses."""
+
+    def get(self, partition: int, key: bytes) -> Record | None: ...
+
+
 class StorageEngine(Protocol):
     """A durable map from (partition, key) to `Record`.
 
@@ -154,6 +161,12 @@ class StorageEngine(Protocol):
 
     def get(self, partition: int, key: bytes) -> Record | None:
         """Return the key's newest record or None. Raises `CorruptRecordError` if unreadable."""
+
+    def get_with_path(self, partition: int, key: bytes) -> tuple[Record | None, ReadPath | None]:
+        """Perform a `get`, and also return the path that it took, or None if that is unknown."""
+
+    def pending_write_path(self, key: bytes) -> WritePath | None:
+        """Return the path of this turn's last write of a key, or None if that is unknown."""
 
     def may_hold(self, placed: PlacedKeys) -> Collection[int]:
         """Return the indices of the keys that may have a record. The other keys definitely have

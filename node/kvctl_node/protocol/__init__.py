@@ -36,5 +36,6 @@ also typed, and kvctl decodes it with these same types:
 * `events`, `event_clock`: event log entries and the vector clock that orders them.
 * `event_text`: the description of each event, for the node's log and kvctl's event views.
 * `trace_messages`, `otlp`: request tracing and its export format.
+* `storage_paths`: what a traced request did in the storage engine.
 * `link_fault`, `host_fault`: injected network and host faults.
 """

@@ -80,6 +80,8 @@ class StorageStats(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """Why flushing or compaction is failing, such as a full disk, or "" if it is not."""
     set_aside_records: int = 0
     """Number of older records that the node has moved to `lost+found` with the discarded ones."""
+    row_cache_hits: int | None = None
+    """Number of lookups that the row cache answered, or None if the node does not count them."""
 
 
 class QuorumSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):

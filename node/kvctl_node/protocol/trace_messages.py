@@ -54,6 +54,11 @@ def _digest(size: int, *parts: str | int) -> str:
 class TraceRequest(msgspec.Struct, frozen=True):
     """Arguments for enabling tracing for a few seconds and fetching the spans recorded so far."""
 
+    holder: int = 0
+    """The ID of the client's lease. Tracing stays enabled while any lease is held."""
+    release: bool = False
+    """Whether to end the lease, rather than renew it."""
+
 
 class TraceAnswer(msgspec.Struct, frozen=True):
     """The spans that a node has recently recorded.

@@ -20,6 +20,7 @@ from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY
 from kvctl_node.errors import CorruptRecordError, DataDirectoryError, StorageError
 from kvctl_node.ports import Position, Record, ScanPage
 from kvctl_node.protocol.status import StorageStats
+from kvctl_node.protocol.storage_paths import ReadPath, WritePath
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.storage.commit_log import CommitLog
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
@@ -227,6 +228,11 @@ class SqliteStorageEngine:
                 return record
         return self.tables.find(partition, key)
 
+    def get_with_path(self, partition: int, key: bytes) -> tuple[Record | None, ReadPath]:
+        if any(key in memtable.entries for memtable in (self._active, *self._frozen)):
+            return self.get(partition, key), ReadPath(source="memtable")
+        return self.tables.find_with_path(partition, key)
+
     def may_hold(self, placed: PlacedKeys) -> Collection[int]:
         keys = placed.keys
         maybe = self._active.may_hold(keys)
@@ -281,6 +287,16 @@ class SqliteStorageEngine:
                 self._reclaimer.on_drop(key, record)
         self._active.put(partition, key, None)
         self._pending.append((partition, key, None))
+
+    def pending_write_path(self, key: bytes) -> WritePath:
+        for _, written, record in reversed(self._pending):
+            if written == key:
+                return WritePath(
+                    sequence=self._log.last_sequence + 1,
+                    synced=self._needs_sync or self._config.durability == "fsync",
+                    hints=tuple(hint.target for hint in record.hints) if record else (),
+                )
+        return WritePath(sequence=0)
 
     def sync(self) -> None:
         self._needs_sync = True
@@ -413,6 +429,7 @@ class SqliteStorageEngine:
             sstables=len(descriptions),
             sstable_keys=table_keys,
             sstable_bytes=tables.file_bytes,
+            row_cache_hits=tables.row_cache_hits,
             bloom_negatives=tables.bloom_negatives,
             bloom_hits=tables.bloom_hits,
             bloom_false_positives=tables.bloom_false_positives,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -153,7 +154,10 @@ def test_conflicts_prints_a_table_in_a_pipe_on_request(kvctl: Command, store: Fa
     assert rows == [["KEY", "VERSION", "VALUE"], ["k", "n1:1", "a" * 100], ["k", "n1:2", "b"]]
 
 
-def test_options_of_a_get_reach_the_client(kvctl: Command, store: FakeClient) -> None:
+def test_options_of_a_get_reach_the_client(
+    kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl.cli.commands.get.maybe_trace", lambda *_, **__: nullcontext())
     line = "get k -r 3 --mode strict --via n2 --repair blocking --explain"
     kvctl(*line.split())
     options = {"r": 3, "mode": "strict", "repair": "blocking", "via": "n2", "explain": True}

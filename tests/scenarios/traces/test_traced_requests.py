@@ -349,3 +349,14 @@ def test_encoded_trace_parses_as_otlp_json() -> None:
     assert (values["text"].string_value, values["count"].int_value) == ("é", 2**62)
     assert values["degraded"].WhichOneof("value") == "bool_value"
     assert [item.string_value for item in values["acked"].array_value.values] == ["n1", "n2"]
+
+
+def test_tracing_stops_when_the_last_lease_is_released() -> None:
+    cluster = TracedCluster(3)
+    tracer = cluster.node("n1").tracer
+    for holder in (1, 2):
+        cluster.command("n1", TRACE, holder=holder)
+    cluster.command("n1", TRACE, holder=1, release=True)
+    assert tracer.active
+    cluster.command("n1", TRACE, holder=2, release=True)
+    assert not tracer.active

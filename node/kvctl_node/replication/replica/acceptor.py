@@ -78,7 +78,7 @@ class KeyAcceptor:
         if not replica.authority.may_vote(partition, key):
             return None
         try:
-            return replica.storage.get(partition, key) or NO_RECORD
+            return replica.reader.get(partition, key) or NO_RECORD
         except CorruptRecordError:
             replica.on_unreadable(partition)
             return None

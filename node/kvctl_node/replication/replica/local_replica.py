@@ -44,7 +44,7 @@ from kvctl_node.causality.register import decode_proposal
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.errors import CorruptRecordError, OverloadedError
 from kvctl_node.membership.identity import NodeIdentity
-from kvctl_node.ports import Record, StorageEngine
+from kvctl_node.ports import Record, RecordReader, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate, UpdateOperation
 from kvctl_node.protocol.peer_messages import ObjectPut
@@ -96,6 +96,8 @@ class Replica:
     ) -> None:
         self._ring = ring
         self.storage = storage
+        self.reader: RecordReader = storage
+        """The source of quorum reads: `storage`, except during a traced read."""
         self.merkle = merkle
         """The Merkle tree, which is updated in the same turn as every record change."""
         self.authority = authority
@@ -127,7 +129,7 @@ class Replica:
         replica.
         """
         try:
-            record = self.storage.get(partition, key)
+            record = self.reader.get(partition, key)
         except CorruptRecordError:
             self.on_unreadable(partition)
             return None, False

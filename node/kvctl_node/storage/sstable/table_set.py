@@ -14,6 +14,7 @@ from pathlib import Path
 
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Record
+from kvctl_node.protocol.storage_paths import ReadPath
 from kvctl_node.ring.partitioner import KeyHash, hash_of
 from kvctl_node.storage.sqlite_database import Database
 from kvctl_node.storage.sstable.block import encode_sort_key
@@ -39,6 +40,7 @@ class TableSet:
         """Source of IDs for new SSTables."""
         self.row_cache = RowCache()
         """Recent lookup results. Code that changes the SSTables' contents must invalidate them."""
+        self.row_cache_hits = 0
         self.bloom_negatives = 0
         self.bloom_hits = 0
         self.bloom_false_positives = 0
@@ -66,7 +68,27 @@ class TableSet:
         if not self.newest_first:
             return None
         cached = self.row_cache.get(key)
-        return self._search(encode_sort_key(partition, key), key) if cached is ABSENT else cached
+        if cached is ABSENT:
+            return self._search(encode_sort_key(partition, key), key)
+        self.row_cache_hits += 1
+        return cached
+
+    def find_with_path(self, partition: int, key: bytes) -> tuple[Record | None, ReadPath]:
+        """Call `find`, and also return the path that it took, as its counters show."""
+        cached, hits, misses = self.row_cache_hits, self.bloom_hits, self.bloom_false_positives
+        record = self.find(partition, key)
+        if self.row_cache_hits > cached:
+            return record, ReadPath(source="row_cache")
+        key_hash, is_hit = hash_of(key), self.bloom_hits > hits
+        passed = {table.path.name: table.bloom.may_contain(key_hash) for table in self.newest_first}
+        candidates = [name for name in passed if passed[name]]
+        missed = self.bloom_false_positives - misses
+        return record, ReadPath(
+            source="sstable" if is_hit else "none",
+            sstable=candidates[missed] if is_hit else "",
+            ruled_out=tuple(name for name in passed if not passed[name]),
+            false_positives=tuple(candidates[:missed]),
+        )
 
     def _search(self, sort_key: bytes, key: bytes) -> Record | None:
         key_hash = hash_of(key)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import zmq
@@ -110,7 +111,7 @@ class EchoNode:
         self.outbox = Outbox()
         self.timers = SimpleNamespace(poll_requested=False, has_polled=True, next_poll_s=0.0)
         self.timers.next_s = lambda: self.due_s
-        self.tracer = RequestTracer("n1", self.outbox, ClusterClock(skew_ms=1000))
+        self.tracer = RequestTracer("n1", self.outbox, ClusterClock(skew_ms=1000), Mock())
         self.frames: list[PeerFrame] = []
         self.requests: list[ClientRequest] = []
         self.links: list[tuple[str, bool]] = []
