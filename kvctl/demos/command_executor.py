@@ -15,7 +15,7 @@ from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from functools import partial
 from signal import SIGINT
 from subprocess import PIPE, Popen, TimeoutExpired
-from tempfile import NamedTemporaryFile
+from tempfile import NamedTemporaryFile, TemporaryFile
 from typing import Any, NamedTuple
 
 import msgspec
@@ -138,14 +138,18 @@ def run_in_subprocess(
 def _communicate(
     argv: Sequence[str], cluster: str, is_canceled: Callable[[], bool], stdin: bytes
 ) -> CommandResult:
-    was_canceled, unsent = is_canceled(), stdin or None
-    env = os.environ | {CLUSTER_VARIABLE: cluster}
-    with Popen(argv, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=env) as process:
+    was_canceled, env = is_canceled(), os.environ | {CLUSTER_VARIABLE: cluster}
+    # The input is a file, because `communicate` stops writing to a pipe after its first timeout.
+    with TemporaryFile() as file:
+        file.write(stdin)
+        file.seek(0)
+        # Use a new session, so that closing the terminal cannot kill a command halfway.
+        process = Popen(argv, stdin=file, stdout=PIPE, stderr=PIPE, env=env, start_new_session=True)
+    with process:
         while True:
             try:
-                out, err = process.communicate(unsent, timeout=POLL_INTERVAL_S)
+                out, err = process.communicate(timeout=POLL_INTERVAL_S)
             except TimeoutExpired:
-                unsent = None
                 if is_canceled() and not was_canceled:
                     process.send_signal(SIGINT)
                     raise KeyboardInterrupt from None

@@ -109,6 +109,14 @@ def test_subprocess_command_returns_its_exit_code_and_output() -> None:
     assert result == (3, b"bread\n", "")
 
 
+@pytest.mark.slow
+def test_a_command_that_starts_slowly_receives_all_of_a_large_input() -> None:
+    script = "import signal, sys, time; signal.alarm(20); time.sleep(0.3); print(len(input()))"
+    program = (sys.executable, "-c", script)
+    result = run_in_subprocess("demo", lambda: False, [], b"x" * 1_000_000, program=program)
+    assert result.stdout == b"1000000\n"
+
+
 def test_failure_before_the_dashboard_starts_closes_it_and_is_raised() -> None:
     class NarrationOnlyApp(App[None]):
         def compose(self) -> ComposeResult:
