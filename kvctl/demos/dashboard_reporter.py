@@ -7,8 +7,7 @@ one page of the pane, and the user decides when to advance.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
-from functools import partial
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 
 from rich.text import Text
 from textual.app import App
@@ -17,9 +16,16 @@ from kvctl.dashboard.cli import create_live_app
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.demos.cluster_fixture import ClusterFixture
-from kvctl.demos.command_executor import run_in_subprocess
-from kvctl.demos.runner import ScenarioReporter, ScenarioRunner, check_label, explain_failure
+from kvctl.demos.command_executor import CommandResult, run_in_subprocess
+from kvctl.demos.runner import (
+    FAULT_COMMANDS,
+    ScenarioReporter,
+    ScenarioRunner,
+    check_label,
+    explain_failure,
+)
 from kvctl.demos.scenario import Scenario
+from kvctl.demos.signals import defer_signals
 from kvctl.demos.transcript import omission_note
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
@@ -37,6 +43,8 @@ PAGES = {
     "merkle": "merkle",
     "repair": "merkle",
     "events": "timeline",
+    "autoscale": "load",
+    "bench": "load",
 }
 """The dashboard page to display for each command."""
 _STYLES = {Verdict.HOLDS: OK, Verdict.NO: BAD, Verdict.UNDECIDED: WARN}
@@ -130,7 +138,9 @@ def run_with_app(
         try:
             app.run()
         finally:
-            narration.close()
+            with defer_signals():  # Cleanup must not overtake the step that is running.
+                narration.close()
+                wait([future])
         return future.result()
 
 
@@ -138,13 +148,14 @@ def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -
     """Run a scenario on the dashboard. Raise the same errors as `play.run_scenario`."""
     story = Narration()
     reporter = DashboardReporter(story, scenario)
-    runner = ScenarioRunner(
-        scenario,
-        partial(run_in_subprocess, fixture.cluster, lambda: story.is_closed),
-        reporter,
-        keys=fixture.keys,
-        pause=story.pause,
-    )
+
+    def execute(arguments: Sequence[str], stdin: bytes) -> CommandResult:
+        can_cancel = arguments[0] not in FAULT_COMMANDS
+        return run_in_subprocess(
+            fixture.cluster, lambda: can_cancel and story.is_closed, arguments, stdin
+        )
+
+    runner = ScenarioRunner(scenario, execute, reporter, keys=fixture.keys, pause=story.pause)
     try:
         app = create_live_app(fixture.cluster, read_only=True, narration=story)
         return run_with_app(app, runner, story, reporter)

@@ -12,14 +12,17 @@ its checks pass, and fails when that time is up.
 
 from __future__ import annotations
 
+import re
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from typing import Any, NamedTuple
 
 from kvctl.demos.assertions import evaluate_check
 from kvctl.demos.command_executor import CommandResult, Execute, recorded_document
 from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, select
 from kvctl.demos.scenario import Scenario, Step
+from kvctl.demos.signals import defer_signals
 from kvctl.demos.transcript import build_transcript, format_brief, input_note
 from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
@@ -32,6 +35,16 @@ INCONCLUSIVE_CODES = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, Exi
 """Exit codes that reveal nothing about the store, because the command was invalid or did not run.
 """
 READING_COMMANDS = ("get", "scan", "dump", "conflicts")
+FAULT_COMMANDS = ("partition", "isolate", "link", "clock", "disk", "kill", "stop", "pause")
+"""Commands that must not be interrupted, because cleanup needs the fault in place, and its ID."""
+_UNDO_COMMANDS = (
+    ("start",),
+    ("resume",),
+    ("hints", "release"),
+    ("config", "set"),
+    ("autoscale", "off"),
+)
+_FAULT_ID = re.compile(r"f[0-9]+")
 _EXIT_LABELS: dict[int, str] = {
     ExitCode.DONE: "success",
     ExitCode.NO: "negative result",
@@ -139,10 +152,30 @@ class ScenarioRunner:
     def clean_up(self) -> list[str]:
         """Run the `[[finally]]` steps, and return a message for each one that failed.
 
-        Skip a step that uses an unset variable, since there is then nothing to undo. Also skip a
-        step whose command the scenario has already run with the same input.
+        All steps run before any is reported, so neither a signal nor a closed terminal stops them.
         """
+        with defer_signals():
+            executed = [
+                (arguments, stdin, step, self._execute(arguments, stdin))
+                for step, arguments, stdin in self._cleanup_steps()
+            ]
         problems = []
+        for arguments, stdin, step, result in executed:
+            line = shell_join("kvctl", *arguments)
+            self._reporter.on_command(line, 0.0)
+            if stdin:
+                self._reporter.on_notes([input_note(stdin)])
+            self._show(result, arguments, None)
+            if result.code != (step.exit or ExitCode.DONE):
+                problems.append(f"cleanup command `{line}` exited with code {result.code}")
+        return problems
+
+    def _cleanup_steps(self) -> Iterator[tuple[Step, list[str], bytes]]:
+        """Yield each `[[finally]]` step that is still needed, with its arguments and input.
+
+        A step that uses an unset variable has nothing to undo. A command that has already passed
+        with the same input runs again only if it undoes a change that may have been made since.
+        """
         for step in self._scenario.finally_:
             if not step.run:
                 continue
@@ -151,17 +184,8 @@ class ScenarioRunner:
                 stdin = self._render_input(step)
             except KeyError:
                 continue
-            line = shell_join("kvctl", *arguments)
-            if (line, stdin) in self._done:
-                continue
-            self._reporter.on_command(line, 0.0)
-            if stdin:
-                self._reporter.on_notes([input_note(stdin)])
-            result = self._execute(arguments, stdin)
-            self._show(result, arguments, None)
-            if result.code != (step.exit or ExitCode.DONE):
-                problems.append(f"cleanup command `{line}` exited with code {result.code}")
-        return problems
+            if (shell_join("kvctl", *arguments), stdin) not in self._done or _is_undo(arguments):
+                yield step, arguments, stdin
 
     def _render_input(self, step: Step) -> bytes:
         return b"" if step.input is None else step.input.render(self._variables)
@@ -174,23 +198,24 @@ class ScenarioRunner:
         stdin = self._render_input(step)
         if stdin:
             self._reporter.on_notes([input_note(stdin)])
-        attempt = self._attempt(number, step, arguments, stdin)
-        deadline_s = self._clock() + step.within_s
-        while not attempt.passed and self._clock() < deadline_s:
-            self._pause(RETRY_DELAY_S)
+        with defer_signals() if arguments[0] in FAULT_COMMANDS else nullcontext():
             attempt = self._attempt(number, step, arguments, stdin)
+            deadline_s = self._clock() + step.within_s
+            while not attempt.passed and self._clock() < deadline_s:
+                self._pause(RETRY_DELAY_S)
+                attempt = self._attempt(number, step, arguments, stdin)
+            self._variables.update(attempt.variables)
+        if attempt.passed:
+            self._done.add((line, stdin))
         show = None if step.show is None else [self._variables.expand(item) for item in step.show]
         if not (step.save_context and attempt.passed):  # The shell variable takes the output.
             self._show(attempt.command_result, arguments, show)
-        self._variables.update(attempt.variables)
         explicit = [
             item for item in attempt.results if item.claim != _implicit_assertion(arguments)
         ]
         for result in explicit if attempt.passed else attempt.results:
             self._results.append(result)
             self._reporter.on_result(result)
-        if attempt.passed:
-            self._done.add((line, stdin))
         return attempt.passed
 
     def _typed_line(self, step: Step) -> str:
@@ -258,6 +283,16 @@ class ScenarioRunner:
             return Verdict.UNDECIDED, "the scenario has no checks, so nothing was tested"
         count = len(self._results)
         return Verdict.HOLDS, "1 check passed" if count == 1 else f"all {count} checks passed"
+
+
+def _is_undo(arguments: Sequence[str]) -> bool:
+    """Return True if a command clears faults or restores settings, and is safe to repeat.
+
+    `heal ID` is not: that fault cannot come back, and healing it again is an error.
+    """
+    if arguments[0] == "heal":
+        return not any(_FAULT_ID.fullmatch(word) for word in arguments)
+    return any(tuple(arguments[: len(command)]) == command for command in _UNDO_COMMANDS)
 
 
 def check_label(result: CheckResult) -> str:

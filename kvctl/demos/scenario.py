@@ -61,7 +61,7 @@ STEPS_MAX = 200
 SCENARIO_BYTES_MAX = 1024 * 1024
 LINES_MAX = 100_000
 COUNTER = "n"
-FORBIDDEN_COMMANDS = ("up", "down", "demo", "run", "dashboard", "autoscale")
+FORBIDDEN_COMMANDS = ("up", "down", "demo", "run", "dashboard")
 """Commands that start or stop a cluster, run another scenario, or never exit."""
 RECORDED_COMMANDS = (
     *(
@@ -298,7 +298,8 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     cluster: ScenarioCluster = ScenarioCluster()
     """Cluster size and settings."""
     finally_: list[Step] = msgspec.field(name="finally", default_factory=list)
-    """Cleanup steps. They run only on an existing cluster (`-c`), even if the scenario fails."""
+    """Cleanup steps for `-c`, which run even after a failure or signal. A command that already
+    passed is skipped, unless it clears faults or restores settings."""
     name: str = ""
     """Set by kvctl to the file name without its extension."""
 
