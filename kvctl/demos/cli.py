@@ -121,6 +121,7 @@ def run_file(
     *,
     step: ByStep = False,
     timing: TimingOption = "real",
+    dashboard: Annotated[bool, "Run the scenario step by step in the dashboard."] = False,
     lab: InLab = False,
 ) -> ExitCode:
     """Run a scenario file.
@@ -132,9 +133,15 @@ def run_file(
     Examples:
       kvctl demo partition --show > mine.toml
       kvctl run mine.toml --timing fast
+      kvctl run mine.toml --dashboard
       kvctl run mine.toml -o json | jq -r .verdict
     """
-    return _run_scenario(run, load_scenario(file), by_step=step, timing=timing, in_lab=lab)
+    scenario = load_scenario(file)
+    if dashboard:
+        check_terminal()
+    return _run_scenario(
+        run, scenario, by_step=step, timing=timing, on_dashboard=dashboard, in_lab=lab
+    )
 
 
 def _list_demos(run: Invocation) -> None:

@@ -22,6 +22,7 @@ from kvctl.engine.capabilities import UnsupportedError
 from kvctl.lab.engine.cluster import LabEngine
 from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import parse_settings
+from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError
 
 PAUSE = "settle 500ms"
@@ -54,9 +55,21 @@ def create_lab_run(scenario: Scenario) -> Run:
             ]
         elif name == "linearizable":
             assignments += [f"{name}={prefix}" for prefix in value]
-        elif value != defaults[name] and name not in ("nodes", "dc"):
+        elif value != defaults[name] and name not in ("nodes", "dc", "config"):
             assignments.append(f"{_SETTING_NAMES.get(name, name)}={value}")
-    return Run(parse_settings(assignments))
+    lab = parse_settings(assignments)
+    if scenario.cluster.config and _layout(lab.config) != _layout(scenario.cluster.to_config()):
+        raise ConfigError(
+            "the lab does not support a configuration file's zones, capacities, node names, "
+            "consistency level or replicas per data center",
+            hint="omit --lab to run the scenario on real nodes",
+        )
+    return Run(lab)
+
+
+def _layout(config: ClusterConfig) -> object:
+    nodes = [(node.name, node.dc, node.zone, node.capacity) for node in config.nodes]
+    return nodes, config.replicas, config.level
 
 
 def create_lab_runner(

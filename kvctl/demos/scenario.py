@@ -42,12 +42,14 @@ from kvctl.cli.suggestions import hint_for_command
 from kvctl.demos.assertions import Check
 from kvctl.demos.output_selectors import validate_pattern, validate_selector
 from kvctl.demos.variables import NAME, Variables, variable_names
+from kvctl.engine.node_selectors import nodes_by_dc
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.text.command_hints import wants_json
 from kvctl.text.durations import parse_duration
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.config import ClusterConfig, LimitsConfig, RepairConfig, StorageConfig, TimingConfig
+from kvctl_node.config.loader import load_config
 from kvctl_node.config.parsing import (
     DECODE_ERRORS,
     describe_decode_error,
@@ -83,6 +85,7 @@ RECORDED_COMMANDS = (
 """Commands that support `check_json`, because they report their results to `Output.record`."""
 ENDLESS_OPTIONS = ("-f", "--follow", "--watch")
 
+_SECTIONS = ("storage", "limits", "timing", "repair")
 _HEADER = re.compile(r"^[ \t]*\[\[[ \t]*(step|finally)[ \t]*\]\]", re.MULTILINE)
 _ERROR_PATH = re.compile(r" - at `\$\.(step|finally)\[(\d+)\](.*)`$")
 
@@ -256,11 +259,34 @@ class ScenarioCluster(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Timeouts and intervals."""
     repair: RepairConfig = RepairConfig()
     """Anti-entropy repair and tombstone GC settings."""
+    config: str = ""
+    """Configuration file to use instead of the other fields, relative to the scenario file."""
+
+    @classmethod
+    def from_file(cls, path: Path) -> ScenarioCluster:
+        """Describe the cluster in a configuration file, or raise `ConfigError`."""
+        config = load_config(path)
+        return cls(
+            nodes=len(config.nodes),
+            replicas=config.quorum.n,
+            r=config.quorum.r,
+            w=config.quorum.w,
+            mode=config.quorum.mode,
+            dc={dc: len(names) for dc, names in nodes_by_dc(config).items()},
+            partitions=config.partitions,
+            linearizable=list(config.linearizable),
+            config=str(path.absolute()),
+            **{name: getattr(config, name) for name in _SECTIONS},
+        )
 
     def to_config(self) -> ClusterConfig:
         """Return the configuration for a temporary cluster, or raise `ConfigError`."""
         options = msgspec.structs.asdict(self)
-        sections = {name: options.pop(name) for name in ("storage", "limits", "timing", "repair")}
+        if path := options.pop("config"):
+            # A temporary cluster has its own name.
+            file = msgspec.structs.replace(load_config(Path(path)), name="")
+            return new_config("", UpOptions(config=file))[0]
+        sections = {name: options.pop(name) for name in _SECTIONS}
         if self.dc:  # The data centers determine the node count and the quorums.
             options.update(nodes=None, replicas=None, r=None, w=None)
         config, _ = new_config("", UpOptions(**options))
@@ -309,8 +335,11 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return sorted({step.engine for step in (*self.steps, *self.finally_) if step.engine})
 
 
-def parse_scenario(text: str, *, source: str, name: str = "") -> Scenario:
-    """Decode and validate a scenario. Raise `ScenarioError`, naming `source`, if it is invalid."""
+def parse_scenario(text: str, *, source: str, name: str = "", folder: Path = Path()) -> Scenario:
+    """Decode and validate a scenario. Raise `ScenarioError`, naming `source`, if it is invalid.
+
+    The path of a configuration file is relative to `folder`.
+    """
     try:
         scenario = read_toml(text.encode(), Scenario)
     except DECODE_ERRORS as error:
@@ -328,6 +357,12 @@ def parse_scenario(text: str, *, source: str, name: str = "") -> Scenario:
     if not scenario.steps:
         raise ScenarioError(f"{source}: the scenario has no steps", hint="add a [[step]] section")
     try:
+        if "\0" in scenario.cluster.config:
+            raise ConfigError("`cluster.config` must not contain a null character")
+        if scenario.cluster.config:
+            _check_config_is_alone(text)
+            cluster = ScenarioCluster.from_file(folder / scenario.cluster.config)
+            scenario = msgspec.structs.replace(scenario, cluster=cluster)
         scenario.cluster.to_config()
         for key in scenario.keys:
             _check_name(key, "key")
@@ -352,10 +387,21 @@ def load_scenario(path: Path) -> Scenario:
         raise ScenarioError(
             f"invalid scenario file {path}: {describe_decode_error(error, data)}"
         ) from error
-    scenario = parse_scenario(text, source=str(path), name=escape_unprintable(path.stem))
+    name = escape_unprintable(path.stem)
+    scenario = parse_scenario(text, source=str(path), name=name, folder=path.parent)
     for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
         _check_steps(section, steps, text, str(path), _check_options)
     return scenario
+
+
+def _check_config_is_alone(text: str) -> None:
+    """Raise `ConfigError` if `[cluster]` has another field besides `config`."""
+    for field in read_toml(text.encode(), dict)["cluster"]:
+        if field != "config":
+            raise ConfigError(
+                f"`cluster.{field}` cannot be combined with `cluster.config`",
+                hint="move the setting to the configuration file",
+            )
 
 
 def _check_steps(

@@ -5,12 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.demos.cluster_fixture import fast_timing
+from kvctl.demos.lab_backend import create_lab_run
 from kvctl.demos.library import load_bundled_scenario, scenario_names, scenario_text
 from kvctl.demos.scenario import (
     SCENARIO_BYTES_MAX,
     STEPS_MAX,
+    Scenario,
     ScenarioError,
     load_scenario,
     parse_scenario,
@@ -18,6 +21,7 @@ from kvctl.demos.scenario import (
 from kvctl.demos.variables import Variables, variable_names
 from kvctl.errors import exit_code_of
 from kvctl_node.config import TimingConfig
+from kvctl_node.config.loader import load_config
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
 GOOD = """
@@ -236,3 +240,43 @@ def test_bundled_scenarios_use_only_existing_options(tmp_path: Path) -> None:
         path = tmp_path / f"{name}.toml"
         path.write_text(scenario_text(name), encoding="utf-8")
         assert load_scenario(path).name == name
+
+
+SAMPLES = Path(__file__).parents[3] / "sample_configs"
+
+
+def load_with_cluster(folder: Path, fields: str) -> Scenario:
+    (folder / "mine.toml").write_text(f"title='t'\n[cluster]\n{fields}\n[[step]]\nsay='x'")
+    return load_scenario(folder / "mine.toml")
+
+
+@pytest.mark.parametrize("sample", sorted(SAMPLES.glob("*.toml")), ids=lambda path: path.stem)
+def test_the_cluster_can_come_from_a_file_beside_the_scenario(sample: Path, tmp_path: Path) -> None:
+    (tmp_path / "cluster.toml").write_bytes(sample.read_bytes())
+    cluster = load_with_cluster(tmp_path, "config='cluster.toml'").cluster
+    expected = load_config(sample)
+    assert cluster.to_config() == replace(expected, name="")
+    assert (cluster.nodes, cluster.mode) == (len(expected.nodes), expected.quorum.mode)
+
+
+@pytest.mark.parametrize(
+    ("fields", "culprit"),
+    [
+        ("config='missing.toml'", "missing.toml"),
+        ('config="a\\u0000"', "cluster.config"),
+        (f"config='{SAMPLES}/strict.toml'\nmode='sloppy'", "cluster.mode"),
+    ],
+    ids=["missing", "null", "combined"],
+)
+def test_an_unusable_configuration_file_is_rejected(
+    fields: str, culprit: str, tmp_path: Path
+) -> None:
+    with pytest.raises(ScenarioError, match=culprit):
+        load_with_cluster(tmp_path, fields)
+
+
+def test_the_lab_uses_a_configuration_file_only_if_it_can_simulate_it(tmp_path: Path) -> None:
+    strict = load_with_cluster(tmp_path, f"config='{SAMPLES}/strict.toml'")
+    assert create_lab_run(strict).cluster.config.quorum.mode == "strict"
+    with pytest.raises(ConfigError, match="zones"):
+        create_lab_run(load_with_cluster(tmp_path, f"config='{SAMPLES}/five-zones.toml'"))
