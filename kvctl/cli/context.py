@@ -13,7 +13,7 @@ import inspect
 import os
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from functools import cache, cached_property, partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Annotated, Any, Concatenate, ParamSpec, get_type_hints
@@ -460,13 +460,25 @@ class Command:
         if dash := self._find_dash(words):  # It may really be a key or a value.
             invocation.out.warn(dash.message, dash.hint)
         try:
-            if self.needs is not None and self.unless not in given:
-                self.check_capabilities(invocation.engine, given)
-            return self.function(invocation, **values)
+            with _lock_timeout(options.timeout):
+                if self.needs is not None and self.unless not in given:
+                    self.check_capabilities(invocation.engine, given)
+                return self.function(invocation, **values)
         except ClusterUnreachableError as error:
             raise invocation.diagnose_unreachable(error) from error
         finally:
             invocation.close()
+
+
+@contextmanager
+def _lock_timeout(timeout_s: float | None) -> Iterator[None]:
+    """Apply `--timeout`, if it was given, to the waits for the registry's lock in the block."""
+    with ExitStack() as stack:
+        if timeout_s:
+            from kvctl.paths.lock import command_timeout_s  # noqa: PLC0415 - fast startup
+
+            stack.callback(command_timeout_s.reset, command_timeout_s.set(timeout_s))
+        yield
 
 
 _registered: list[Command] = []

@@ -6,6 +6,9 @@ holder. The file's content (pid, command and start time) is only informational. 
 present while the lock is free, the last holder died in the middle of its work, which `doctor`
 reports.
 
+The registry's lock is held for milliseconds, but by every command, so a waiter can lose it many
+times in a row. Its deadline therefore applies to each holder separately (`StallDetector`).
+
 `down --purge` deletes the directory, including the lock file. A waiter would then hold a lock on a
 deleted file, which excludes no other process. After acquiring the lock, the waiter therefore
 compares the path with the open file, and retries if they differ.
@@ -19,6 +22,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from pathlib import Path
 
 import msgspec
@@ -30,6 +34,11 @@ from kvctl_node.config.permissions import hint_if_denied
 
 _POLL_FIRST_S, _POLL_MAX_S = 0.001, 0.02
 _COMMAND_CHARS_MAX = 200
+SLOW_HOLDER_S = 30.0
+"""The least time that a `StallDetector` allows a holder that is not known to be suspended."""
+
+command_timeout_s: ContextVar[float | None] = ContextVar("command_timeout_s", default=None)
+"""The `--timeout` of the running command, which overrides a `StallDetector`'s own."""
 
 
 class LockHolder(msgspec.Struct, frozen=True):
@@ -41,6 +50,33 @@ class LockHolder(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return f"process {self.pid} ({self.command})"
+
+
+class StallDetector:
+    """Tells a lock whose holder makes no progress from one that keeps changing hands.
+
+    Each holder writes to the lock file, so its modification time identifies the holder. A detector
+    remembers a stalled holder, which keeps an operation's cleanup from waiting for it again.
+    """
+
+    def __init__(self, path: Path, wait_s: float) -> None:
+        self._path, self._wait_s = path, wait_s
+        self._modified_ns: int | None = None
+        self._since_s = self._next_check_s = time.monotonic()
+
+    def is_stalled(self) -> bool:
+        """Return True if it is time to give up. Call this whenever the lock is found busy."""
+        now_s = time.monotonic()
+        with suppress(OSError):  # The next attempt to open the file reports the error.
+            if (modified_ns := self._path.stat().st_mtime_ns) != self._modified_ns:
+                self._modified_ns, self._since_s = modified_ns, now_s
+        held_s = now_s - self._since_s
+        if held_s < (command_timeout_s.get() or self._wait_s) or now_s < self._next_check_s:
+            return False
+        if held_s >= SLOW_HOLDER_S or _find_suspended_holder(self._path, read_holder(self._path)):
+            return True
+        self._next_check_s = now_s + 1.0  # The search may have to inspect every process.
+        return False
 
 
 def command_line() -> str:
@@ -58,8 +94,11 @@ def hold_lock(
     command: str = "",
     notify: Callable[[str], None] | None = None,
     subject: str = "",
+    is_stalled: Callable[[], bool] = lambda: True,
 ) -> Iterator[None]:
     """Hold the lock at `path`, waiting up to `wait_s` seconds for the current holder.
+
+    After that time, the wait continues until `is_stalled` returns True.
 
     `command` is shown to other waiters, and defaults to the command line. `subject` is what the
     lock protects, and defaults to the cluster whose directory contains it. If the lock is busy,
@@ -67,7 +106,10 @@ def hold_lock(
     and `ClusterNotFoundError` if the directory does not exist or is deleted during the wait.
     """
     subject = subject or f"cluster {path.parent.name!r}"
-    descriptor = _acquire(path, subject, time.monotonic() + wait_s, notify)
+    deadline_s = time.monotonic() + wait_s
+    descriptor = _acquire(
+        path, subject, lambda: time.monotonic() >= deadline_s and is_stalled(), notify
+    )
     try:
         _write_holder(descriptor, command or command_line())
         yield
@@ -96,7 +138,7 @@ def lock_file(descriptor: int, path: Path) -> None:
 
 
 def _acquire(
-    path: Path, subject: str, deadline_s: float, notify: Callable[[str], None] | None
+    path: Path, subject: str, gives_up: Callable[[], bool], notify: Callable[[str], None] | None
 ) -> int:
     pause_s = _POLL_FIRST_S
     while True:
@@ -112,7 +154,7 @@ def _acquire(
             raise
         except BlockingIOError as error:
             os.close(descriptor)
-            if time.monotonic() >= deadline_s:
+            if gives_up():
                 raise _locked_error(path, subject) from error
             if notify:
                 holder = read_holder(path) or "another process"

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -31,6 +32,8 @@ from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes.foreground import run_in_foreground
+from kvctl.cluster.processes.orphans import stop_leftover_processes
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.config_diff import setting_names
 from kvctl.engine.registry import inventory_of
@@ -39,6 +42,7 @@ from kvctl.engine.up_options import UpOptions
 from kvctl.errors import (
     ClusterNotFoundError,
     ExitCode,
+    LockedError,
     NodeStartError,
     RunningElsewhereError,
     WaitTimeoutError,
@@ -232,7 +236,8 @@ def up(
         if redis:
             builtin = run.builtin()
             settings = read_settings(builtin.directory) or GatewaySettings()
-            builtin.set_gateway(REDIS, settings)
+            with _stop_if_locked_out(engine) if fg else nullcontext():
+                builtin.set_gateway(REDIS, settings)
             run.out.note(f"the Redis gateway is ready; connect with `redis-cli -p {settings.port}`")
         if report.ends_in_s is not None:
             left = format_duration(max(round(report.ends_in_s), 1))
@@ -245,10 +250,25 @@ def up(
             up=start,
             wait=lambda: wait_for_removal(cluster_directory(engine.name)),
             is_up=lambda: bool(engine.running_nodes()),
-            down=lambda: engine.down(purge=False, grace_s=GRACE_S),
+            down=partial(_end_foreground, engine),
         )
     else:
         start()
+
+
+def _end_foreground(engine: Engine) -> None:
+    with _stop_if_locked_out(engine):
+        engine.down(purge=False, grace_s=GRACE_S)
+
+
+@contextmanager
+def _stop_if_locked_out(engine: Engine) -> Iterator[None]:
+    """Keep the nodes from outliving an `up --fg` that gives up on a lock."""
+    try:
+        yield
+    except LockedError:
+        stop_leftover_processes(cluster_directory(engine.name), grace_s=GRACE_S)
+        raise
 
 
 @contextmanager

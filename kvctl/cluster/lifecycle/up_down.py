@@ -1,7 +1,8 @@
 """The implementation of `kvctl up` and `kvctl down`.
 
 `up` creates the cluster if necessary, then starts or resumes its nodes. It is idempotent, and
-leaves no directory behind if the cluster cannot be created.
+leaves no directory behind if the cluster cannot be created. If it gives up on the registry's lock,
+it also stops the processes that it has started.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from kvctl.cluster.membership.finalize import finalize_change, resume_change
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.monitoring.status import write_rejection_warnings
 from kvctl.cluster.processes.elsewhere import reject_elsewhere, reject_unreadable_locks
-from kvctl.cluster.processes.orphans import stop_leftover_processes, stop_orphans
+from kvctl.cluster.processes.orphans import nodes_started_in, stop_leftover_processes, stop_orphans
 from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.create import create_cluster, open_existing, start_all
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
@@ -27,9 +28,21 @@ from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
 from kvctl.engine.reports import UpReport
 from kvctl.engine.up_options import UpOptions
-from kvctl.errors import ClusterNotFoundError, CopiedClusterError, HomeError, NewerFormatError
+from kvctl.errors import (
+    ClusterNotFoundError,
+    CopiedClusterError,
+    HomeError,
+    LockedError,
+    NewerFormatError,
+)
 from kvctl.paths import ClusterDirectory, clear_deletion, make_private_directory, record_deletion
-from kvctl.processes.discovery import GRACE_S, kill_processes
+from kvctl.processes.discovery import (
+    GRACE_S,
+    ProcessIdentity,
+    find_background_processes,
+    kill_processes,
+    terminate_processes,
+)
 from kvctl.processes.foreground_marker import create_marker, remove_marker
 from kvctl.schemas.cluster import DownDocument
 from kvctl.text.plural import pluralize
@@ -127,13 +140,40 @@ def _open_or_create(
                 if had_no_directory:
                     directory.remove()
                 raise
-            state = LockedState(directory, config, caller)
             run = ClusterRun(cluster_id=config.cluster_id, ephemeral=bool(options.ephemeral))
-            state.record_cluster(run)
+            try:
+                state = LockedState(directory, config, caller)
+                state.record_cluster(run)
+            except LockedError:
+                directory.remove()
+                raise
         else:
             state, announcements = open_existing(directory, options, caller)
         clear_deletion(directory.home)
-        yield state, is_new, ((orphan_message,) if orphan_message else ()) + announcements
+        with _undo_if_locked_out(state, is_new=is_new):
+            yield state, is_new, ((orphan_message,) if orphan_message else ()) + announcements
+
+
+@contextmanager
+def _undo_if_locked_out(state: LockedState, *, is_new: bool) -> Iterator[None]:
+    """Stop the processes that the block started if it raises `LockedError`, without the registry.
+
+    A new cluster is then deleted, unless it is persistent and a node may have accepted a write.
+    """
+    directory = state.directory
+    before = set() if is_new else _processes_of(directory)
+    try:
+        yield
+    except LockedError:
+        terminate_processes(list(_processes_of(directory) - before))
+        if is_new and (state.run.ephemeral or not directory.data_directories()):
+            directory.remove()
+        raise
+
+
+def _processes_of(directory: ClusterDirectory) -> set[ProcessIdentity]:
+    found = {node.identity for node, owner in nodes_started_in(directory) if owner is directory}
+    return found.union(find_background_processes(directory.path))
 
 
 def _lock_directory(directory: ClusterDirectory, caller: Caller, stack: ExitStack) -> bool:

@@ -36,7 +36,7 @@ from sqlitedict import SqliteDict
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.errors import HomeError
 from kvctl.paths import make_private_directory
-from kvctl.paths.lock import hold_lock
+from kvctl.paths.lock import StallDetector, hold_lock
 from kvctl.processes.discovery import ProcessIdentity
 from kvctl.processes.supervisor import STOPPED, ScheduledAction
 from kvctl_node import VERSION
@@ -145,16 +145,18 @@ class ClusterRun(msgspec.Struct, frozen=True):
 class Registry:
     """The run state of all clusters of one home directory.
 
-    Every access raises `LockedError` if another process keeps the registry locked. That is not a
+    Every access raises `LockedError` if the holder of the lock makes no progress. That is not a
     `RegistryError`, because the file is intact and must not be rebuilt.
     """
 
     lock_wait_s = 10.0
-    """How long this process waits for the lock, which is normally held for milliseconds."""
+    """How long this process waits for a suspended holder of the lock, without `--timeout`."""
 
     def __init__(self, home: Path) -> None:
         self._home = home
         self.path = home / REGISTRY_NAME
+        self._lock_path = self.path.with_suffix(".lock")
+        self._holder = StallDetector(self._lock_path, self.lock_wait_s)
 
     def read(self, cluster: str) -> ClusterRun:
         """Return a cluster's run state, or an empty one if it has none. Raises `RegistryError`."""
@@ -215,7 +217,7 @@ class Registry:
 
     @contextmanager
     def _lock(self) -> Iterator[None]:
-        path, subject = self.path.with_suffix(".lock"), f"the registry {self.path}"
+        path, subject = self._lock_path, f"the registry {self.path}"
         try:
             os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
         except OSError as error:
@@ -224,7 +226,8 @@ class Registry:
                 hint=hint_if_denied(error, path)
                 or "make the directory writable, or set KVCTL_HOME to another directory",
             ) from error
-        with _defer_suspension(), hold_lock(path, wait_s=self.lock_wait_s, subject=subject):
+        lock = hold_lock(path, wait_s=0, subject=subject, is_stalled=self._holder.is_stalled)
+        with _defer_suspension(), lock:
             yield
 
     def _unusable_error(self, error: Exception) -> RegistryError:

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import fcntl
 import shutil
 import signal
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from kvctl.api import Cluster
+from kvctl.cluster.state.locked_state import LockedState
+from kvctl.paths import cluster_names
+from kvctl.processes.discovery import find_nodes
 from tests.cli.cli_run import Command
 from tests.cluster.command_process import start_kvctl
 
@@ -49,6 +54,38 @@ def test_foreground_cluster_outlives_its_nodes_and_dies_of_sigterm(
             foreground.terminate()
         assert foreground.wait(60) == -signal.SIGTERM
     assert not (tmp_path / "clusters" / "default").exists()
+
+
+@pytest.mark.parametrize(
+    ("line", "step", "kept"),
+    [
+        ("up --ephemeral", "record_cluster", []),
+        ("up", "record_desired_state", []),
+        ("up --fg --ephemeral", "record_snapshots", []),
+        ("up --fg", "record_snapshots", ["default"]),
+    ],
+)
+def test_up_that_gives_up_on_the_registry_leaves_nothing_behind(
+    line: str,
+    step: str,
+    kept: list[str],
+    kvctl: Command,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    original = getattr(LockedState, step)
+    with (tmp_path / "registry.lock").open("w") as lock, monkeypatch.context() as patch:
+
+        def stall(*arguments: Any) -> None:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            original(*arguments)
+
+        patch.setattr(LockedState, step, stall)
+        patch.setattr("kvctl.cluster.state.process_registry.Registry.lock_wait_s", 0.0)
+        patch.setattr("kvctl.paths.lock.SLOW_HOLDER_S", 0.0, raising=False)
+        assert kvctl(*line.split(), "-n", "1").code == 124
+    assert not [node for node in find_nodes() if node.directory.is_relative_to(tmp_path)]
+    assert cluster_names() == kept
 
 
 def test_another_pid_namespace_changes_nothing(kvctl: Command, tmp_path: Path) -> None:

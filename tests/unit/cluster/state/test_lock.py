@@ -10,13 +10,14 @@ import sys
 import threading
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import Mock
 
 import psutil
 import pytest
 
 from kvctl.cluster.state.process_registry import Registry
 from kvctl.errors import ClusterNotFoundError, HomeError, LockedError, exit_code_of
-from kvctl.paths.lock import hold_lock, is_held, read_holder
+from kvctl.paths.lock import StallDetector, hold_lock, is_held, read_holder
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.storage.disk.directory_lock import lock_directory
 
@@ -152,3 +153,21 @@ def test_a_starting_node_outwaits_a_command_that_tests_its_lock(
         monkeypatch.setattr("time.sleep", lambda _: probe.close())
         os.close(lock_directory(tmp_path))
     assert (tmp_path / "lock").read_text() == f"{os.getpid()}\n"
+
+
+@pytest.mark.parametrize(("timeout_s", "limit_s"), [(None, 30), (0.1, 30), (300, 300)])
+def test_a_running_holder_is_stalled_only_after_its_own_time_is_up(
+    timeout_s: float | None, limit_s: float, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path, clock = tmp_path / "lock", Mock(return_value=0.0)
+    monkeypatch.setattr("kvctl.paths.lock.time", Mock(monotonic=clock, time_ns=lambda: 0))
+    monkeypatch.setattr("kvctl.paths.lock.command_timeout_s", Mock(get=lambda: timeout_s))
+    detector = StallDetector(path, wait_s=10)
+    with hold_lock(path, wait_s=0):
+        for holder in range(3):
+            os.utime(path, (holder, holder))
+            assert not detector.is_stalled()
+            clock.return_value += limit_s - 1
+            assert not detector.is_stalled()
+        clock.return_value += 1
+        assert detector.is_stalled()
