@@ -31,7 +31,7 @@ Internal modules, in the order in which a request passes through them:
 * `routing`: selects the coordinator. `topology_refresh` keeps its topology and connections current.
 * `connection`: queues the requests for one node, and tracks its health.
 * `environment`: the interfaces to the clocks, randomness and network. `zmq_transport` implements
-  them with the encrypted sockets that `sockets` creates. `fd_budget` reserves their descriptors.
+  them with the encrypted sockets that `sockets` creates. `fd_budget` checks for descriptors.
 
 `expiry` validates TTLs, `clock` supplies timestamps, and `fork_safety` handles forks and use from a
 second thread. `thread_slot` lets a simulated test replace `connect` in its own threads.

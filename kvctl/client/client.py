@@ -90,8 +90,8 @@ def connect(
             is ambiguous.
         `ConfigError`: The cluster's name, configuration or client key is invalid or unreadable.
         `InvalidRequestError`: `timeout_s`, `dc` or `level` is invalid.
-        `OpenFilesError`: The hard limit on open files is too low for all clients of this process
-            to connect to every node. The soft limit is raised as needed.
+        `OpenFilesError`: The hard limit on open files leaves no room for a connection. The soft
+            limit is raised as needed.
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
     if (create := simulated_connect.get()) is None:

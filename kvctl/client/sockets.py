@@ -15,13 +15,14 @@ from __future__ import annotations
 
 import os
 import weakref
+from contextlib import AbstractContextManager
 from itertools import count
 from pathlib import Path
 from typing import Any
 
 import zmq
 
-from kvctl.client.fd_budget import FdReservation
+from kvctl.client.fd_budget import CONNECTION_FDS, CONTEXT_FDS, room_for
 from kvctl_node.protocol.client_messages import EXEMPT_ID_PREFIX
 from kvctl_node.runtime.curve_keys import (
     CLIENT_KEY_NAME,
@@ -44,39 +45,41 @@ _monitor_numbers = count()
 class NodeSockets:
     """Owner of the sockets to one cluster's nodes. Use it from one thread at a time."""
 
-    def __init__(
-        self, keys_dir: Path, *, is_exempt: bool = False, fds: FdReservation | None = None
-    ) -> None:
+    def __init__(self, keys_dir: Path, *, is_exempt: bool = False) -> None:
         """Load the client key from `keys_dir`, which also has the nodes' public keys.
 
-        With `is_exempt`, faults on client links do not apply to these sockets. `fds` has the
-        descriptors that are reserved for them. Raises `ConfigError` if the client key cannot be
-        loaded.
+        With `is_exempt`, faults on client links do not apply to these sockets. Raises `ConfigError`
+        if the client key cannot be loaded, and `OpenFilesError` if no connection would fit.
         """
-        self._fds = fds or FdReservation(nodes=0)
         self.keys_dir = keys_dir
         self.transports: dict[str, str] = {}
         """The transport of the latest connection to each node: `unix` or `tcp`."""
         self._is_exempt = is_exempt
-        self._client_key = load_key(key_path(keys_dir, CLIENT_KEY_NAME))
         self._public_keys: dict[str, CurveKey] = {}
-        self._unix_sockets = UnixSockets(keys_dir)
-        self._create_context()
+        with room_for(CONTEXT_FDS + CONNECTION_FDS):
+            self._client_key = load_key(key_path(keys_dir, CLIENT_KEY_NAME))
+            self._unix_sockets = UnixSockets(keys_dir)
+            self._create_context()
 
     def reset_after_fork(self) -> None:
         """Create a new context in a forked child. Only the parent can close the old sockets."""
         self._close_all.detach()
-        self._fds.reset()
         self._create_context()
 
     def _create_context(self) -> None:
         self._context: Context = zmq.Context()
         self._context.set(zmq.MAX_SOCKETS, SOCKETS_MAX)
+        self._context_fds = CONTEXT_FDS
+        """The descriptors that the context has yet to open, which it does for its first socket."""
         self._monitors: dict[Socket, Socket | None] = {}
         """Every open socket, mapped to its monitor socket if it has one."""
         # The finalizer must not reference `self`, or the object would never be collected.
         self._close_all = weakref.finalize(self, _close_all, self._context, self._monitors)
         self._close_all.atexit = False
+
+    def room_for_connection(self, extra_fds: int = 0) -> AbstractContextManager[None]:
+        """Return a context in which a socket and its monitor can be opened. See `room_for`."""
+        return room_for(self._context_fds + CONNECTION_FDS + extra_fds)
 
     def open(
         self,
@@ -93,13 +96,11 @@ class NodeSockets:
         key is missing, and `OpenFilesError`.
         """
         socket = socket_class.__new__(socket_class)
-
-        def create_socket() -> None:
+        with self.room_for_connection():
             self._public_key(node)
             self._monitors[socket] = None
             socket_class.__init__(socket, self._context, kind)
-
-        self._fds.open(create_socket)
+        self._context_fds = 0
         socket.setsockopt(zmq.LINGER, 0)
         socket.setsockopt(zmq.IMMEDIATE, 1)
         socket.setsockopt(zmq.RECONNECT_IVL, reconnect_ms)
@@ -135,12 +136,10 @@ class NodeSockets:
         """Close one socket and discard its unsent messages."""
         _close(socket, self._monitors[socket])
         del self._monitors[socket]
-        self._fds.connections -= 1
 
     def close_all(self) -> None:
         """Close every socket and terminate the context. Idempotent."""
         self._close_all()
-        self._fds.release()
 
     def _public_key(self, node: str) -> CurveKey:
         public_key = self._public_keys.get(node)

@@ -15,7 +15,6 @@ import zmq
 
 from kvctl.client.clock import monotonic, wall
 from kvctl.client.environment import Disconnect, Environment
-from kvctl.client.fd_budget import FdReservation
 from kvctl.client.sockets import NodeSockets
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec
@@ -42,8 +41,8 @@ def system_environment(
     With `is_exempt`, faults on client links do not apply. Raises `ConfigError` if the client key
     cannot be loaded, and `OpenFilesError`.
     """
-    fds = FdReservation(len(config.nodes), extra_fds_per_node)
-    transport = ZmqTransport(NodeSockets(keys_dir, is_exempt=is_exempt, fds=fds), config.cluster_id)
+    sockets = NodeSockets(keys_dir, is_exempt=is_exempt)
+    transport = ZmqTransport(sockets, config.cluster_id, extra_fds_per_node)
     return Environment(transport, monotonic, wall, SystemRandom())
 
 
@@ -96,18 +95,19 @@ class ZmqChannel:
 class ZmqTransport:
     """The `Transport` to a cluster on this host."""
 
-    def __init__(self, sockets: NodeSockets, cluster_id: str) -> None:
+    def __init__(self, sockets: NodeSockets, cluster_id: str, extra_fds: int = 0) -> None:
         self.poll = SocketPoll(forks=True)
         """The poller of all channels. It may be replaced only while no channel is open."""
         self.transports = sockets.transports
-        self._sockets = sockets
+        self._sockets, self._extra_fds = sockets, extra_fds
         self._directory = ClusterDirectory(sockets.keys_dir.parent)
         self._cluster_id = cluster_id
         self._config_version: tuple[int, int, int] | None = None
         self._seed_nodes: tuple[NodeSpec, ...] = ()
 
     def open(self, node: str, endpoint: str) -> ZmqChannel:
-        return ZmqChannel(self._sockets, self.poll, node, endpoint)
+        with self._sockets.room_for_connection(self._extra_fds):
+            return ZmqChannel(self._sockets, self.poll, node, endpoint)
 
     def wait(self, timeout_ms: int) -> set[int]:
         return self.poll.wait(timeout_ms)

@@ -37,26 +37,27 @@ with ThreadPoolExecutor(16) as pool:
     assert run(cluster, LIMITED.format(hard=1024) + program) == "16\n"
 
 
-def test_client_beyond_the_hard_limit_is_rejected_until_another_is_closed(
+def test_clients_beyond_the_hard_limit_fail_cleanly_until_others_are_closed(
     cluster: ScriptedCluster,
 ) -> None:
     program = """
 clients = []
-try:
-    while len(clients) < 100:
-        clients.append(Client(config, keys))
-except OpenFilesError as error:
-    print(error.message.replace(str(len(clients) + 1), "N", 1))
-assert len(clients) >= 3
-with ThreadPoolExecutor(len(clients)) as pool:
-    assert all(pool.map(use_every_node, clients))
-clients[0].close()
-assert use_every_node(Client(config, keys))
+
+def connect(_):
+    with contextlib.suppress(OpenFilesError):
+        clients.append(client := Client(config, keys))
+        return use_every_node(client)
+
+with ThreadPoolExecutor(40) as pool:
+    print(set(pool.map(connect, range(40))) - {True})
+for client in clients:
+    client.close()
+print(use_every_node(Client(config, keys)))
 """
-    assert run(cluster, LIMITED.format(hard=128) + program).startswith("a process with N clients")
+    assert run(cluster, LIMITED.format(hard=128) + program) == "{None}\nTrue\n"
 
 
-def test_soft_limit_is_raised_if_the_application_takes_the_reserved_descriptors(
+def test_soft_limit_is_raised_if_the_application_takes_the_free_descriptors(
     cluster: ScriptedCluster,
 ) -> None:
     program = """
