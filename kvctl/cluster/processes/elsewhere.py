@@ -10,7 +10,7 @@ from kvctl.cluster.processes.spawn import background_log_path
 from kvctl.errors import HomeError
 from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory
-from kvctl.processes.discovery import background_arguments
+from kvctl.processes.discovery import background_arguments, find_nodes
 from kvctl.processes.presence import (
     REJECT_AFTER_S,
     REPORT_AFTER_S,
@@ -32,20 +32,22 @@ def nodes_elsewhere(
     """Return the nodes that run in another namespace. Those in `visible` need no check."""
     paths = sorted(directory.path.glob(f"{NODES_FOLDER}/*/{LOCK_FILE}"))
     locks = {path.parent.name: path for path in paths if path.parent.name not in visible}
-    return find_hidden(locks, _names_visible_holder, after_s)
+    return find_hidden(locks, _has_visible_holder, after_s)
 
 
 def is_elsewhere(directory: ClusterDirectory, node: str) -> bool:
     """Return True if one node runs in another namespace."""
     lock = directory.node(node) / LOCK_FILE
-    return bool(find_hidden({node: lock}, _names_visible_holder, REPORT_AFTER_S))
+    return bool(find_hidden({node: lock}, _has_visible_holder, REPORT_AFTER_S))
 
 
-def _names_visible_holder(lock: Path) -> bool:
-    try:
-        return has_open(int(lock.read_bytes()), lock)
-    except (OSError, ValueError):
-        return False  # The holder has not written its pid yet.
+def _has_visible_holder(lock: Path) -> bool:
+    """Check the pid in the file, and then the nodes, which have other pids in a child namespace."""
+    with suppress(OSError, ValueError):  # The holder has not written its pid yet.
+        if has_open(int(lock.read_bytes()), lock):
+            return True
+    namesakes = (node for node in find_nodes() if node.name == lock.parent.name)
+    return any(has_open(node.identity.pid, lock) for node in namesakes)
 
 
 def sidecars_elsewhere(directory: ClusterDirectory, after_s: float = REPORT_AFTER_S) -> list[str]:
