@@ -1,7 +1,8 @@
 """The listening side of a node's Unix sockets (see `unix_sockets`).
 
 The sockets are optional, so a failure to create one is only reported. The node retries every
-second, which also restores the sockets that a cleaner of `/tmp` has removed.
+second, which also restores the sockets that a cleaner of `/tmp` has removed. It stops
+retrying on a kernel where clients cannot detect a listener, because each attempt would leak one.
 
 A node removes its sockets before it runs out of file descriptors: libzmq aborts the process if it
 cannot accept a connection on a Unix socket, whereas a TCP connection just waits. libzmq's own
@@ -25,11 +26,17 @@ import zmq
 from kvctl_node.runtime.curve_keys import CurveKey
 from kvctl_node.runtime.fd_limits import has_spare_fds
 from kvctl_node.runtime.transport.curve_sockets import BACKLOG
-from kvctl_node.runtime.transport.unix_sockets import TRANSPORT_VARIABLE, UnixSockets, is_private
+from kvctl_node.runtime.transport.unix_sockets import (
+    TRANSPORT_VARIABLE,
+    UnixSockets,
+    is_listener_undetectable,
+    is_private,
+)
 
 SPARE_FDS = 2 * BACKLOG
 """The free file descriptors that a node needs to offer its two Unix sockets."""
 RESTORE_INTERVAL_S = 1.0
+_UNSUPPORTED = "clients cannot detect a Unix socket on this kernel; no action is needed"
 
 logger = logging.getLogger(__name__)
 
@@ -44,6 +51,7 @@ class UnixListeners:
         self._servers: dict[str, zmq.Socket[bytes]] = {}
         """The server sockets by TCP endpoint."""
         self._paths: set[Path] = set()
+        self._is_supported = True
         self._restore_s = -math.inf
         self._lock = Lock()
         self._watcher: tuple[zmq.Socket[bytes], Thread] | None = None
@@ -71,7 +79,7 @@ class UnixListeners:
     def on_tick(self, now_s: float) -> bool:
         """Remove or restore the sockets. Return True if a server may have lost its wakeup."""
         self._check_spare_fds()
-        if now_s < self._restore_s or not self._servers:
+        if now_s < self._restore_s or not self._servers or not self._is_supported:
             return False
         self._restore_s = now_s + RESTORE_INTERVAL_S
         self._restore()
@@ -100,6 +108,8 @@ class UnixListeners:
 
     def _listen(self, server: zmq.Socket[bytes], endpoint: str) -> str:
         """Bind one socket. Return the problem, or "" on success."""
+        if not self._is_supported:
+            return _UNSUPPORTED
         if not has_spare_fds(SPARE_FDS, checks_all=bool(self.problem)):
             return _shortage()
         directory, path = self._sockets.directory, self._sockets.path(self._own_key, endpoint)
@@ -112,6 +122,10 @@ class UnixListeners:
         except (OSError, zmq.ZMQError) as error:
             return f"no Unix socket can be created in {directory}: {error.strerror}"
         self._paths.add(Path(path))
+        if is_listener_undetectable(path):
+            self._is_supported = False
+            self._unlink()
+            return _UNSUPPORTED
         return ""
 
     def _follow(self, monitor: zmq.Socket[bytes]) -> None:

@@ -105,6 +105,11 @@ def is_private(directory: Path) -> bool:
     )
 
 
+def is_listener_undetectable(path: str) -> bool:
+    """Return True if the probe misses a listener that was just bound, as it does under gVisor."""
+    return _probe(path) not in (errno.EPROTOTYPE, errno.ENOENT)  # A cleaner may have removed it.
+
+
 def _probe(path: str) -> int:
     """Return EPROTOTYPE if a process listens at the path, or ECONNREFUSED if it has exited.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import math
 import os
 import resource
@@ -145,6 +146,18 @@ def test_link_chooses_its_transport_again_after_each_restart_of_the_peer(
         cluster.opened.pop().close()
         wait_until(lambda: not link.connected, n2.turn)
     assert schemes == ["ipc", "tcp", "ipc"]
+
+
+def test_node_stops_binding_where_the_probe_cannot_detect_a_listener(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(unix_sockets, "_probe", lambda _: errno.ECONNREFUSED)  # as under gVisor
+    n1, binds = cluster.serve("n1"), []
+    monkeypatch.setattr(zmq.Socket, "bind", lambda _, address: binds.append(address))
+    tick(n1, after_s=60)
+    assert binds == []
+    assert n1.transport.snapshot().tcp_reason
+    assert serving_transport(cluster, n1) == "tcp"
 
 
 def test_second_process_of_a_node_leaves_the_first_one_its_sockets(cluster: Cluster) -> None:
