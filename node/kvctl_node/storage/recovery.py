@@ -89,12 +89,20 @@ class Recovery:
         self._lost_found.expire()
 
     def _set_aside_leftovers(self, paths: Sequence[Path]) -> None:
-        """Handle unlisted files on a current disk, which a crash leaves or a user has put back."""
+        """Handle unlisted files on a current disk, which a crash leaves or a user has put back.
+
+        They may belong to an earlier entry of this node, so they share that entry's outcome.
+        """
         notes = [note for _, note in self._lost_found.entries() if note.node == self._node]
         is_last = any(note.may_be_last_copy for note in notes)
+        awaits_rebuild = is_last and not any(note.is_loss for note in notes)
         reason = "some files were not in the manifest, which is normal after a crash"
         try:
-            self._lost_found.move(paths, self._node, reason, may_be_last_copy=is_last)
+            entry = self._lost_found.add(
+                self._node, reason, may_be_last_copy=is_last, awaits_rebuild=awaits_rebuild
+            )
+            for path in paths:
+                move_into(entry, path)
         except OSError as error:
             if is_last or error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise
@@ -123,10 +131,12 @@ class Recovery:
         entries = self._lost_found.entries()
         # A peer that failed to recover its own loss serves its ranges again, but proves nothing.
         is_recovered &= not any(note.is_loss and note.node != self._node for _, note in entries)
-        for path, note in entries:
-            if note.node == self._node and note.awaits_rebuild:
-                is_last = not is_recovered or note.at_ms <= range_lost_ms
-                write_note(path, replace(note, awaits_rebuild=False, may_be_last_copy=is_last))
+        waiting = {
+            path: note for path, note in entries if note.node == self._node and note.awaits_rebuild
+        }
+        is_last = not is_recovered or any(note.at_ms <= range_lost_ms for note in waiting.values())
+        for path, note in waiting.items():
+            write_note(path, replace(note, awaits_rebuild=False, may_be_last_copy=is_last))
 
     def on_abandoned(self, table: SSTable) -> None:
         """Create the entry that receives a corrupt SSTable when it is replaced."""

@@ -17,7 +17,7 @@ from kvctl_node.replication.bootstrap.witness import is_rewriting
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.damaged_store import DamagedStore
 from kvctl_node.storage.disk.wal_tail import has_corrupt_commits
-from kvctl_node.storage.lost_found import LostFound
+from kvctl_node.storage.lost_found import LostFound, Note, write_note
 from tests.support.unprivileged import file_permissions_enforced
 from tests.unit.node.storage.stores import (
     PARTITIONS,
@@ -117,6 +117,24 @@ def test_a_peer_with_a_loss_of_its_own_proves_nothing(tmp_path: Path) -> None:
         engine.settle_loss(is_recovered=True)
         engine.commit()
     assert [note.is_loss for _, note in found.entries()] == [True, True]
+
+
+@pytest.mark.parametrize("outcome", ["recovered", "peers lacked data", "range was lost"])
+def test_the_leftovers_of_a_crash_during_a_rebuild_share_its_outcome(
+    tmp_path: Path, outcome: str
+) -> None:
+    found = LostFound(tmp_path)
+    [table] = write_tables(tmp_path / "n1", range(20))
+    shutil.copy(table, table.with_name("00000009.sqlite"))
+    write_note(found.add_loss("n1", "it lost data"), Note("n1", "it lost data", True, 1, True))
+    with closing(open_engine(tmp_path / "n1", lost_found=found)) as engine:
+        assert [note.is_loss for _, note in found.entries()] == [False, False]
+        engine.settle_loss(
+            is_recovered=outcome != "peers lacked data",
+            range_lost_ms=2 if outcome == "range was lost" else 0,
+        )
+        engine.commit()
+    assert [note.is_loss for _, note in found.entries()] == [outcome != "recovered"] * 2
 
 
 def test_a_clean_stop_leaves_no_unlisted_sstable(tmp_path: Path) -> None:
