@@ -38,6 +38,7 @@ SNAPSHOT = msgspec.convert(
     {
         "node": "n1",
         "keys": 3,
+        "storage": {"row_cache_hits": 0},
         "peers": {"n2": {"reachable": False, "heard_ms": None}},
         "transport": {
             "peers": {"dropped": {"no_room": 2}, "malformed": {"bad_frame": 1}},
@@ -245,3 +246,11 @@ def test_listen_address_defaults_to_loopback() -> None:
     for invalid in ("", ":", "host", ":65536", ":-1", f":{'9' * 5000}"):
         with pytest.raises(InvalidRequestError, match="invalid listen address"):
             parse_address(invalid)
+
+
+def test_counter_that_a_node_does_not_report_is_omitted() -> None:
+    earlier = node_status("n1", "up", snapshot=NodeSnapshot())
+    text = format_metrics(
+        ClusterStatus(cluster="c", quorum=STATUS.quorum, epoch=1, nodes=(earlier,))
+    )
+    assert "kvctl_bloom_hits" in text and "kvctl_row_cache_hits" not in text
