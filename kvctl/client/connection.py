@@ -16,6 +16,9 @@ A node is *silent* after a timeout or a reset, and is then used only as a last r
 and topology requests can succeed on a link that drops reads and writes, so only a timely response
 to a data request or a probe ends that state.
 
+A node is *stopping* once it has said so in a rejection. It gets no more requests, but the channel
+stays open for the responses that it still owes.
+
 `flush` sends all requests queued in one turn as a single frame.
 """
 
@@ -75,6 +78,8 @@ class Connection:
         """Time of the last state change."""
         self.silent = False
         """True from a timeout or a reset until `mark_responsive`, even across reconnections."""
+        self.is_stopping = False
+        """True from the node's report that it is stopping until the channel closes."""
         self.probed_at = 0.0
         self.failure = ""
         """Human-readable reason why the connection is broken."""
@@ -104,7 +109,7 @@ class Connection:
     @property
     def healthy(self) -> bool:
         """Whether the node is connected and, as far as is known, responding."""
-        return self.state is ConnectionState.READY and not self.silent
+        return self.state is ConnectionState.READY and not (self.silent or self.is_stopping)
 
     @property
     def outstanding(self) -> int:
@@ -139,7 +144,7 @@ class Connection:
             self._group.by_descriptor.pop(channel.monitor_descriptor, None)
             channel.close()
         self.in_flight = self.backlog_bytes = 0
-        self.failure = failure
+        self.failure, self.is_stopping = failure, False
         self._set_state(ConnectionState.BROKEN if failure else ConnectionState.IDLE, now)
 
     def mark_ready(self, now: float) -> None:
@@ -155,6 +160,11 @@ class Connection:
     def mark_responsive(self) -> None:
         """Stop treating the node as silent."""
         self.silent = False
+        self._group.on_health_change()
+
+    def mark_stopping(self) -> None:
+        """Record that the node rejects all further requests on this channel."""
+        self.is_stopping = True
         self._group.on_health_change()
 
     def add_backlog(self, pending: Pending) -> None:

@@ -92,9 +92,12 @@ class Dispatcher:
         """Fail a request for which no node is available, unless it is worth waiting.
 
         A put that may have been applied waits until its deadline for a node to return, because a
-        definite outcome is better than an indeterminate one.
+        definite outcome is better than an indeterminate one. A write also waits if a node is
+        stopping, because that may be a restart.
         """
-        worth_waiting = pending.writes and pending.unanswered_by
+        if pending.writes and not pending.awaits_restart:
+            pending.awaits_restart = self.router.has_stopping_node(pending)
+        worth_waiting = pending.writes and (pending.unanswered_by or pending.awaits_restart)
         if not worth_waiting or pending.refusal is not None:
             self._fail(pending, self.router.unanswered_error(pending, sent=False), now)
 

@@ -77,7 +77,19 @@ class ReplyHandler(Dispatcher):
             self._on_connection_lost(connection, "sent a response of the wrong type", now)
         elif connection.name == pending.node and pending.reply is None:
             # A rejection of an abandoned attempt is ignored: it says nothing about the current one.
-            self._on_failed(pending, reply, now)
+            if reply.stopping:
+                self._on_node_stopping(connection, pending, now)
+            else:
+                self._on_failed(pending, reply, now)
+
+    def _on_node_stopping(self, connection: Connection, rejected: Pending, now: float) -> None:
+        """Reroute a request that a stopping node rejected, and those still queued for that node."""
+        if not connection.is_stopping:
+            connection.mark_stopping()
+        self._dequeue(rejected)  # The rejection of an earlier attempt may have requeued it.
+        unsent, connection.unsent = connection.unsent, []
+        for pending in (rejected, *unsent):
+            self._assign(pending, now)
 
     def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
         if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:

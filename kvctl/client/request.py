@@ -184,6 +184,8 @@ class Pending(msgspec.Struct, eq=False):
     """The name from which R or W was computed, such as "all"."""
     quorum_before: int = 0
     """R or W before it was lowered for the current node, or 0 if it was not lowered."""
+    awaits_restart: bool = False
+    """Whether this write found no available node while an eligible one was stopping."""
 
     @property
     def overwrites(self) -> bool:

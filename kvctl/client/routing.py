@@ -166,6 +166,10 @@ class Router:
             for connection in self._candidates(pending)
         )
 
+    def has_stopping_node(self, pending: Pending) -> bool:
+        """Return whether a node that is eligible for the request is stopping."""
+        return any(connection.is_stopping for connection in self._candidates(pending))
+
     def recount_in_flight(self, in_flight: Iterable[Pending]) -> None:
         """Recompute each connection's number of sent requests that await a response."""
         counts = Counter(pending.node for pending in in_flight)
@@ -260,7 +264,7 @@ def _rank(connection: Connection, pending: Pending, now: float) -> int | None:
     state = connection.state
     age_s = now - connection.changed_at
     has_just_changed = connection.changed_at >= pending.started_at and age_s < RECONNECT_AFTER_S
-    if state is ConnectionState.BROKEN and has_just_changed:
+    if connection.is_stopping or (state is ConnectionState.BROKEN and has_just_changed):
         return None
     if connection.silent:
         return _SILENT
@@ -276,6 +280,8 @@ def _rank(connection: Connection, pending: Pending, now: float) -> int | None:
 def _describe(connection: Connection) -> str:
     if connection.state is ConnectionState.BROKEN:
         return f"{connection.name} {connection.failure}"
+    if connection.is_stopping:
+        return f"{connection.name} is stopping"
     if connection.state is ConnectionState.CONNECTING:
         return f"{connection.name} did not complete the handshake"
     return f"{connection.name} {'did not respond' if connection.silent else 'is connected'}"

@@ -5,5 +5,6 @@
 * `timers`: runs the work that is due at the end of a turn.
 * `admission_control`: limits what a node handles while it starts, leaves or is on another ring
   epoch.
+* `drain`: turns clients and peers away while the node stops.
 * `admin`: handles status requests and admin commands.
 """

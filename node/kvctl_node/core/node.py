@@ -28,6 +28,7 @@ from kvctl_node.core.admission_control import (
     EpochFence,
     admission_rejection,
 )
+from kvctl_node.core.drain import Drain
 from kvctl_node.core.timers import Timers
 from kvctl_node.core.wiring import NodeParts, register_admin_commands
 from kvctl_node.errors import FailureKind, ProtocolError
@@ -96,6 +97,9 @@ class Node:
         """The request tracer, which records spans while it is `active`."""
         self._fence = EpochFence(parts.ring, parts.consensus)
         self.timers = Timers(parts, self._on_peer_lost)
+        self.drain = Drain(parts)
+        self._stopping_peers: set[str] = set()
+        """The peers that have announced their stop, and may still respond to earlier requests."""
         self._authority = parts.authority
         self._refusal: Refusal | None = None
         """Why the node rejects data requests and ignores probes in this turn, or None."""
@@ -106,7 +110,7 @@ class Node:
     def _peer_handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         parts, membership = self.parts, self._membership
         handlers: dict[type, Callable[[str, Any, Instant], None]] = {
-            Ping: membership.on_ping,
+            Ping: self.on_ping,
             PingAck: self.on_ping_ack,
             GossipDigest: self.on_gossip_digest,
             GossipReply: membership.on_gossip_reply,
@@ -322,6 +326,9 @@ class Node:
         self.timers.poll_requested = True
         if self._liveness.on_link(peer, connected, now):
             self._on_peer_lost(peer, "connection closed", now)
+        elif peer in self._stopping_peers:
+            self._stop_waiting_for(peer, now)
+        self._stopping_peers.discard(peer)
         if connected:
             self._membership.on_link(peer, now)
             self._consensus.on_link(peer)
@@ -396,6 +403,17 @@ class Node:
         if self._membership.on_gossip_digest(sender, message, now):
             self._distrust_disk(RebuildReason.ROLLED_BACK)
 
+    def on_ping(self, sender: str, message: Ping, now: Instant) -> None:
+        """Respond to a probe, or stop routing new requests to a peer that is stopping."""
+        if self.drain.is_active:
+            return  # A response would make this node reachable again.
+        if not message.stopping:
+            self._membership.on_ping(sender, message, now)
+        elif self._liveness.mark_unreachable(sender):
+            self._stopping_peers.add(sender)
+            self.outbox.record("peer_unreachable", peer=sender, reason="stopping")
+            self._membership.on_link_lost(sender, now)
+
     def on_ping_ack(self, sender: str, message: PingAck, now: Instant) -> None:
         """Handle a probe response, and resume waiting work if the peer has become reachable."""
         if self._membership.on_ping_ack(sender, message, now):
@@ -408,9 +426,12 @@ class Node:
     def _on_peer_lost(self, peer: str, reason: str, now: Instant) -> None:
         """Notify the components that `peer` is unreachable, so that they stop waiting for it."""
         self.outbox.record("peer_unreachable", peer=peer, reason=reason)
+        self._stop_waiting_for(peer, now)
+        self._membership.on_link_lost(peer, now)
+
+    def _stop_waiting_for(self, peer: str, now: Instant) -> None:
         self._in_flight.on_link_lost(peer, now)
         self._handoff.on_link_lost(peer)
-        self._membership.on_link_lost(peer, now)
 
     def _handle_without_data(
         self, sender: str, messages: Sequence[PeerMessage], now: Instant
@@ -434,6 +455,9 @@ class Node:
         self, client: bytes, requests: list[ClientRequest], now: Instant
     ) -> None:
         """Handle the requests in a client's frame, with puts and then gets processed as groups."""
+        if self.drain.is_active:
+            self.drain.reject(client, requests)
+            return
         if self._refusal is not None:
             requests = self._reject_data_requests(client, requests, self._refusal)
         elif self._clock.is_disputed:

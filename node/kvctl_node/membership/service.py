@@ -247,6 +247,14 @@ class MembershipService:
         for peer in self.liveness.peers:
             self.on_link(peer, now)
 
+    def announce_stop(self) -> None:
+        """Tell the connected peers that this node is stopping."""
+        own, uuid = self.gossip.own, self._identity.storage_uuid
+        ping = Ping(self._outbox.next_id(), own.generation, own.heartbeat, uuid, stopping=True)
+        for peer in self.liveness.peers:
+            if peer in self.liveness.connected:
+                self._outbox.send(peer, ping)
+
     def on_link_lost(self, peer: str, now: Instant) -> None:
         """Mark a member as suspect as soon as its link is lost."""
         self.clock.on_peer_lost(peer)

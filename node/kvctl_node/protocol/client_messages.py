@@ -371,6 +371,8 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     """The replication factor if the request was rejected because of its R or W, otherwise 0."""
     size_bytes: int = 0
     """The record's size if it exceeds the `bytes_max` of a read, otherwise 0."""
+    stopping: bool = False
+    """True if the node is stopping. It rejects every further request on this connection."""
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

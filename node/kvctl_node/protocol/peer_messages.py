@@ -268,6 +268,8 @@ class Ping(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=75):
     heartbeat: int
     """The sender's gossip heartbeat, so that a ping also shows that the sender is alive."""
     storage_uuid: str
+    stopping: bool = False
+    """True if this is not a probe, but the sender's announcement that it is stopping."""
 
 
 class FeatureSupport(IntEnum):

@@ -33,9 +33,11 @@ from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
 WAIT_MAX_S = 60.0
 """Maximum poll timeout, even if no timer is due sooner."""
 DRAIN_QUIET_MS = 20
-"""A stopping node exits once it has received nothing for this long."""
+"""A stopping node without clients exits once it has received nothing for this long."""
+DRAIN_LINGER_S = 0.1
+"""The time that clients get to read their last responses, which ZeroMQ discards on a disconnect."""
 DRAIN_MAX_S = 0.5
-"""Maximum time that a stopping node drains messages, because peers may keep sending."""
+"""Maximum duration of a drain, because a request may be waiting for an unresponsive peer."""
 
 logger = logging.getLogger(__name__)
 
@@ -118,23 +120,36 @@ class EventLoop:
         return any(arrivals)
 
     def finish(self) -> None:
-        """Stop accepting requests, drain those in flight, and record a clean shutdown.
-
-        In-flight requests are waiting for peers. Once the peers have been quiet for
-        `DRAIN_QUIET_MS`, those requests have either completed or are not going to.
-        """
-        self._transport.stop_accepting()
-        deadline_s = self._clock.now().monotonic_s + DRAIN_MAX_S
-        while self.turn(DRAIN_QUIET_MS) and self._clock.now().monotonic_s < deadline_s:
-            continue
+        """Drain the node, close its sockets, and record a clean shutdown."""
+        self._transport.remove_unix_sockets()
+        self._drain()
         outbox, now = self._core.outbox, self._clock.now()
         if outbox.skipped_writes:
             outbox.report_skipped_writes(math.inf)
             self._event_log.write(outbox.events, now)
             outbox.clear()
+        # Close before the slow sync. A request that arrives in between gets no response.
+        self._transport.close()
         mark_clean_stop(self._storage)
         self._storage.commit()
         logger.info("stopped after %d event loop iterations", self.turns)
+
+    def _drain(self) -> None:
+        """Run turns until every client has had time to read its response or rejection."""
+        drain = self._core.drain
+        drain.begin()
+        began_s = busy_s = self._clock.now().monotonic_s
+        is_busy = has_clients = drain.poll_busy()
+        self.turn(0)  # Send the announcement without waiting for input.
+        while True:
+            had_input = self.turn(DRAIN_QUIET_MS)
+            now_s = self._clock.now().monotonic_s
+            was_busy, is_busy = is_busy, drain.poll_busy()
+            if was_busy or is_busy:
+                busy_s, has_clients = now_s, True
+            is_idle = not (had_input or has_clients)
+            if is_idle or now_s >= min(busy_s + DRAIN_LINGER_S, began_s + DRAIN_MAX_S):
+                return
 
     def wait_ms(self) -> int:
         """Return the timeout for the next poll, which is the time until the next timer.

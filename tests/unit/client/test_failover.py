@@ -1,11 +1,12 @@
-"""Tests for a node that completes handshakes and topology requests, but loses reads and writes."""
+"""Tests for failing over from a node that is stopping, or that loses reads and writes."""
 
 from __future__ import annotations
 
 import pytest
 
 from kvctl.errors import ClusterUnreachableError
-from kvctl_node.errors import UnavailableError
+from kvctl_node.errors import FailureKind, UnavailableError
+from kvctl_node.protocol.client_messages import Failed
 from tests.unit.client.scripted_node import Reset, Silence, wait_until
 
 pytestmark = pytest.mark.slow
@@ -48,3 +49,38 @@ def test_a_status_request_survives_the_reset_of_another_request(cluster) -> None
 
     node.on_request = reset_once
     assert client.status("n1").name == "n1"
+
+
+def reject_as_stopping(request):
+    return Failed(request.id, FailureKind.UNAVAILABLE, "stopping", stopping=True)
+
+
+def test_a_stopping_node_gets_no_more_requests_until_it_has_restarted(cluster) -> None:
+    client, first = cluster.client(), cluster.replicas_for(b"k")[0]
+    client.batch()
+    wait_until(lambda: client.put("k", "v").coordinator == first.name, "it is connected")
+    first.script(reject_as_stopping)
+    received = len(first.requests)
+    assert all(client.increment("k").coordinator != first.name for _ in range(3))
+    with pytest.raises(ClusterUnreachableError, match="is stopping"):
+        client.get("k", via=first.name)
+    assert len(first.requests) == received + 1
+    first.stop()
+    first.on_request = first.respond
+    first.start()
+    wait_until(lambda: client.put("k", "v").coordinator == first.name, "it is used again")
+
+
+def test_a_write_waits_for_its_only_node_to_restart(cluster) -> None:
+    client, node = cluster.client(timeout_s=30), cluster.nodes["n1"]
+    node.script(reject_as_stopping)
+    with pytest.raises(ClusterUnreachableError):
+        client.increment("k", via="n1", timeout_s=0.1)
+    client.get("k", via="n2")
+    with client.batch() as batch:
+        pending = batch.increment("k", via="n1")
+        node.stop()
+        node.on_request = node.respond
+        node.start()
+    assert pending.result().coordinator == "n1"
+    assert node.requests[-1].attempt == 0

@@ -151,9 +151,10 @@ class ZmqTransport:
         """Stop watching a descriptor that was passed to `watch`."""
         self._poll.remove(descriptor)
 
-    def stop_accepting(self) -> None:
-        """Stop reading client requests. Replies are still sent."""
-        self._poll.remove(self._requests_in.descriptor)
+    def remove_unix_sockets(self) -> None:
+        """Do the slow part of `close` in advance. Open connections are not affected."""
+        self._unix_listeners.close()
+        self._poll.recheck(self._requests_in.descriptor)
 
     def receive(self, timeout_ms: int) -> Arrivals:
         """Wait up to `timeout_ms` for input and return it. Handshakes are handled internally."""
@@ -357,11 +358,14 @@ class ZmqTransport:
         )
 
     def close(self) -> None:
-        """Close all sockets. Queued frames get up to `LINGER_MS` to be delivered."""
+        """Close all sockets. Queued frames get up to `LINGER_MS` to be delivered. Idempotent."""
+        if self._context.closed:
+            return
         self._unix_listeners.close()
+        self._clients.close()
         self.links.close()
-        for socket in (self._peers, self._clients, self._events):
-            socket.close()
+        self._peers.close()
+        self._events.close()
         self._authenticator.close()
         self._context.term()
 

@@ -112,6 +112,9 @@ class EchoNode:
         self.timers = SimpleNamespace(poll_requested=False, has_polled=True, next_poll_s=0.0)
         self.timers.next_s = lambda: self.due_s
         self.tracer = RequestTracer("n1", self.outbox, ClusterClock(skew_ms=1000), Mock())
+        self.drain = SimpleNamespace(
+            begin=lambda: trace.append("begin drain"), poll_busy=lambda: False
+        )
         self.frames: list[PeerFrame] = []
         self.requests: list[ClientRequest] = []
         self.links: list[tuple[str, bool]] = []

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import itertools
+import math
 import os
 import signal
-from collections.abc import Iterator
 
 import pytest
 
@@ -16,7 +16,7 @@ from kvctl_node.protocol.client_messages import ClientDescribe, ClientRequest, Q
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
 from kvctl_node.protocol.status import NodeSnapshot, TransportSnapshot
 from kvctl_node.runtime import event_loop
-from kvctl_node.runtime.event_loop import WAIT_MAX_S, EventLoop
+from kvctl_node.runtime.event_loop import DRAIN_LINGER_S, DRAIN_MAX_S, WAIT_MAX_S, EventLoop
 from kvctl_node.runtime.stop_signal import StopSignal
 from tests.unit.node.runtime.runtime_fixtures import (
     EchoNode,
@@ -47,8 +47,11 @@ class FakeTransport:
     def unwatch(self, descriptor: int) -> None:
         self.trace.append("unwatch")
 
-    def stop_accepting(self) -> None:
-        self.trace.append("stop accepting")
+    def remove_unix_sockets(self) -> None:
+        self.trace.append("remove sockets")
+
+    def close(self) -> None:
+        self.trace.append("close")
 
     def receive(self, timeout_ms: int) -> Arrivals:
         self.trace.append("receive")
@@ -64,14 +67,6 @@ class FakeTransport:
 
     def snapshot(self) -> TransportSnapshot:
         return TransportSnapshot()
-
-
-class SteppingClock:
-    def __init__(self, seconds: Iterator[float]) -> None:
-        self.seconds = seconds
-
-    def now(self) -> Instant:
-        return Instant(next(self.seconds), 0)
 
 
 class Rig:
@@ -205,8 +200,8 @@ def test_pending_maintenance_runs_in_an_immediate_next_turn(rig: Rig) -> None:
 
 def test_last_commit_marks_clean_stop(rig: Rig) -> None:
     rig.loop.finish()
-    assert rig.trace[0] == "stop accepting"
-    assert rig.trace[-3:] == ["set clean_stop", "sync", "commit"]
+    assert rig.trace[:2] == ["remove sockets", "begin drain"]
+    assert rig.trace[-4:] == ["close", "set clean_stop", "sync", "commit"]
     assert rig.storage.meta == {"clean_stop": b"1"}
 
 
@@ -224,13 +219,29 @@ def test_stopping_node_drains_until_peers_are_silent(rig: Rig) -> None:
     assert batches == []
 
 
-def test_drain_has_a_time_limit(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize(
+    ("busy_until_s", "frames", "ends_s"),
+    [
+        (0.0, [FRAME], DRAIN_LINGER_S),
+        (0.2, [], 0.2 + DRAIN_LINGER_S),
+        (math.inf, [], DRAIN_MAX_S),
+    ],
+    ids=["peers-keep-sending", "slow-request", "stuck-request"],
+)
+def test_drain_waits_for_requests_in_flight_but_not_for_senders(
+    monkeypatch: pytest.MonkeyPatch, busy_until_s: float, frames: list[PeerFrame], ends_s: float
 ) -> None:
-    rig = Rig(SteppingClock(itertools.count(0.0, event_loop.DRAIN_MAX_S / 10)))
-    monkeypatch.setattr(rig.transport, "receive", lambda timeout_ms: Arrivals(frames=[FRAME]))
+    clock = ManualClock()
+    rig = Rig(clock)
+
+    def receive(timeout_ms: int) -> Arrivals:
+        clock.at_s += 0.001
+        return Arrivals(frames=frames)
+
+    monkeypatch.setattr(rig.transport, "receive", receive)
+    rig.node.drain.poll_busy = lambda: clock.at_s < busy_until_s
     rig.loop.finish()
-    assert rig.trace.count("handle") < 10
+    assert clock.at_s == pytest.approx(ends_s, abs=0.005)
     assert rig.storage.meta == {"clean_stop": b"1"}
 
 

@@ -30,7 +30,7 @@ def test_signal_stops_loop_promptly_and_cleanly(cluster: Cluster, number: signal
         loop.run(stop)
         assert stop.requested
     assert storage.meta == {"clean_stop": b"1"}
-    assert loop.turns <= 2
+    assert loop.turns <= 3
     assert signal.getsignal(number) is before
 
 
