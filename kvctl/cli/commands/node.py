@@ -12,6 +12,7 @@ from kvctl.cli.confirm import confirm, is_interactive
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import NODE_COUNT, complete_dcs, known_nodes
 from kvctl.cli.parameters import Names
+from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.change_request import (
@@ -272,6 +273,7 @@ def _run_change(run: Invocation, build_change: ChangeBuilder, options: ApplyOpti
     if options.plan:
         planned = members.plan(change)
         _show_plan(run, planned, members.config.quorum, cost, run.out.result)
+        _note_capacity_limits(run, members.config, change)
         if not run.out.is_json:
             run.out.note(f"plan version: {planned.version}")
             run.out.note(
@@ -329,6 +331,7 @@ def _start_change(
         except NameTakenError:
             continue
     _show_plan(run, plan, before, cost, run.out.action_result)
+    _note_capacity_limits(run, members.config, change)
     if not plan.alters:
         if not change.leaving:  # Otherwise, the nodes left with an earlier change.
             run.out.note("nothing to do: the cluster already has the requested topology")
@@ -356,6 +359,13 @@ def _start_change(
     for phase in unreported:
         run.out.note(_PHASES[phase])
     run.out.note("rebalance complete")
+
+
+def _note_capacity_limits(run: Invocation, config: ClusterConfig, change: MembershipChange) -> None:
+    """Say where a replica limit overrides the capacities that `node set` leads to."""
+    if change.capacities and Capability.EXPLAIN in run.engine.capabilities:
+        for limit in describe_capacity_limits(config, change.capacities):
+            run.out.note(limit)
 
 
 def _show_plan(

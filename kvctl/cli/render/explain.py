@@ -71,8 +71,11 @@ def explain_placement(
         yield "   Fallback nodes are chosen in the order they appear clockwise around the ring."
 
 
-def explain_ring(document: RingDocument, n: int) -> Iterator[str]:
-    """Explain the token ring and each node's share of it. `n` is the replication factor."""
+def explain_ring(document: RingDocument, n: int, limits: Sequence[str] = ()) -> Iterator[str]:
+    """Explain the token ring and each node's share of it. `n` is the replication factor.
+
+    `limits` are the clauses of `describe_capacity_limits`.
+    """
     yield (
         "The ring is the space of all key hashes, divided into "
         f"{document.partitions} equal token ranges."
@@ -84,7 +87,9 @@ def explain_ring(document: RingDocument, n: int) -> Iterator[str]:
         f"({replicas} in total, called virtual nodes in Dynamo and Riak)."
     )
     yield "The replicas of a range are always on different nodes."
-    yield "Each node is assigned replicas in proportion to its capacity (the TARGET column)."
+    rule = "Each node is assigned replicas in proportion to its capacity (the TARGET column)"
+    yield f"{rule}, except that:" if limits else f"{rule}."
+    yield from (f"  {limit}." for limit in limits)
     most_loaded = max(document.owners, key=lambda owner: owner.share - owner.target)
     if f"{most_loaded.share:.2%}" == f"{most_loaded.target:.2%}":
         yield "No node in this cluster holds more than its target share."
