@@ -45,6 +45,8 @@ PAGES = {
     "events": "timeline",
     "autoscale": "load",
     "bench": "load",
+    "flush": "nodes",
+    "compact": "nodes",
 }
 """The dashboard page to display for each command."""
 _STYLES = {Verdict.HOLDS: OK, Verdict.NO: BAD, Verdict.UNDECIDED: WARN}
