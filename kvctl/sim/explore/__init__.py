@@ -26,6 +26,7 @@ The search draws the faults while a run executes, and shrinks a failure by repla
 * `redis_patches`: simulated sockets for redis-py and valkey-py.
 * `polling`: `select.poll` for those sockets.
 * `celery_patches`: what Celery needs in order to run as several functions.
+* `versions`: the error for a library whose private names have changed.
 * `event_loop`: asyncio on simulated time.
 * `threads`, `locks`, `signals`: their simulated versions.
 * `process_ids`: the process and thread IDs of functions.

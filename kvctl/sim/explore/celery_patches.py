@@ -6,7 +6,6 @@ Each function gets its own values of those variables, and its own copy of each o
 from __future__ import annotations
 
 import copy
-import queue
 import sys
 import uuid
 from collections.abc import Iterator
@@ -19,6 +18,7 @@ from kvctl.sim.explore.patches import Function, redirect, wrap
 from kvctl.sim.explore.polling import Poller
 from kvctl.sim.explore.process import Process
 from kvctl.sim.explore.run import Actor, Run, actor_of
+from kvctl.sim.explore.versions import private_api
 
 __tracebackhide__ = True
 
@@ -58,7 +58,8 @@ def _generate_oid(actor: Actor, node: int, pid: int, thread: int, instance: obje
 def _create_qos(init: Function, actor: Actor, qos: Any, *arguments: Any, **options: Any) -> None:
     """Keep the test's process from requeuing a crashed worker's messages when it exits."""
     init(qos, *arguments, **options)
-    qos._on_collect.cancel()
+    with private_api("kombu"):
+        qos._on_collect.cancel()
 
 
 def _use_own_pool(
@@ -66,8 +67,7 @@ def _use_own_pool(
 ) -> Any:
     def create() -> Any:
         own = copy.copy(pool)
-        own._resource, own._dirty = queue.LifoQueue(), set()
-        own.setup()
+        import_module("kombu.resource").Resource.__init__(own, pool.limit, pool.preload, False)
         return actor.process.own(own, lambda: own)
 
     return method(actor.process.own(pool, create), *arguments, **options)
@@ -91,9 +91,10 @@ def simulated_kombu() -> Iterator[None]:
     common, eventio, resource, virtual = _kombu_modules()
     with ExitStack() as stack:
         stack.enter_context(redirect(common, "generate_oid", _generate_oid))
-        stack.enter_context(
-            redirect(eventio, "_get_poller", lambda actor: partial(_KombuPoller, actor))
-        )
+        with private_api("kombu"):
+            stack.enter_context(
+                redirect(eventio, "_get_poller", lambda actor: partial(_KombuPoller, actor))
+            )
         for member in virtual.Channel, import_module("vine").promise:  # Their sets must replay.
             stack.enter_context(redirect(member, "__hash__", lambda actor, instance: 0))
         stack.enter_context(wrap(virtual.QoS, "__init__", _create_qos))

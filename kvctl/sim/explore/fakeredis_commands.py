@@ -183,13 +183,13 @@ class CorrectedSocket(FakeSocket):
             self._give_up(f"the script was not loaded because {reason}")
         return super().script_load(source, *extra) if outcome == OK else _Encoded(outcome)
 
-    def evalsha(self, digest: bytes, count: int, *words: bytes) -> Any:
-        return super().evalsha(digest.lower(), count, *words)
+    def evalsha(self, digest: bytes, *arguments: Any) -> Any:
+        return super().evalsha(digest.lower(), *arguments)
 
     def eval(self, source: bytes, count: int, *words: bytes) -> Any:
         if not 0 <= count <= len(words):
             return super().eval(source, count, *words)  # This replies with the error.
-        is_new = digest_of(source) not in self._server.script_cache
+        is_new = self.script_exists(digest_of(source)) == [0]
         if is_new and isinstance(problem := self.script_load(source), _Encoded):
             return problem
         keys, argv, protocol = list(words[:count]), list(words[count:]), self._resp_version
@@ -204,9 +204,8 @@ class CorrectedSocket(FakeSocket):
         """Execute a command of a script."""
         name, arguments = extract_command(words)
         function, signature = self._name_to_func(name)
-        try:
-            signature.check_arity(arguments, self.version)
-        except SimpleError:
+        extra = len(arguments) - len(signature.fixed)
+        if extra < 0 or (extra % len(signature.repeat) if signature.repeat else extra):
             return error("Wrong number of args calling Redis command from script")
         self._script_resp = protocol
         return encode_reply(self._run_command(function, signature, arguments, True), protocol)

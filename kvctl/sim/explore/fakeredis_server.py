@@ -6,6 +6,7 @@ whenever a key changes. The server reports what it lacks instead of replying wit
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import AbstractContextManager
@@ -26,6 +27,7 @@ from kvctl.sim.explore.expiries import KeyUse
 from kvctl.sim.explore.fakeredis_commands import CorrectedSocket, encode_reply
 from kvctl.sim.explore.redis_backend import Executed, LackingFeatureError, Listener
 from kvctl.sim.explore.run import Run
+from kvctl.sim.explore.versions import install_hint, is_tested, private_api
 
 SCRIPT_LIMITS = ScriptLimits(instructions=10**8, calls=10**8, memory_bytes=1 << 30, is_local=True)
 _OTHER_WRITES = (b"EVAL", b"EVALSHA", b"FCALL", b"EXEC", b"PUBLISH", b"SPUBLISH")
@@ -52,7 +54,8 @@ class _Database(Database):
         self._server = server
 
     def __getitem__(self, key: bytes) -> Any:
-        self._server.used[key] = None
+        if self._server.notes_reads:
+            self._server.used[key] = None
         return super().__getitem__(key)
 
     def notify_watch(self, key: bytes) -> None:
@@ -82,22 +85,24 @@ class FakeredisServer:
 
     def __init__(self, run: Run) -> None:
         self.run = run
-        with serving_run.holding(run):
+        with private_api("fakeredis"), serving_run.holding(run):
             self.fake = FakeServer()
         self.databases: dict[int, Any] = defaultdict(partial(_Database, self))
         self.fake.dbs, self.fake.run_id = self.databases, f"{run.schedule.seed:040x}"
         self.used: dict[bytes, None] = {}
+        self.notes_reads = True
         self.changed: dict[bytes, _Database] = {}
         self.blocked: list[_Session] = []
         self.may_unblock = False
-        self.commands_processed = 0
+        self.connections_received = self.commands_processed = 0
 
     @cached_property
     def lua(self) -> LuaInterpreter:
         return LuaInterpreter(self.run.schedule.seed, SCRIPT_LIMITS)
 
     def connect(self, listener: Listener) -> _Session:
-        with serving_run.holding(self.run):
+        self.connections_received += 1
+        with private_api("fakeredis"), serving_run.holding(self.run):
             return _Session(self, listener)
 
     def is_write(self, name: bytes) -> bool:
@@ -121,7 +126,7 @@ class _Session(CorrectedSocket):
     """A connection's state in fakeredis, without its waits and its decoding of replies."""
 
     def __init__(self, server: FakeredisServer, listener: Listener) -> None:
-        address = f"{HOST}:{50_000 + server.fake._next_client_id}"
+        address = f"{HOST}:{50_000 + server.connections_received}"
         info = {"addr": address, **_CLIENT_FIELDS}
         super().__init__(server.fake, 0, client_class=FakeRedis, client_info=info)
         self._owner, self._listener = server, listener
@@ -135,7 +140,8 @@ class _Session(CorrectedSocket):
 
     @property
     def is_in_multi(self) -> bool:
-        return self._queueing
+        with private_api("fakeredis"):
+            return self._queueing
 
     def execute(self, words: list[bytes]) -> Executed:
         if words[0] in (b"AUTH", b"QUIT") or words[:2] in _IGNORED_SETUP:
@@ -145,68 +151,70 @@ class _Session(CorrectedSocket):
         server.commands_processed += self._attempt is None
         if words[0].endswith(b"SUBSCRIBE") and any(w.startswith(b"__key") for w in words):
             raise LackingFeatureError("the simulated server lacks keyspace notifications")
-        for database in server.databases.values():
-            database.expire_watched_keys(server.run.scheduler.wall())
         try:
+            for database in server.databases.values():
+                database.expire_watched_keys(server.run.scheduler.wall())
             with serving_run.holding(server.run):
                 self._process_command(words)
+            written = {key: database.ttl_s(key) for key, database in server.changed.items()}
         except _Blocked:
             return Executed(None, KeyUse(tuple(server.used)))
         except Exception as error:
-            raise LackingFeatureError(self.lacking or f"fakeredis raised {error!r}") from error
+            hint = "" if self.lacking or is_tested("fakeredis") else install_hint("fakeredis")
+            reason = self.lacking or f"fakeredis raised {error!r}"
+            raise LackingFeatureError(reason, hint) from error
         finally:
             self._output = None
         if self.lacking:
             raise LackingFeatureError(self.lacking)
-        written = {key: database.ttl_s(key) for key, database in server.changed.items()}
         server.may_unblock |= bool(written)
         is_conditional, self._has_used_nx = self._has_used_nx, False
         return Executed(b"".join(output), KeyUse((*server.used,), written, is_conditional))
 
     def disconnect(self) -> None:
         self._stop_blocking()
-        self._discard_subscriptions()
-        if self in self._server.sockets:
-            self._server.sockets.remove(self)
+        with private_api("fakeredis"):
+            self.reset()  # This ends the subscriptions.
+            if self in (sockets := self._owner.fake.sockets):
+                sockets.remove(self)
 
     def _run_command(self, func: Any, sig: Any, args: list[Any], from_script: bool) -> Any:
         """Note how a lease is taken, even in a script or a transaction."""
+        # In fakeredis 2.42.1, EXEC itself reads the watched keys, in an order that does not replay.
+        self._owner.notes_reads = sig.name != "exec"
         options = map(bytes.upper, args[2:]) if sig.name == "set" else ()
         self._has_used_nx |= sig.name == "setnx" or b"NX" in options
         return super()._run_command(func, sig, args, from_script)
 
     def info(self, *sections: bytes) -> bytes:
-        """Add the sections that health checks read. Simulated data has no size."""
+        """Hide the real host, and add what health checks read. Simulated data has no size."""
+        server, text = self._owner, super().info(*sections)
+        server.used.clear()
+        for field, lines in (
+            (b"os", b"os:simulated"),
+            (b"process_id", b"process_id:1\r\ntcp_port:%d" % REDIS_PORT),
+            (b"connected_clients", b"\\g<0>\r\nblocked_clients:%d" % len(server.blocked)),
+        ):
+            text = re.sub(rb"(?m)^%b:[^\r]*" % field, lines, text)
         names = {section.lower() for section in sections} or {b"all"}
         has_all = not names.isdisjoint((b"all", b"default", b"everything"))
-        added = [name for name in (b"memory", b"stats") if has_all or name in names]
-        return b"".join([super().info(*sections), *map(self._info_section, added)])
-
-    def _info_fields(self, name: bytes) -> dict[str, Any]:
-        server = self._owner
-        if name == b"memory":
-            return {"used_memory": 0}
-        if name == b"stats":
-            return {
-                "total_connections_received": server.fake._next_client_id - 1,
-                "total_commands_processed": server.commands_processed,
-            }
-        fields = super()._info_fields(name)
-        server.used.clear()
-        if name == b"server":
-            return fields | {"os": "simulated", "process_id": 1, "tcp_port": REDIS_PORT}
-        return fields | {"blocked_clients": len(server.blocked)} if name == b"clients" else fields
+        if has_all or b"memory" in names:
+            text += b"# Memory\r\nused_memory:0\r\n"
+        if has_all or b"stats" in names:
+            text += b"# Stats\r\ntotal_connections_received:%d\r\n" % server.connections_received
+            text += b"total_commands_processed:%d\r\n" % server.commands_processed
+        return text
 
     # ------------------------------------------------------------ replies
 
     def _decode_result(self, result: Any) -> Any:
         if isinstance(result, NoResponse):
             return result
-        return encode_reply(result, self._client_info.protocol_version)
+        return encode_reply(result, self._resp_version)
 
     def put_response(self, msg: Any) -> None:
         if isinstance(msg, list):
-            protocol = self._client_info.protocol_version
+            protocol = self._resp_version
             msg = (b">" if protocol == 3 else b"*") + encode_reply(msg, protocol)[1:]
         if self._output is None:
             self._listener.on_push(msg)

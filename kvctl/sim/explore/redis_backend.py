@@ -12,6 +12,11 @@ from kvctl.sim.explore.run import Run
 class LackingFeatureError(Exception):
     """Redis would execute a command, but the simulated server cannot."""
 
+    def __init__(self, reason: str, hint: str = "") -> None:
+        """`hint` replaces that of the server."""
+        super().__init__(reason)
+        self.hint = hint
+
 
 class Executed(NamedTuple):
     """The outcome of one command."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from functools import cache, partial
-from importlib import import_module, metadata
+from functools import partial
+from importlib import import_module
 from importlib.util import find_spec
 
 from kvctl.errors import SimulationError
@@ -14,6 +14,7 @@ from kvctl.sim.explore.redis_backend import Server
 from kvctl.sim.explore.redis_patches import SimulatedRedis
 from kvctl.sim.explore.redis_server import GatewayServer
 from kvctl.sim.explore.run import Run
+from kvctl.sim.explore.versions import installed_version, private_api
 
 __tracebackhide__ = True
 
@@ -23,19 +24,11 @@ FAKEREDIS_VERSION = "2.42"
 CLIENT_MAJOR_VERSION_MIN = 5
 
 
-@cache
-def _version(package: str) -> str:
-    try:
-        return metadata.version(package)
-    except metadata.PackageNotFoundError:
-        return ""
-
-
 def fakeredis_problem() -> str:
     """Return why fakeredis cannot be used, or "" if it can."""
     if find_spec("fakeredis") is None:
         return "fakeredis is not installed"
-    if not (version := _version("fakeredis")).startswith(f"{FAKEREDIS_VERSION}."):
+    if not (version := installed_version("fakeredis")).startswith(f"{FAKEREDIS_VERSION}."):
         return f"fakeredis {version} is installed instead of {FAKEREDIS_VERSION}"
     return ""
 
@@ -71,8 +64,9 @@ def simulated_redis(gateway_reason: str, *, has_node_faults: bool) -> Iterator[S
             )
             create = partial(GatewayServer, hint=hint, has_node_faults=has_node_faults)
         else:
-            from kvctl.sim.explore import fakeredis_server  # noqa: PLC0415 - optional
+            with private_api("fakeredis"):
+                from kvctl.sim.explore import fakeredis_server  # noqa: PLC0415 - optional
 
-            stack.enter_context(fakeredis_server.ordered_sets())
+                stack.enter_context(fakeredis_server.ordered_sets())
             create = fakeredis_server.FakeredisServer
         yield lambda run: patches.serve(create(run))

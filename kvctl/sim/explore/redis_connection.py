@@ -99,7 +99,7 @@ class RedisConnection:
                 for words in commands:
                     self._deliver(self._session.execute(words).reply or b"")
             except LackingFeatureError as error:
-                actor.abort(_unsupported(error, self._server.hint))
+                actor.abort(_unsupported(error, error.hint or self._server.hint))
             return
         keys = [word for words in commands for word in words[1:]]
         with take_step(actor, self._action(commands), repr(commands[0][:2]), keys=keys) as fault:
@@ -183,7 +183,8 @@ class RedisConnection:
             try:
                 results = [self._session.execute(words) for words in unit.commands]
             except LackingFeatureError as error:
-                self._run.fail(unit.actor, _unsupported(error, self._server.hint), unit.location)
+                hint = error.hint or self._server.hint
+                self._run.fail(unit.actor, _unsupported(error, hint), unit.location)
                 return
             if results[-1].reply is None:
                 self._blocked = unit, event

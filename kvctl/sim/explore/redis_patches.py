@@ -31,6 +31,7 @@ from kvctl.sim.explore.polling import EMPTY_POLLS_MAX, Poller, allocate_fileno
 from kvctl.sim.explore.redis_backend import Server
 from kvctl.sim.explore.redis_connection import RedisConnection, is_handshake, parse_request
 from kvctl.sim.explore.run import Actor, actor_of
+from kvctl.sim.explore.versions import private_api
 from kvctl.sim.tasks import Signal
 
 __tracebackhide__ = True
@@ -51,11 +52,16 @@ class SimulatedRedis(ExitStack):
         super().__init__()
         self._libraries = list(map(import_module, libraries))
         self._async_connections: list[Any] = []
-        self.enter_context(redirect(os, "fork", _refuse_fork))
-        self.enter_context(redirect(select, "poll", Poller))
-        self.enter_context(simulated_kombu())
-        for name in libraries:
-            self._patch(name)
+        try:
+            self.enter_context(redirect(os, "fork", _refuse_fork))
+            self.enter_context(redirect(select, "poll", Poller))
+            self.enter_context(simulated_kombu())
+            for name in libraries:
+                with private_api(name):
+                    self._patch(name)
+        except BaseException:
+            self.close()
+            raise
 
     def _patch(self, name: str) -> None:
         blocking, awaitable = import_module(name), import_module(f"{name}.asyncio")
@@ -72,8 +78,8 @@ class SimulatedRedis(ExitStack):
             wrap(awaitable.connection.AbstractConnection, "read_response", _read_async)
         )
         for module, send, order in (
-            (blocking, _send, _order),
-            (awaitable, _send_async, _order_async),
+            (blocking, partial(_send, name), _order),
+            (awaitable, partial(_send_async, name), _order_async),
         ):
             self.enter_context(
                 wrap(module.connection.AbstractConnection, "send_packed_command", send)
@@ -203,21 +209,37 @@ def _join(command: Any) -> bytes:
     return command if isinstance(command, bytes) else b"".join(command)
 
 
+def _count_attempt(library: str, actor: Actor, connection: Any) -> None:
+    with private_api(library):
+        retries = connection.retry._retries
+    actor.process.outage.before_request(connection, retries)
+
+
 def _send(
-    send: Function, actor: Actor, connection: Any, command: Any, check_health: bool = True
+    library: str,
+    send: Function,
+    actor: Actor,
+    connection: Any,
+    command: Any,
+    check_health: bool = True,
 ) -> None:
     if not is_handshake(parse_request(actor, data := _join(command))):
         actor.think()
-        actor.process.outage.before_request(connection, connection.retry._retries)
+        _count_attempt(library, actor, connection)
     send(connection, [data], check_health)
 
 
 async def _send_async(
-    send: Function, actor: Actor, connection: Any, command: Any, check_health: bool = True
+    library: str,
+    send: Function,
+    actor: Actor,
+    connection: Any,
+    command: Any,
+    check_health: bool = True,
 ) -> None:
     if not is_handshake(parse_request(actor, data := _join(command))):
         await think(actor)
-        actor.process.outage.before_request(connection, connection.retry._retries)
+        _count_attempt(library, actor, connection)
     await send(connection, [data], check_health)
 
 
