@@ -23,6 +23,7 @@
 * `checks`: implements `kvctl_check`.
 * `environment`: implements `kvctl_env`.
 * `failure_report`: adds events, faults and recent requests to the report of a failed test.
+* `simulation_report`: shows the notes of `kvctl.simulate`, and shortens its captured output.
 
 pytest loads every installed plugin in every project, so the rest of kvctl is not imported until a
 fixture is used.
@@ -42,6 +43,7 @@ from kvctl.pytest_plugin import factories, options
 from kvctl.pytest_plugin.factories import CLUSTER_FIXTURES, RUNNING, SHARED
 from kvctl.pytest_plugin.fixture_uses import FixtureUses
 from kvctl.pytest_plugin.shared_clusters import SharedClusters
+from kvctl.pytest_plugin.simulation_report import SimulationReport
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -69,6 +71,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
         token = overrides.set(given)
         config.add_cleanup(lambda: overrides.reset(token))
+    config.pluginmanager.register(SimulationReport())
     config.stash[RUNNING] = {}
     config.stash[SHARED] = SharedClusters(config.stash[RUNNING])
     config.stash[_USES] = FixtureUses(config.stash[SHARED])

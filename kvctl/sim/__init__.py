@@ -11,5 +11,6 @@ produces the same run. Suggested reading order:
 6. `client`: a pipelined client for benchmarks and scans.
 7. `driver`: runs blocking code, including the real client. `tasks` schedules that code, and
    `client_links` carries its requests. The lab imports none of them, because tasks need threads.
-8. `explore`: `kvctl.simulate`, which tests application code on the driver.
+8. `explore`: `kvctl.simulate`, which tests application code on the driver. `notes` passes
+   its notes to pytest.
 """

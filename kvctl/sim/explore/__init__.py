@@ -4,7 +4,9 @@ A run is a function of its seed, which determines all timing, its start time and
 The search draws the faults while a run executes, and shrinks a failure by replaying it with fewer.
 
 * `search`: the decorator, which repeats, checks and shrinks runs.
+* `excuses`: the failures that are only notes.
 * `simulation`: the `sim` object that a test receives.
+* `parameters`: which of its functions are passed a client.
 * `run`: the state of one execution of a test, and of its threads.
 * `execution`: the loop that runs it, within its limits.
 * `steps`: the requests and sleeps at which faults strike.

@@ -1,7 +1,7 @@
 """The expiry times of keys, at which the search aims its pauses.
 
 A pause may outlast a lease that the function holds, or a key that it has read and is about to use
-again. It spares the other keys that the function has written.
+again. It spares the other keys that the function has written, unless the test sets `pause_s_max`.
 
 A key is a lease if a conditional write has set it, or if one function has written it and another's
 attempt to do so has had no effect, as with a lock that a script takes.
@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from kvctl.sim.clock import SimulatedClock
-from kvctl.sim.explore.faults import PAUSES_S, Expiry, Fault, Kind, Position
+from kvctl.sim.explore.faults import ORDINARY_PAUSE_S_MAX, Expiry, Fault, Kind, Position
 from kvctl.sim.tasks import Signal
 
 WAIT_S_MAX = 300
@@ -66,11 +66,12 @@ class _Key:
 class Expiries:
     """The expiring keys of a run, and the functions that use them, which are known by number."""
 
-    def __init__(self, clock: SimulatedClock, relied_on_s: float = math.inf) -> None:
-        """The test relies on a key that expires at `relied_on_s`, so pauses spare that key too."""
+    def __init__(self, clock: SimulatedClock, relied_on_s: float | None) -> None:
+        """Pauses also spare a key that expires at `relied_on_s`. With None, they spare no key."""
         self.controls: list[Control] = []
         self.has_outlasted_explicit_lease = False
-        self._clock, self._relied_on_s = clock, relied_on_s
+        self._clock, self._spares_keys = clock, relied_on_s is not None
+        self._relied_on_s = math.inf if relied_on_s is None else relied_on_s
         self._steps: dict[int, list[tuple[Position, float, Collection[bytes]]]] = defaultdict(list)
         self._keys: dict[bytes, _Key] = defaultdict(_Key)
         self._recent: dict[int, dict[bytes, None]] = defaultdict(dict)
@@ -108,7 +109,7 @@ class Expiries:
             if use.is_refused and len(writers) == 1 and function not in writers:
                 self._grant(min(writers), key)
             recent.pop(key, None)
-            if key not in use.written:
+            if key not in use.written or not self._spares_keys:
                 recent[key] = None
             if len(recent) > RECENT_KEYS_MAX:
                 del recent[next(iter(recent))]
@@ -119,6 +120,8 @@ class Expiries:
     def targets(self, function: int, next_keys: Collection[bytes]) -> list[Expiry]:
         """Return what a pause may outlast, given the keys that the next request may use."""
         held, read, now_s = self._held(function), self._read(function), self._clock.time_s
+        if not self._spares_keys:
+            return [Expiry(ends_s - now_s, math.inf) for ends_s in (held | read).values()]
         upcoming = self._expiring(next_keys)
         if not any(key in read or function not in self._keys[key].writers for key in upcoming):
             read = {}
@@ -172,7 +175,7 @@ class Expiries:
         return held
 
     def _read(self, function: int) -> dict[bytes, float]:
-        """Return the keys that the function has recently read, and has not written since."""
+        """Return the keys that the function has recently used, except for spared writes."""
         return self._expiring(self._recent[function])
 
     def _spared_until_s(self, function: int, target: bytes) -> float:
@@ -182,7 +185,7 @@ class Expiries:
             for key, state in self._keys.items()
             if function in state.writers and state.holder != function and key != target
         )
-        soonest_s = self._clock.time_s + PAUSES_S[-1]
+        soonest_s = self._clock.time_s + ORDINARY_PAUSE_S_MAX
         return min((s for s in (self._relied_on_s, *own) if s > soonest_s), default=math.inf)
 
     def _expiring(self, keys: Iterable[bytes]) -> dict[bytes, float]:

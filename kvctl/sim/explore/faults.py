@@ -12,8 +12,10 @@ from typing import NamedTuple
 
 from kvctl_node.errors import InvalidRequestError
 
-PAUSES_S = (0.1, 0.3, 1, 3, 12)
-"""The lengths of ordinary pauses. One that aims at an expiry can be longer."""
+ORDINARY_PAUSE_S_MAX = 12
+"""Only a pause that aims at an expiry can be longer."""
+PAUSES_S = (0.1, 0.3, 1, 3, ORDINARY_PAUSE_S_MAX)
+"""The lengths of ordinary pauses."""
 
 
 class Kind(StrEnum):

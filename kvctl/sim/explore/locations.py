@@ -28,10 +28,15 @@ def is_application(module: str) -> bool:
     return module.partition(".")[0] not in _LIBRARIES
 
 
+def is_redis_client(module: str) -> bool:
+    """Return whether a module is part of redis-py or valkey-py."""
+    return module.partition(".")[0] in _REDIS_CLIENTS
+
+
 @cache
 def is_attributable(module: str) -> bool:
     """Return whether a module is part of the application, and is not a Redis client."""
-    return is_application(module) and module.partition(".")[0] not in _REDIS_CLIENTS
+    return is_application(module) and not is_redis_client(module)
 
 
 def is_user_code(frame: FrameType) -> bool:

@@ -12,7 +12,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from functools import cache, partial
+from functools import cache
 from typing import Any
 from unittest import mock
 
@@ -42,12 +42,12 @@ def find_function(caller: Actor, pid: int) -> Actor | None:
     return actors[actors[number].process.number] if 0 <= number < len(actors) else None
 
 
-def _getpid(is_separate: bool, real: Function) -> Any:
+def _getpid(real: Function) -> Any:
     if (actor := current_actor.get()) is not None:
         caller, process = sys._getframe(2), actor.process
         module = caller.f_globals.get("__name__", "")
         if module.partition(".")[0] not in _REAL_ID_CALLERS and is_application(module):
-            if not is_separate:
+            if not actor.run.has_separate_pids:
                 process.has_read_shared_pid |= process.number > 0 and is_user_code(caller)
             elif process.number > 1:
                 return ID_BASE + process.number
@@ -75,18 +75,18 @@ def _inspect_process(init: Function, actor: Actor, process: object, pid: int | N
 
 
 @cache
-def _hooks(is_separate: bool) -> list[BuiltinHook]:
+def _hooks() -> list[BuiltinHook]:
     return [
-        BuiltinHook(posix, "getpid", partial(_getpid, is_separate)),
+        BuiltinHook(posix, "getpid", _getpid),
         BuiltinHook(_thread, "get_native_id", _get_native_id),
     ]
 
 
 @contextmanager
-def simulated_process_ids(*, is_separate: bool) -> Iterator[None]:
+def simulated_process_ids() -> Iterator[None]:
     """Install the replacements."""
     with ExitStack() as stack:
-        for hook in _hooks(is_separate):
+        for hook in _hooks():
             stack.enter_context(hook.installed())
         native_id = property(_get_thread_native_id)
         stack.enter_context(mock.patch.object(threading.Thread, "native_id", native_id))

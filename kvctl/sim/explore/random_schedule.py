@@ -13,7 +13,16 @@ from collections import Counter
 from collections.abc import Hashable, Mapping, Sequence
 from datetime import UTC, datetime
 
-from kvctl.sim.explore.faults import PAUSES_S, Action, Expiry, Fault, Kind, Step, Until
+from kvctl.sim.explore.faults import (
+    ORDINARY_PAUSE_S_MAX,
+    PAUSES_S,
+    Action,
+    Expiry,
+    Fault,
+    Kind,
+    Step,
+    Until,
+)
 from kvctl.sim.explore.schedule import LateStart, Schedule
 
 FAULTS_MAX = 6
@@ -144,7 +153,7 @@ class RandomSchedule(Schedule):
         """Pause a late function until the step for which its brief start could not wait."""
         if not step.steps_early or Kind.APP_PAUSE not in self._kinds:
             return None
-        seconds = min(PAUSES_S[-1], self._plan.pause_s_max)
+        seconds = min(ORDINARY_PAUSE_S_MAX, self._plan.pause_s_max)
         return _pause(step, seconds)._replace(steps=step.steps_early)
 
     def _outwait_paused_holder(self, step: Step) -> Fault | None:
@@ -246,5 +255,5 @@ def _draw_start_ms(rng: random.Random, step_s: float) -> int:
     """Draw a time in November 2023, usually such that midnight soon follows a step at `step_s`."""
     zone = rng.choice((UTC, None))
     midnight_s = datetime(2023, 11, rng.randint(4, 28), tzinfo=zone).timestamp()
-    margin_s = rng.uniform(0, rng.choice((0.02, 1, PAUSES_S[-1], 86_400)))
+    margin_s = rng.uniform(0, rng.choice((0.02, 1, ORDINARY_PAUSE_S_MAX, 86_400)))
     return round((midnight_s - step_s % 86_400 - margin_s) * 1000)

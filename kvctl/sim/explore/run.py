@@ -46,10 +46,11 @@ class Limits(NamedTuple):
 
 
 class Failure(NamedTuple):
-    """The exception that ended a run, and the application's line that caused it."""
+    """The exception that ended a run, and the application's line and thread that caused it."""
 
     error: BaseException
     location: str
+    actor: Actor
 
 
 class Escape(NamedTuple):
@@ -68,10 +69,16 @@ class Run:
     """The state of one run."""
 
     def __init__(
-        self, config: ClusterConfig | None, limits: Limits, schedule: Schedule, relied_on_s: float
+        self,
+        config: ClusterConfig | None,
+        limits: Limits,
+        schedule: Schedule,
+        relied_on_s: float | None,
+        *,
+        has_separate_pids: bool,
     ) -> None:
         """Without a `config`, the run has no cluster. `relied_on_s` is as in `Expiries`."""
-        self.limits, self.schedule = limits, schedule
+        self.limits, self.schedule, self.has_separate_pids = limits, schedule, has_separate_pids
         self.events: list[Event] = []
         self.actors: list[Actor] = []
         self.clients: list[object] = []
@@ -160,7 +167,7 @@ class Run:
         """End the run, unless it has already failed."""
         if self.failure is None:
             self.record(actor.task.name, f"fails with {type(error).__name__}", location)
-            self.failure = Failure(error, location)
+            self.failure = Failure(error, location, actor)
 
     def record(self, actor: str, text: str, location: str = "") -> Event:
         """Add an event to the timeline, unless the run has failed."""

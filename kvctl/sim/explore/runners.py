@@ -13,6 +13,7 @@ from typing import Any, TextIO
 from kvctl.sim.explore.patches import Function, wrap
 from kvctl.sim.explore.run import Actor
 from kvctl.sim.explore.simulation import Simulation
+from kvctl.sim.notes import OUTPUT_HEADING
 from kvctl_node.errors import InvalidRequestError
 
 __tracebackhide__ = True
@@ -31,7 +32,7 @@ def is_failure(error: BaseException) -> bool:
 
 
 def wrap_test(
-    test: Callable[..., object], search: Callable[[Callable[[Simulation], object]], None]
+    test: Callable[..., object], search: Callable[[Callable[[Simulation], object], str], None]
 ) -> Callable[..., None]:
     """Return `test` without its `sim` parameter, so that pytest supplies only the others."""
     if not callable(test):
@@ -59,7 +60,7 @@ def wrap_test(
             bound.arguments.update({**given, name: sim})
             return test(*bound.args, **bound.kwargs)
 
-        search(call)
+        search(call, getattr(test, "__qualname__", repr(test)))
 
     wrapper.__signature__ = outer  # type: ignore[attr-defined]
     return wrapper
@@ -102,8 +103,8 @@ def output_marker() -> Iterator[Callable[[str], None]]:
             has_logged = True
             log(*arguments)
 
-    def mark(title: str) -> None:
-        heading = f"===== kvctl.simulate: {title} ====="
+    def mark(number: str) -> None:
+        heading = f"{OUTPUT_HEADING} ({number}) ====="
         for stream, position in positions:
             if _position(stream) != position or (position is None and stream is sys.stdout):
                 print(f"\n{heading}", file=stream, flush=True)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from kvctl.sim.explore.faults import NODE_FAULTS, PAUSES_S, Fault, Kind, Step, Until
+from kvctl.sim.explore.faults import NODE_FAULTS, ORDINARY_PAUSE_S_MAX, Fault, Kind, Step, Until
 from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.errors import InvalidRequestError
 
@@ -57,8 +57,8 @@ class Schedule:
     def simplifications(self) -> Iterator[Schedule]:
         """Yield this schedule with each long pause shortened, and with simpler start times."""
         for long in self.faults:
-            if long.kind is Kind.APP_PAUSE and long.seconds > PAUSES_S[-1]:
-                short = Fault(long.position, long.kind, PAUSES_S[-1])
+            if long.kind is Kind.APP_PAUSE and long.seconds > ORDINARY_PAUSE_S_MAX:
+                short = Fault(long.position, long.kind, ORDINARY_PAUSE_S_MAX)
                 yield self.with_faults([short if f is long else f for f in self.faults])
         if self.start_ms != WALL_START_MS:
             yield Schedule(self.seed, self.faults, WALL_START_MS, self.late_start)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import math
 import warnings
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import nullcontext
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
@@ -21,6 +21,7 @@ from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import SimulationError
 from kvctl.sim.explore.clocks import simulated_clocks
+from kvctl.sim.explore.excuses import describe, has_crashed, has_outage
 from kvctl.sim.explore.execution import execute
 from kvctl.sim.explore.faults import NODE_FAULTS, Fault, Kind, parse_kinds
 from kvctl.sim.explore.finalizers import finalize_garbage, manual_collections
@@ -41,6 +42,7 @@ from kvctl.sim.explore.threads import simulated_threads
 from kvctl.sim.explore.timeline import render
 from kvctl.sim.explore.traced_async_client import TracedAsyncClient
 from kvctl.sim.hosts import WALL_START_MS
+from kvctl.sim.notes import publish_note
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
@@ -94,7 +96,8 @@ def simulate(
         test: The test, if the decorator is used without parentheses.
         faults: The kinds of fault to inject, out of `"lost-request"`, `"lost-reply"`,
             `"node-crash"`, `"partition"`, `"app-pause"`, `"app-crash"` and, with `redis`,
-            `"outage"`. The default is all.
+            `"outage"`. The default is all, but a failure that needs an outage is then only a note,
+            unless a function's error handling crashes.
         redis: Connect redis-py to a simulated Redis server, or with `"gateway"`, to the cluster's
             Redis gateway. By default, nodes then do not fail, and `network` is `"deny"`.
         network: What to do about real network I/O: `"deny"` it, `"allow"` it, or by default,
@@ -108,7 +111,7 @@ def simulate(
         steps_max: The limit on the requests and sleeps of one function.
         stall_s: The limit on the real time between two requests or sleeps.
         pause_s_max: The limit on each pause. By default, a pause can outlast a TTL of up to 300,
-            but not that of a key on which the test relies.
+            but a failure is only a note if the test relies on that key.
 
     Raises:
         `InvalidRequestError`: An argument is invalid.
@@ -123,7 +126,9 @@ def simulate(
     pinned = None if replay is None else parse_schedule(replay, config.names)
     has_node_faults = _has_node_faults(kinds, pinned)
 
-    def search_on(test: Callable[[Simulation], object], gateway_reason: str) -> None:
+    excuses_outages = faults is None and not (pinned and has_outage(pinned))
+
+    def search_on(test: Callable[[Simulation], object], name: str, gateway_reason: str) -> None:
         server = partial(simulated_redis, gateway_reason, has_node_faults=has_node_faults)
         with (
             server() if redis else nullcontext() as serve_redis,
@@ -133,23 +138,27 @@ def simulate(
             simulated_clocks() as reset_clocks,
             simulated_threads(),
             simulated_signals(),
-            simulated_process_ids(is_separate=separate_pids),
+            simulated_process_ids(),
             output_marker() as mark,
             manual_collections() as collect,
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
             cluster = None if redis and not gateway_reason else config
-            searcher = Search(test, cluster, limits, collect, reset_clocks, mark, serve_redis)
-            searcher.explore(kinds, pause_s_max or math.inf, pinned, **budget)
+            searcher = Search(
+                test, cluster, limits, collect, reset_clocks, mark, serve_redis,
+                separate_pids, excuses_outages, relied_on_s=None if pause_s_max else math.inf,
+            )  # fmt: skip
+            with searcher.publishing_notes(name):
+                searcher.explore(kinds, pause_s_max or math.inf, pinned, **budget)
 
-    def search(test: Callable[[Simulation], object]) -> None:
+    def search(test: Callable[[Simulation], object], name: str) -> None:
         if current_actor.get() is not None:
             raise SimulationError("a simulated test cannot call another one")
         try:
-            return search_on(test, _gateway_reason(redis, prefixes, has_node_faults))
+            return search_on(test, name, _gateway_reason(redis, prefixes, has_node_faults))
         except ClusterNeededError as needed:
             reason = needed.message
-        return search_on(test, reason)
+        return search_on(test, name, reason)
 
     return partial(wrap_test, search=search) if test is None else wrap_test(test, search)
 
@@ -194,6 +203,12 @@ class Search:
     reset_clocks: Callable[[], None]
     mark_output: Callable[[str], None]
     serve_redis: ServeRedis | None
+    has_separate_pids: bool
+    excuses_outages: bool
+    relied_on_s: float | None
+    """The first expiry that the test is known not to allow for, or None to spare no key."""
+    _notes: dict[tuple[object, bool], str] = field(default_factory=dict, init=False)
+    """The excused failures, by their symptom and whether they need an expiry."""
     _warm_ups: WarmUps = field(default_factory=WarmUps, init=False)
     _cold_failure: BaseException | None = field(default=None, init=False)
     """A failure during a warm-up. It does not replay, so any other failure is preferred."""
@@ -202,8 +217,18 @@ class Search:
     """The errors of functions in runs without faults."""
     _has_requests: bool = field(default=False, init=False)
     _reported_escapes: set[str] = field(default_factory=set, init=False)
-    _relied_on_s: float = field(default=math.inf, init=False)
-    """The first expiry that the test is known not to allow for."""
+
+    @contextmanager
+    def publishing_notes(self, test_name: str) -> Iterator[None]:
+        """Publish the notes when the search ends, unless it starts again on a cluster."""
+        try:
+            yield
+        except ClusterNeededError:
+            self._notes.clear()
+            raise
+        finally:
+            for note in self._notes.values():
+                publish_note(test_name, note)
 
     def explore(
         self,
@@ -232,13 +257,11 @@ class Search:
         if run.failure or number == 1:
             run = self._check_replay(run)
         if run.failure:
-            run = self._shrink(run)
-            if plan.pause_s_max == math.inf and self._spare_relied_on_key(run):
-                return
-            self.mark_output(f"output of the reported run ({number} of {runs})")
-            self._check_replay(run)
-            raise _report(run, f"Run {number} of {runs}", in_full=False)
-        if first.failure:
+            self._judge(run, plan, f"{number} of {runs}")
+            return
+        if first.failure and self._may_excuse_outage(first):
+            self._note(first, plan, f"{number} of {runs}", has_expiry=False)
+        elif first.failure:
             self._cold_failure = _report(first, f"Run {number} of {runs}", in_full=False)
         plan.learn(schedule, number)
         for actor in run.actors if number == 1 else ():
@@ -249,6 +272,42 @@ class Search:
                 self._returned.add(task.name)
             elif not schedule.faults:
                 self._errors[task.name] = task.error
+
+    def _judge(self, run: Run, plan: SearchPlan, number: str) -> None:
+        """Shrink a failed run, and raise its exception unless the failure is only a note."""
+        if self._may_excuse_outage(run):
+            faults = [fault for fault in run.schedule.faults if fault.kind is not Kind.OUTAGE]
+            if (without := self._execute(run.schedule.with_faults(faults))).failure:
+                run = without
+            elif (_symptom(run), False) in self._notes:
+                return
+        run = self._shrink(run)
+        has_expiry = self._spare_relied_on_key(run)
+        if has_expiry or self._may_excuse_outage(run):
+            self._note(run, plan, number, has_expiry=has_expiry)
+            return
+        self._notes.pop((_symptom(run), False), None)  # It did not need the outage after all.
+        needs_separate_pids = self._passes_with_separate_pids(run)
+        self.mark_output(number)
+        self._check_replay(run)
+        error = _report(run, f"Run {number}", in_full=False)
+        if needs_separate_pids:
+            error.add_note(_PID_HINT)
+        raise error
+
+    def _may_excuse_outage(self, run: Run) -> bool:
+        return self.excuses_outages and has_outage(run.schedule) and not has_crashed(run)
+
+    def _note(self, run: Run, plan: SearchPlan, number: str, *, has_expiry: bool) -> None:
+        unlisted = plan.kinds if self._may_excuse_outage(run) else ()
+        note = describe(run, f"Run {number}", unlisted=unlisted, has_expiry=has_expiry)
+        self._notes.setdefault((_symptom(run), has_expiry), note)
+
+    def _passes_with_separate_pids(self, run: Run) -> bool:
+        if len({actor.process for actor in run.actors if actor.process.has_read_shared_pid}) < 2:
+            return False
+        schedule = run.schedule.with_faults(run.schedule.faults)
+        return self._execute(schedule, separate_pids=True).failure is None
 
     def _replay(self, pinned: Schedule) -> None:
         run = self._execute(pinned)
@@ -274,10 +333,13 @@ class Search:
             message = f"{name} never returned; even without faults, it raised {errors[name]!r}"
             warnings.warn(message, RuntimeWarning, stacklevel=1)
 
-    def _execute(self, schedule: Schedule) -> Run:
+    def _execute(self, schedule: Schedule, *, separate_pids: bool = False) -> Run:
         self.collect_garbage()
         self.reset_clocks()
-        run = Run(self.config, self.limits, schedule, self._relied_on_s)
+        separate_pids |= self.has_separate_pids
+        run = Run(
+            self.config, self.limits, schedule, self.relied_on_s, has_separate_pids=separate_pids
+        )
         self._run_test(run)
         if run.failure and isinstance(run.failure.error, ClusterNeededError):
             raise run.failure.error
@@ -346,14 +408,14 @@ class Search:
     def _spare_relied_on_key(self, run: Run) -> bool:
         """Return whether a run failed only because the test relies on a key, and spare it if so."""
         controls = run.expiries.controls
-        if not controls or run.expiries.has_outlasted_explicit_lease:
+        if self.relied_on_s is None or not controls or run.expiries.has_outlasted_explicit_lease:
             return False
         moved = {control.pause for control in controls}
         faults = [control.earlier_pause for control in controls]
         faults += [fault for fault in run.schedule.faults if fault not in moved]
         if self._execute(run.schedule.with_faults(faults)).failure is None:
             return False
-        self._relied_on_s = min(self._relied_on_s, max(control.expiry_s for control in controls))
+        self.relied_on_s = min(self.relied_on_s, max(control.expiry_s for control in controls))
         return True
 
 
@@ -375,8 +437,6 @@ def _report(run: Run, title: str, *, in_full: bool) -> BaseException:
     if type(error).__name__ == "OperationalError" and _SQLITE_BUSY in str(error):
         error.add_note(_SQLITE_HINT)
     error.add_note("\n".join(lines[:-1] if in_full else lines))
-    if len({actor.process for actor in run.actors if actor.process.has_read_shared_pid}) > 1:
-        error.add_note(_PID_HINT)
     trace = error.__traceback__
     while trace and not is_application(trace.tb_frame.f_globals.get("__name__", "")):
         trace = trace.tb_next

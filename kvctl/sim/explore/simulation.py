@@ -16,6 +16,7 @@ from kvctl.sim.explore.cluster import CONVERGENCE_TIMEOUT_S
 from kvctl.sim.explore.event_loop import SimulatedEventLoop
 from kvctl.sim.explore.faults import Action
 from kvctl.sim.explore.late_start import HURRIED_LATENCY_S, START_S_MAX
+from kvctl.sim.explore.parameters import client_parameter
 from kvctl.sim.explore.process import Process
 from kvctl.sim.explore.run import Actor, Run, actor_of
 from kvctl.sim.explore.schedule import LateStart
@@ -132,7 +133,7 @@ class Simulation:
         return result
 
     def _call(self, actor: Actor, function: Callable[..., object]) -> object:
-        parameter = _client_parameter(function)
+        parameter = client_parameter(function, has_redis=self._has_redis)
         if self._has_redis and parameter and parameter.default is None:
             _warn_if_unintended(actor, parameter.name)
         if parameter is None:
@@ -187,17 +188,6 @@ def _is_async(function: Callable[..., object]) -> bool:
         return _is_async(function.func)
     candidates = function, inspect.unwrap(function), type(function).__call__
     return any(map(inspect.iscoroutinefunction, candidates))
-
-
-def _client_parameter(function: Callable[..., object]) -> inspect.Parameter | None:
-    try:
-        signature = inspect.signature(function)
-        (name,) = signature.bind_partial(None).arguments
-    except (TypeError, ValueError):
-        return None
-    parameter = signature.parameters[name]
-    is_unset = parameter.default is inspect.Parameter.empty or parameter.default is None
-    return parameter if is_unset or name == "client" else None
 
 
 def _warn_if_unintended(actor: Actor, name: str) -> None:

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from functools import partial
 
 from kvctl.sim.explore.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S
-from kvctl.sim.explore.faults import PAUSES_S, Action, Fault, Kind, Step, Until
+from kvctl.sim.explore.faults import ORDINARY_PAUSE_S_MAX, Action, Fault, Kind, Step, Until
 from kvctl.sim.explore.locations import locate_caller
 from kvctl.sim.explore.run import Actor, Run
 from kvctl.sim.explore.timeline import FAULT, Event
@@ -94,7 +94,7 @@ def _record_fault(actor: Actor, text: str) -> Event:
 def _pause(actor: Actor, fault: Fault) -> None:
     run, process, started_s = actor.run, actor.process, actor.run.clock.time_s
     event = _record_fault(actor, _describe_pause(process.name, fault.seconds))
-    if fault.seconds > PAUSES_S[-1]:
+    if fault.seconds > ORDINARY_PAUSE_S_MAX:
         run.expiries.record_long_pause(process.number, fault)
     with actor.task.deferring_signals(), process.others_paused():
         run.pauses += 1
@@ -113,9 +113,10 @@ def _pause(actor: Actor, fault: Fault) -> None:
 
 
 def _describe_pause(name: str, seconds: float) -> str:
-    usual_s = PAUSES_S[-1]
-    option = f" (to rule this out, set pause_s_max={usual_s})" if seconds > usual_s else ""
-    return f"{name} pauses for {seconds:g}s{option}"
+    text = f"{name} pauses for {seconds:g}s"
+    if seconds > ORDINARY_PAUSE_S_MAX:
+        text += f" (to rule this out, set pause_s_max={ORDINARY_PAUSE_S_MAX})"
+    return text
 
 
 def _start_outage(actor: Actor, fault: Fault) -> None:

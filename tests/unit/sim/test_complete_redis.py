@@ -103,7 +103,7 @@ def test_databases_are_separate_and_no_cluster_starts():
 
 def test_commands_of_the_gateway_that_fakeredis_lacks_work():
     def use():
-        assert "used_memory" in store.info()
+        assert {"used_memory", "tcp_port"} <= store.info().keys()
         store.eval("redis.set_repl(redis.REPL_ALL) redis.call('set', 'k', redis.sha1hex(''))", 0)
         return store.touch("k", "missing"), store.config_get("maxmemory"), store.get("k")
 
@@ -207,6 +207,28 @@ def test_a_parameter_that_may_not_expect_a_client_is_reported():
         assert values(lambda ttl=None: store.set("k", 1) and ttl.get("k").value)[0] == b"1"
     with pytest.raises(AttributeError, match="passes kvctl's client"):
         values(lambda client: client.incr("n"))
+
+
+def test_a_redis_command_is_not_passed_a_client():
+    calls = (
+        functools.partial(store.sadd, "visitors", "ann"),
+        functools.partial(store.set, "k", 1),
+        functools.partial(store.execute_command, "ECHO", "hi"),
+        functools.partial(async_store.rpush, "jobs", "a"),
+    )
+    assert values(*calls)[:4] == [1, True, b"hi", 1]
+
+
+def test_bound_variadic_arguments_get_a_client_only_in_a_wrapper():
+    class Task:
+        def delay(self, *args, **kwargs):
+            return store.ping() and len(args)
+
+    def decorated(*args, **kwargs):
+        return len(args)
+
+    functions = lambda *names: len(names), lambda key, *args: 1 + len(args), Task().delay, decorated
+    assert values(*(functools.partial(f, "ann") for f in functions))[-4:] == [1, 1, 1, 2]
 
 
 def test_an_old_client_gets_the_minimum_version(monkeypatch):

@@ -34,6 +34,15 @@ def test_an_election_by_process_id_gets_a_hint_that_works():
     kvctl.simulate(redis=True, runs=3, faults=[], separate_pids=True)(elect_by_process_id)()
 
 
+def test_a_failure_that_separate_ids_would_not_fix_gets_no_such_hint():
+    def count():
+        assert os.getpid() and store.incr("n") == 1
+
+    with pytest.raises(AssertionError) as failure:
+        simulate(count, count, redis=True)
+    assert "separate_pids" not in "".join(failure.value.__notes__)
+
+
 def test_by_default_functions_have_the_real_id_and_signal_themselves():
     def work(delay_s):
         pids.add(pid := os.getpid())

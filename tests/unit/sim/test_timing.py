@@ -167,6 +167,29 @@ def test_an_explicit_limit_lets_pauses_outlast_a_key_that_the_test_relies_on():
     assert "GET k -> nil" in report_of(use, faults=["app-pause"], pause_s_max=300)
 
 
+def count_after_creating():
+    if not store.exists("n"):
+        store.set("n", 0, ex=60)
+    store.incr("n")
+    assert store.ttl("n") != -1
+
+
+def greet_after_another_write():
+    store.set("seen", 1, ex=30)
+    assert not store.exists("session") or store.get("session")
+
+
+@pytest.mark.parametrize("function", [count_after_creating, greet_after_another_write])
+def test_an_explicit_limit_spares_no_key(function):
+    @kvctl.simulate(redis=True, faults=["app-pause"], pause_s_max=300)
+    def test(sim):
+        store.set("session", "ann", ex=60)
+        sim.run(function)
+
+    with pytest.raises(AssertionError, match="pause_s_max=12"):
+        test()
+
+
 def test_pauses_spare_a_key_once_the_test_is_known_to_rely_on_it():
     def read_twice():
         values = store.get("settings"), store.get("settings")

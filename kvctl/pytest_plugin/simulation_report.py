@@ -1,0 +1,59 @@
+"""What pytest shows of `kvctl.simulate`: its notes, and the output of only the reported run."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+
+import pytest
+
+from kvctl.sim.notes import OUTPUT_HEADING, collected_notes
+
+EARLIER_LINES_MAX = 10
+"""Output before the reported run is kept if it is no longer than this."""
+
+
+class SimulationReport:
+    """A plugin that passes notes through test reports, which also cross pytest-xdist's workers."""
+
+    def __init__(self) -> None:
+        self._pending: list[str] = []
+        self._notes: list[tuple[str, str]] = []
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_protocol(self) -> Generator[None, object, object]:
+        """Collect the notes of one test."""
+        with collected_notes() as self._pending:
+            return (yield)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(
+        self, item: pytest.Item
+    ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+        """Attach the notes to a report, and shorten its captured output unless `-vv` is given."""
+        report = yield
+        if self._pending:
+            vars(report)["kvctl_notes"] = list(self._pending)
+            self._pending.clear()
+        if report.failed and item.config.getoption("verbose", 0) < 2:
+            report.sections = [(title, _last_run(text)) for title, text in report.sections]
+        return report
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """Keep a report's notes for the summary."""
+        self._notes += [(report.nodeid, note) for note in getattr(report, "kvctl_notes", ())]
+
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        """List the notes."""
+        if self._notes:
+            terminalreporter.section("kvctl.simulate notes", yellow=True)
+        for test, note in self._notes:
+            terminalreporter.line(f"{test}\n{note}")
+
+
+def _last_run(text: str) -> str:
+    """Omit the output of the runs that precede the reported one."""
+    count = text.count("\n", 0, max(text.find(OUTPUT_HEADING), 0))
+    if count <= EARLIER_LINES_MAX:
+        return text
+    rest = text.split("\n", count)[-1]
+    return f"({count} earlier lines omitted; pass -vv to see them)\n{rest}"

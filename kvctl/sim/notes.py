@@ -1,0 +1,33 @@
+"""Notes about failures that a search saw, but that do not fail its test.
+
+A note is not a Python warning, which `-W error` would turn into a failure. The pytest plugin
+imports this module in every project, so it must not load the simulator.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+OUTPUT_HEADING = "===== kvctl.simulate: output of the reported run"
+"""The start of the line that precedes the reported run in a failed test's output and logs."""
+_collectors: list[list[str]] = []
+
+
+@contextmanager
+def collected_notes() -> Iterator[list[str]]:
+    """Yield a list that receives the notes of all threads, in place of stderr."""
+    _collectors.append([])
+    try:
+        yield _collectors[-1]
+    finally:
+        _collectors.pop()
+
+
+def publish_note(test_name: str, note: str) -> None:
+    """Pass a note to the test runner if it collects them, and otherwise print it."""
+    if _collectors:
+        _collectors[-1].append(note)
+    else:
+        print(f"kvctl.simulate: note on {test_name}:\n{note}", file=sys.stderr)  # noqa: T201
