@@ -59,6 +59,7 @@ Data
     dump*       load_dump    Export all records as JSON Lines or CSV.
     backup      backup       Back up all records, including siblings, to a directory.
     restore     backup       Restore a backup into a cluster.
+    recover     recover      Restore the records in lost+found that the cluster lacks.
 Faults
     partition   faults       Partition the network between groups of nodes.
     isolate     faults       Disconnect a node from its peers, in one or both directions.

@@ -437,6 +437,14 @@ class GetResult:
         return self._live
 
 
+def stored_object(result: GetResult) -> StoredObject:
+    """Return the object behind a read with `lists=True`, which also reveals a deleted register."""
+    for actor, counter, at_ms in (result.explanation or {}).get("written_ms", ()):
+        if actor == REVISION_ACTOR and counter and not result.found:
+            return StoredObject(CausalContext(((actor, counter, at_ms),)))
+    return result._decoded_object()
+
+
 class KeyOnlyResult(GetResult):
     """An entry of a keys-only scan, whose versions have empty values."""
 

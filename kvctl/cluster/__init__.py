@@ -38,7 +38,7 @@ The remaining modules:
 * `repair` and `repair_sessions`: hinted handoff and anti-entropy repair.
 * `hint_states`: why a hint queue is or is not draining.
 * `flush_compact`: on-demand flushes and compactions.
-* `lost_found`: reports what recovery has set aside, and extracts its records.
+* `lost_found`: reports what recovery has set aside, and restores its records.
 * `permissions`: checks file permissions and keys for `doctor`.
 * `env_vars`: builds the variables that point a program at a cluster.
 * `argument_types`: checks the arguments of `Cluster` and `Home` against their annotations.

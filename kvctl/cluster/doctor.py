@@ -31,7 +31,7 @@ from kvctl.cluster.lifecycle.sidecars import (
     missing_sidecars,
     start_sidecar,
 )
-from kvctl.cluster.lost_found import lost_found_diagnoses
+from kvctl.cluster.lost_found.diagnoses import lost_found_diagnoses
 from kvctl.cluster.membership.finalize import removable_nodes, resume_change
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.membership.lost_nodes import lost_member_hint
@@ -175,25 +175,25 @@ def _diagnose_cluster(
     interrupted = None if is_held(directory.lock_path) else read_holder(directory.lock_path)
     try:
         with hold_lock(directory.lock_path, wait_s=lock_wait_s):
-            return collect_findings(_diagnoses_from_here(directory, interrupted), fix)
+            return collect_findings(_diagnoses_from_here(directory, interrupted, fix), fix)
     except LockedError as error:
         advice = "repeat this command when that one has finished"
         return collect_findings([Diagnosis("busy", directory.name, error.message, advice)], fix)
 
 
 def _diagnoses_from_here(
-    directory: ClusterDirectory, interrupted_holder: LockHolder | None
+    directory: ClusterDirectory, interrupted_holder: LockHolder | None, fix: bool
 ) -> Iterator[Diagnosis]:
     """Yield a cluster's problems, but stop at processes that are in another PID namespace."""
     try:
-        yield from _cluster_diagnoses(directory, interrupted_holder)
+        yield from _cluster_diagnoses(directory, interrupted_holder, fix)
     except RunningElsewhereError as error:
         advice = "run `kvctl doctor` where the cluster was started"
         yield Diagnosis("running_elsewhere", directory.name, error.message, advice)
 
 
 def _cluster_diagnoses(
-    directory: ClusterDirectory, interrupted_holder: LockHolder | None
+    directory: ClusterDirectory, interrupted_holder: LockHolder | None, fix: bool
 ) -> Iterator[Diagnosis]:
     name = directory.name
     private = [directory.path, directory.keys, directory.config_path]
@@ -243,7 +243,7 @@ def _cluster_diagnoses(
         yield from _port_diagnoses(state, processes)
         yield from _disk_diagnoses(state)
         yield from _member_diagnoses(state, processes)
-        yield from lost_found_diagnoses(state, is_running=bool(processes))
+        yield from lost_found_diagnoses(state, is_running=bool(processes), fix=fix)
 
 
 def _leftover_diagnoses(directory: ClusterDirectory) -> Iterator[Diagnosis]:

@@ -38,6 +38,7 @@ SECTION_ALIASES = {
     "exit-codes": ("scripts", "Exit codes"),
     "limits": ("keys", "Limits"),
     "metrics": ("monitoring", "Metrics"),
+    "lost+found": ("troubleshooting", "lost+found"),
     "stores": ("records", "External stores"),
     "traces": ("monitoring", "Tracing"),
 }

@@ -1,8 +1,12 @@
-"""JSON documents for on-demand flushes, compactions and salvages."""
+"""JSON documents for on-demand flushes, compactions, salvages and recoveries."""
 
 from __future__ import annotations
 
+from typing import Literal
+
 from kvctl.schemas.base import Document
+
+RecoveryOutcome = Literal["restored", "missing", "conflict", "unverified", "deleted", "unavailable"]
 
 
 class NodeStorage(Document, kw_only=True):
@@ -39,3 +43,36 @@ class StorageDocument(Document, kw_only=True):
     """The nodes that finished the operation."""
     silent: tuple[str, ...]
     """Nodes that did not respond, and were skipped."""
+
+
+class RecoveredKey(Document, kw_only=True):
+    """A key in `lost+found` that the cluster lacks, and that was not restored."""
+
+    key: str
+    outcome: RecoveryOutcome
+    """`missing`: would be restored without `--dry-run`. `conflict`: the key has other writes.
+    `unverified`: the key may have been deleted. `deleted`: other replicas reported it as deleted.
+    `unavailable`: a request failed."""
+    error: str | None
+    """Why the key is `unavailable`."""
+
+
+class LostFoundEntry(Document, kw_only=True):
+    """A directory in `lost+found`."""
+
+    path: str
+    state: Literal["missing", "redundant", "unknown"]
+    """Whether the entry holds data that the cluster lacks, holds none, or may hold some."""
+
+
+class RecoverDocument(Document, kw_only=True):
+    """The output of `kvctl recover`."""
+
+    dry_run: bool
+    restored: int
+    """Number of keys that were written or deleted."""
+    redundant: int
+    """Number of keys that the cluster already had, or had superseded."""
+    keys: tuple[RecoveredKey, ...]
+    """The other keys."""
+    entries: tuple[LostFoundEntry, ...]

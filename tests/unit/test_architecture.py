@@ -68,6 +68,7 @@ IMPURE_FOR_KVCTL = (
     "kvctl_node.storage.damaged_store",  # reads the files in lost+found
     "kvctl_node.storage.disk.access",  # checks the permissions of a node's files
     "kvctl_node.storage.disk.directory_lock",  # names the lock that reveals a running node
+    "kvctl_node.storage.load_format",  # encodes the records in lost+found
     "kvctl_node.storage.lost_found",  # holds what recovery discards, from any process
     "kvctl_node.storage.migrations",  # upgrades the data format of stopped nodes
     "kvctl_node.storage.offline_identity",  # reads a stopped node's identity from disk

@@ -378,7 +378,7 @@ def doctor(
     Checks all clusters for orphaned processes, stale process records, unreadable configuration
     files, wrong file permissions, nodes that reject writes, and data in lost+found. Exits with
     code 1 if any problem remains. Injected faults are listed but do not count as problems, nor do
-    entries in lost+found that cannot be the last copy.
+    redundant entries in lost+found.
 
     Examples:
       kvctl doctor            list problems and what --fix would do

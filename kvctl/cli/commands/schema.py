@@ -18,7 +18,7 @@ from kvctl.engine.reports import ClusterSummary, DoctorFinding
 from kvctl.schemas import cassandra, cluster, data, faults, lab, replication, reports, settings
 from kvctl.schemas.base import Document, documented_fields
 from kvctl.schemas.demos import Result as DemoResult
-from kvctl.schemas.storage import StorageDocument
+from kvctl.schemas.storage import RecoverDocument, StorageDocument
 from kvctl.terminal.output import Table
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
@@ -115,6 +115,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "storage": (StorageDocument,),
     "nodes-acted-on": (cluster.ActedOnDocument,),
     "put": (data.PutDocument, cassandra.CassandraPutDocument),
+    "recover": (RecoverDocument,),
     "repair": (replication.RepairDocument, replication.CassandraRepairDocument),
     "reset": (faults.ResetDocument,),
     "ring": (cluster.RingDocument,),

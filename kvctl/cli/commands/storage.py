@@ -95,7 +95,7 @@ def salvage(
         run.out.warn(
             f"also moved {pluralize(count, 'older record')} to lost+found, which the discarded "
             "records may have replaced",
-            hint="run `kvctl doctor --fix` to get them back",
+            hint="run `kvctl recover` to get them back",
         )
     return _show(run, document, _SALVAGE_COLUMNS)
 

@@ -55,18 +55,16 @@ def _is_missing_or_empty(path: Path) -> bool:
 def warn_of_recovery(state: LockedState, since_ms: int) -> None:
     """Warn of corrupt SSTables, new entries in `lost+found`, and losses not yet dismissed."""
     advice = f"run `kvctl -c {state.config.name} doctor` for details"
-    reasons: dict[str, list[str]] = {}
+    incidents: dict[tuple[str, str], set[str]] = {}
     try:
         entries = LostFound(state.directory.path).entries()
     except OSError as error:
         state.caller.warn(f"{translate_os_error(error, state.directory.path).message}; {advice}")
         entries = []
     for _, note in entries:
-        if note.may_be_last_copy or note.at_ms >= since_ms:
-            effect = "may have lost data" if note.is_loss else "made an entry in lost+found"
-            reasons.setdefault(f"{effect}: {note.reason}", []).append(note.node or "a node")
-    for name, snapshot in state.snapshots.items():
-        if snapshot.storage.corrupt_sstables:
-            reasons.setdefault("found a corrupt SSTable", []).append(name)
-    for reason, names in reasons.items():
-        state.caller.warn(f"{summarize_list(sorted(set(names)))} {reason}; {advice}")
+        if note.is_loss or note.awaits_rebuild or note.at_ms >= since_ms:
+            incidents.setdefault((note.summary, note.reason), set()).add(note.node or "a node")
+    for (summary, reason), names in incidents.items():
+        state.caller.warn(f"{summary} ({summarize_list(sorted(names))}: {reason}); {advice}")
+    if corrupt := [name for name, node in state.snapshots.items() if node.storage.corrupt_sstables]:
+        state.caller.warn(f"{summarize_list(sorted(corrupt))} found a corrupt SSTable; {advice}")

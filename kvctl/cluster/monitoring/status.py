@@ -15,7 +15,7 @@ Any command can run the health check at any time, because it takes no lock and w
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots
 from kvctl.cluster.processes.elsewhere import nodes_elsewhere
@@ -56,7 +56,10 @@ _HEALTH_WARNINGS = {
 }
 """Messages for the degraded states that a serving node can report (`kvctl_node.core.admin`)."""
 _OTHER_VERSION = "still running kvctl {}; run `kvctl restart --all` to switch versions"
-_LOSS_WARNING = "may have lost data; run `kvctl doctor` for details"
+_LOSS_WARNINGS = {
+    "missing": "has lost data; run `kvctl recover` to restore it from lost+found",
+    "unknown": "may have lost data; run `kvctl doctor` for details",
+}
 _NO_WRITES = "rejecting writes because its disk is full or it cannot flush"
 
 
@@ -151,13 +154,18 @@ def run_health_check(
     )
 
 
-def _loss_warnings(directory: ClusterDirectory, names: Iterable[str]) -> dict[str, str]:
+def _loss_warnings(directory: ClusterDirectory, names: Sequence[str]) -> dict[str, str]:
     """Return a warning for each node that has a loss in `lost+found`, or may have one."""
     try:
-        nodes = {note.node for _, note in LostFound(directory.path).entries() if note.is_loss}
+        notes = [note for _, note in LostFound(directory.path).entries() if note.is_loss]
     except OSError:
-        nodes = {""}
-    return dict.fromkeys(names if "" in nodes else nodes, _LOSS_WARNING)  # "" is an unknown node.
+        return dict.fromkeys(names, _LOSS_WARNINGS["unknown"])
+    notes.sort(key=lambda note: note.state == "missing")
+    return {
+        name: _LOSS_WARNINGS[note.state]
+        for note in notes
+        for name in ([note.node] if note.node else names)  # An unreadable note names no node.
+    }
 
 
 def write_rejection_warnings(snapshots: Snapshots) -> dict[str, str]:

@@ -269,6 +269,8 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     """Why a stale-disk check is blocking requests, or "" if none is running."""
     forgotten_copies_dropped: int = 0
     """Number of records that the stale-disk check dropped because peers had reaped their keys."""
+    reap_watermark_ms: int = 0
+    """The Unix time in milliseconds of the newest tombstone that may have been reaped, or 0."""
 
     uptime_s: float = 0.0
     cpu_s: float = 0.0

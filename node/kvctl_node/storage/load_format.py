@@ -1,7 +1,7 @@
 """Encoding of stored records as the JSON Lines that `kvctl load` reads (`kvctl.transfer.jsonl`).
 
 A line keeps every sibling with its data type and expiry, but no vector clock, so loading it is a
-new write. A counter or a set expires with its last part.
+new write. For `kvctl recover`, a line can also carry the encoded object.
 """
 
 from __future__ import annotations
@@ -12,23 +12,25 @@ from typing import Any
 
 import msgspec
 
-from kvctl_node.causality.crdt import elements_of, total_of
-from kvctl_node.causality.dvvset import Sibling, ValueType, decode_object
-from kvctl_node.ports import StoredEntry
+from kvctl_node.causality.crdt import elements_of, split_by_expiry, total_of
+from kvctl_node.causality.dvvset import Sibling, StoredObject, ValueType, encode_object
+
+OBJECT_FIELD = "object"
 
 
-def encode_line(entry: StoredEntry) -> bytes:
+def encode_line(key: bytes, stored: StoredObject, *, with_object: bool = False) -> bytes:
     """Return a record's line with its line break, or b"" if the key is deleted."""
-    stored = decode_object(entry.record.content)
     versions = [_version(version, stored.siblings) for version in stored.versions]
     if not versions:
         return b""
-    [key], encoding = _encode([entry.key])
-    line: dict[str, Any] = {"key" if encoding == "utf-8" else "key_base64": key}
+    [text], encoding = _encode([key])
+    line: dict[str, Any] = {"key" if encoding == "utf-8" else "key_base64": text}
     if len(versions) == 1:
         line |= versions[0]
     else:
         line["siblings"] = versions
+    if with_object:
+        line[OBJECT_FIELD] = encode_object(stored)
     return msgspec.json.encode(line) + b"\n"
 
 
@@ -37,7 +39,9 @@ def _version(version: Sibling, siblings: Sequence[Sibling]) -> dict[str, Any]:
         return {"deleted": True}
     parts = [part for part in siblings if part.type is version.type] if version.type else [version]
     times_ms = [part.expires_ms or 0 for part in parts]
-    expiry = {"expires_ms": max(times_ms)} if all(times_ms) else {}
+    expiry: dict[str, Any] = {"expires_ms": max(times_ms)} if all(times_ms) else {}
+    if len(groups := split_by_expiry(parts) if version.type else []) > 1:
+        expiry["by_expiry"] = [_expiry_group(*group) for group in groups]
     if version.type is ValueType.COUNTER:
         return {"type": "counter", "total": total_of(parts), **expiry}
     if version.type is ValueType.SET:
@@ -45,6 +49,12 @@ def _version(version: Sibling, siblings: Sequence[Sibling]) -> dict[str, Any]:
         return {"type": "set", "elements": elements, "enc": encoding, **expiry}
     [value], encoding = _encode([version.value])
     return {"value": value, "enc": encoding, **expiry}
+
+
+def _expiry_group(expires_ms: int | None, total: int, elements: set[bytes]) -> dict[str, Any]:
+    texts, encoding = _encode(sorted(elements))
+    content = {"elements": texts, "enc": encoding} if elements else {"total": total}
+    return {**content, "expires_ms": expires_ms}
 
 
 def _encode(values: Sequence[bytes]) -> tuple[list[str], str]:

@@ -6,12 +6,15 @@ aside instead. Each incident is an *entry*:
 
     CLUSTER_DIR/lost+found/20260131T120000Z-n1-XXXXXXXX/
         note.json       the node, the reason, and whether this may be the last copy
-        records.jsonl   records in the format of `kvctl load`
+        check.json      what kvctl found when it last compared the records with the cluster
+        saved.jsonl     the records that a node dropped, with their vector clocks
+        records.jsonl   records in the format of `kvctl load`; release 0.9.0 saved only this file
         ...             files and directories under their original names
 
-The note is durable before anything else enters. Entries expire by age and total size, except those
-that may be the last copy, which include any whose note cannot be read. The nodes and kvctl share
-the directory without a lock, because each process writes only to the entries of its own node.
+The note is durable before anything else enters. It holds the node's inference, which a check of the
+records overrides (`Note.state`). Only redundant entries expire, by age and total size. The nodes
+share the directory without a lock, because each writes only to its own entries, and only kvctl
+writes a check.
 
 Functions that write raise `OSError`.
 """
@@ -26,10 +29,12 @@ import time
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
+from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config.node_layout import LOST_FOUND_FOLDER, LOST_FOUND_RECORDS
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.ports import StoredEntry
@@ -37,11 +42,36 @@ from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.load_format import encode_line
 
 NOTE_FILE = "note.json"
+CHECK_FILE = "check.json"
+SAVED_FILE = "saved.jsonl"
 AGE_MAX_MS = 7 * 24 * 3600 * 1000
 BYTES_MAX = 1 << 30
 
 
-class Note(msgspec.Struct, frozen=True):
+class Check(msgspec.Struct, frozen=True):
+    """The content of `check.json`."""
+
+    missing: int = 0
+    """The number of records that can be restored."""
+    skipped: int = 0
+    """The number of records that need a decision by the user."""
+    unchecked: int = 0
+    """The number of records whose replicas could not all be reached."""
+    error: str = ""
+    """Why the entry could not be read in full."""
+    is_complete: bool = False
+    """Whether the entry's records are all that the node lost in this incident."""
+    at_ms: int = 0
+    saved_bytes: int = 0
+    """The size of `saved.jsonl`. The check does not cover records that were added later."""
+
+    @property
+    def is_clean(self) -> bool:
+        """Whether the cluster had every record, or had superseded it."""
+        return not (self.missing or self.skipped or self.unchecked or self.error)
+
+
+class Note(msgspec.Struct, frozen=True, omit_defaults=True):
     """The content of `note.json`."""
 
     node: str
@@ -51,11 +81,30 @@ class Note(msgspec.Struct, frozen=True):
     at_ms: int
     awaits_rebuild: bool = False
     """Whether the node's rebuild can still show that the other replicas have the data."""
+    check: Check | None = None
+    """The latest comparison with the cluster, which is stored in a file of its own."""
+
+    @property
+    def state(self) -> Literal["missing", "redundant", "unknown"]:
+        """Whether the cluster lacks data because of this incident."""
+        check = self.check or Check()
+        if check.missing:
+            return "missing"
+        is_suspect = self.may_be_last_copy and not check.is_complete
+        return "redundant" if check.is_clean and not is_suspect else "unknown"
 
     @property
     def is_loss(self) -> bool:
-        """Whether the cluster may lack data that no rebuild will bring back."""
-        return self.may_be_last_copy and not self.awaits_rebuild
+        """Whether there is evidence that the cluster lacks data that no rebuild will bring back."""
+        is_suspect = self.may_be_last_copy and not self.awaits_rebuild
+        return self.state == "missing" or (is_suspect and self.state == "unknown")
+
+    @property
+    def summary(self) -> str:
+        """A clause that says whether data is missing."""
+        if self.state == "unknown":
+            return "data may be missing" + " unless other replicas have it" * self.awaits_rebuild
+        return "data is missing" if self.state == "missing" else "no data is known to be missing"
 
 
 class Entry(NamedTuple):
@@ -73,6 +122,17 @@ class Entry(NamedTuple):
                 with suppress(OSError):
                     total += Path(folder, name).lstat().st_size
         return total
+
+    def has_store(self) -> bool:
+        """Return True if the entry holds database files or SSTables."""
+        return any(self.path.rglob("*.sqlite*"))
+
+    def dropped_records_file(self) -> Path | None:
+        """Return the file in which a node saved the records that it dropped, if there is one."""
+        if self.has_store():
+            return None
+        files = (self.path / SAVED_FILE, self.path / LOST_FOUND_RECORDS)
+        return next((path for path in files if os.path.exists(path)), None)  # noqa: PTH110 - no error
 
 
 class LostFound:
@@ -116,16 +176,19 @@ class LostFound:
         self, records: Iterable[StoredEntry], node: str, reason: str, *, may_be_last_copy: bool
     ) -> None:
         """Write and sync the records that have a value. Calls with one reason share an entry."""
-        if not (lines := list(filter(None, map(encode_line, records)))):
+        objects = [(key, decode_object(record.content)) for _, key, record in records]
+        if all(stored.deleted for _, stored in objects):
             return
         incident = (node, reason, may_be_last_copy)
         entry = self._record_entries.get(incident)
         if entry is None or not entry.exists():
             entry = self.add(node, reason, may_be_last_copy=may_be_last_copy)
             self._record_entries[incident] = entry
-        with (entry / LOST_FOUND_RECORDS).open("ab") as file:
-            file.writelines(lines)
-        durable_file.sync_file(entry / LOST_FOUND_RECORDS)
+        for name in (SAVED_FILE, LOST_FOUND_RECORDS):
+            with (entry / name).open("ab") as file:
+                for key, stored in objects:
+                    file.write(encode_line(key, stored, with_object=name == SAVED_FILE))
+        durable_file.sync_file(entry / SAVED_FILE)
         durable_file.sync_directory(entry)
 
     def entries(self) -> list[Entry]:
@@ -145,11 +208,11 @@ class LostFound:
             return True
 
     def expire(self) -> None:
-        """Delete the entries beyond the age and size limits, except possible last copies.
+        """Delete the entries beyond the age and size limits, if they are redundant.
 
         The newest entry is exempt from the size limit, so that it can be inspected.
         """
-        spare = [entry for entry in self.entries() if not entry.note.may_be_last_copy]
+        spare = [entry for entry in self.entries() if entry.note.state == "redundant"]
         cutoff_ms, total_bytes = time.time() * 1000 - AGE_MAX_MS, 0
         for position, entry in enumerate(reversed(spare)):
             total_bytes += entry.size_bytes
@@ -159,7 +222,22 @@ class LostFound:
 
 def write_note(entry: Path, note: Note) -> None:
     """Create or replace the note of an entry."""
-    durable_file.write_file(entry / NOTE_FILE, msgspec.json.encode(note) + b"\n")
+    content = msgspec.json.encode(replace(note, check=None))
+    durable_file.write_file(entry / NOTE_FILE, content + b"\n")
+
+
+def write_check(entry: Entry, check: Check) -> None:
+    """Record a comparison with the cluster, unless the entry has been deleted."""
+    with suppress(FileNotFoundError):
+        durable_file.write_file(entry.path / CHECK_FILE, msgspec.json.encode(check) + b"\n")
+
+
+def saved_bytes(entry: Path) -> int:
+    """Return the size of an entry's `saved.jsonl`, or 0 if it has none that is accessible."""
+    try:
+        return (entry / SAVED_FILE).stat().st_size
+    except OSError:
+        return 0
 
 
 def move_into(entry: Path, path: Path) -> None:
@@ -195,11 +273,22 @@ def copy_durably(source: Path | str, target: Path | str) -> None:
 def _read_note(entry: Path) -> Note | None:
     """Return an entry's note or a cautious substitute, or None if there is nothing in the entry."""
     try:
-        return msgspec.json.decode((entry / NOTE_FILE).read_bytes(), type=Note)
+        note = msgspec.json.decode((entry / NOTE_FILE).read_bytes(), type=Note)
     except NotADirectoryError:
         return None  # This is a stray file, such as `.DS_Store`.
     except (OSError, *DECODE_ERRORS):
         with suppress(OSError):  # It may be in the middle of being created or deleted.
             if not entry.exists() or all(path.name.startswith(".") for path in entry.iterdir()):
                 return None
-        return Note(node="", reason=f"{NOTE_FILE} is unreadable", may_be_last_copy=True, at_ms=0)
+        note = Note(node="", reason=f"{NOTE_FILE} is unreadable", may_be_last_copy=True, at_ms=0)
+    return replace(note, check=_read_check(entry))
+
+
+def _read_check(entry: Path) -> Check | None:
+    try:
+        check = msgspec.json.decode((entry / CHECK_FILE).read_bytes(), type=Check)
+        return check if check.saved_bytes == saved_bytes(entry) else None
+    except FileNotFoundError:
+        return None
+    except (OSError, *DECODE_ERRORS):
+        return Check(error=f"{CHECK_FILE} is unreadable")

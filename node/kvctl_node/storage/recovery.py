@@ -96,7 +96,7 @@ class Recovery:
         notes = [note for _, note in self._lost_found.entries() if note.node == self._node]
         is_last = any(note.may_be_last_copy for note in notes)
         awaits_rebuild = is_last and not any(note.is_loss for note in notes)
-        reason = "some files were not in the manifest, which is normal after a crash"
+        reason = "some files were not in the manifest"
         try:
             entry = self._lost_found.add(
                 self._node, reason, may_be_last_copy=is_last, awaits_rebuild=awaits_rebuild

@@ -6,6 +6,7 @@ of one kind are damaged together, on one replica or on all.
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 import subprocess
@@ -224,10 +225,93 @@ def test_advice_recovers_what_survived(
     if lost:
         assert problems == {"lost_found"}, user.transcript
         assert "may have lost data" in user.must("status").text
-        assert "may have lost data" in user.must("up").stderr
+        assert "data may be missing" in user.must("up").stderr
     else:
         assert problems <= (set() if is_intact and kind != "lost+found" else {"lost_found"})
     user.check_that_every_file_has_a_kind()
+
+
+LATER_MS = 4_000_000_000_000
+SITES = {"1": ("-n", "1"), "3": ("-n", "3"), "2dc": ("--dc", "a=3,b=3")}
+
+
+def write_every_kind(user: User, group: str, round_number: int, *options: str) -> None:
+    """Write the keys of one group. A round supersedes the last, or adds to it."""
+    value = f"v{round_number}"
+    user.must("put", f"{group}:plain", value, *options)
+    user.must("put", f"lock:{group}", value)
+    expiring = {"key": f"{group}:expiring", "value": value, "expires_ms": LATER_MS}
+    user.must("load", *options, stdin=json.dumps(expiring).encode())
+    user.must("incr", f"{group}:counter", str(10**round_number), *options)
+    user.must("set", "add", f"{group}:set", value, *options)
+    user.must("put", f"{group}:siblings", value, "--blind", *options)
+
+
+def state_after(group: str, *rounds: int) -> dict[str, object]:
+    values = [f"v{number}" for number in rounds]
+    return {
+        f"{group}:plain": values[-1:],
+        f"lock:{group}": values[-1:],
+        f"{group}:expiring": [(values[-1], LATER_MS)],
+        f"{group}:counter": [str(sum(10**number for number in rounds))],
+        f"{group}:set": [values],
+        f"{group}:siblings": values,
+    }
+
+
+def state_of(user: User) -> dict[str, object]:
+    def content(version: dict) -> object:
+        value = version.get("elements", version["value"])
+        return (value, version["expires_ms"]) if "expires_ms" in version else value
+
+    lines = user("scan", "-r", "all", "-o", "jsonl").lines  # Siblings make it exit with code 6.
+    return {line["key"]: sorted(map(content, line["siblings"])) for line in lines}
+
+
+@pytest.mark.slow
+@pytest.mark.sample("1-load")
+@pytest.mark.parametrize(
+    ("site", "transfer"), [("1", "none"), ("1", "load"), ("3", "load"), ("2dc", "restore")]
+)
+def test_advice_never_replaces_a_newer_write(user: User, site: str, transfer: str) -> None:
+    """The databases are lost twice, and clients write before each recovery."""
+
+    def lose_databases() -> None:
+        user.must("wait", "converged", "--timeout", "60s")
+        user.must("flush")
+        user.must("down")
+        for path in user.cluster.glob("nodes/*/data.sqlite"):
+            path.unlink()
+        user.must("up")
+        user.settle()
+
+    options, backup = (
+        ("--level", "local") if site == "2dc" else (),
+        str(user.home.parent / "backup"),
+    )
+    user.must("up", *SITES[site], "--linearizable", "lock:")
+    write_every_kind(user, "transferred", 0, *options)
+    user.must("backup", backup)
+    for group in ("lost", "rewritten", "transferred"):
+        write_every_kind(user, group, 1, *options)
+    lose_databases()
+    expected = state_after("lost", 1) | state_after("rewritten", 2)
+    if transfer == "none":
+        expected |= state_after("transferred", 0, 1)
+    else:
+        user.must(transfer, backup if transfer == "restore" else f"{backup}/records.jsonl.gz")
+        write_every_kind(user, "transferred", 2, *options)
+        expected |= state_after("transferred", 0, 2)
+    write_every_kind(user, "rewritten", 2, *options)
+    for _ in range(2):
+        user.recover()
+        assert state_of(user) == expected, user.transcript
+
+    write_every_kind(user, "lost", 3, *options)
+    lose_databases()
+    for _ in range(2):
+        user.recover()
+        assert state_of(user) == expected | state_after("lost", 1, 3), user.transcript
 
 
 def test_every_file_name_in_the_layout_has_a_kind() -> None:

@@ -85,10 +85,10 @@ def test_recovered_records_overwrite_nothing_newer_and_wipe_asks_first(
     for key in ("rewritten", "deleted"):
         run("put", key, "new")
     run("del", "deleted")
-    [records] = re.findall("load (.*?)`", run("doctor", "--fix").text)
-    conflicts = Path(records).with_name("conflicts.jsonl")
-    assert f"merge 2 records from {conflicts}" in run("doctor").text
-    assert run("load", records).code == ExitCode.DONE
+    run("doctor", "--fix")
+    [records] = cluster.directory.path.glob("lost+found/*/records.jsonl")
+    assert len(records.with_name("conflicts.jsonl").read_text().splitlines()) == 2
+    assert run("load", str(records)).code == ExitCode.DONE
     expected = {"lost": "old", "lock": "old", "rewritten": "new"}
     assert {line["key"]: line["value"] for line in run("dump").lines} == expected
 
@@ -240,8 +240,7 @@ def test_a_store_that_cannot_be_migrated_can_be_salvaged(
             assert run("-c", "shop", "up").code == ExitCode.DONE
             run("-c", "shop", "heal")
             assert run("-c", "shop", "wait", "converged").code == ExitCode.DONE
-            for records in re.findall("load (.*?)`", run("doctor", "--fix").text):
-                assert run("-c", "shop", "load", records).code == ExitCode.DONE
+            run("-c", "shop", "recover", "--include-unverified")
             dumps.append(set(run("-c", "shop", "scan", "-r", "all", "--keys-only").text.split()))
         finally:
             run("-c", "shop", "down", "--purge")

@@ -163,13 +163,14 @@ class StaleDiskCheck:
         self._runner.on_tick(now)
 
     def fill_in(self, snapshot: NodeSnapshot) -> None:
-        """Add the check's state and its count of dropped records to a node snapshot."""
+        """Add the check's state, its count of dropped records and the watermark to a snapshot."""
         message = (
             "stale-disk check in progress: the node serves no data until other replicas confirm "
             "which of its keys were deleted"
         )
         snapshot.screening = message if self._authority.needs_disk_check else ""
         snapshot.forgotten_copies_dropped = self.dropped
+        snapshot.reap_watermark_ms = self._marks.read().reap_watermark_ms
 
     # ------------------------------------------------------------ checking
 

@@ -74,7 +74,7 @@ def test_load_reads_every_kind_of_record(
     stored: StoredObject, values: object, expiry: object, types: object
 ) -> None:
     unknown_fields: set[str] = set()
-    record = parse_record(encode_line(entry_of(stored, "é".encode())), unknown_fields)
+    record = parse_record(encode_line("é".encode(), stored), unknown_fields)
     assert record[:2] == ("é", values)
     assert (record.expires_ms, record.types, unknown_fields) == (expiry, types, set())
 

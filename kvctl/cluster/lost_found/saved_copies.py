@@ -1,0 +1,107 @@
+"""The records in `lost+found`, as one stream of keys with their copies from all entries."""
+
+from __future__ import annotations
+
+import base64
+import heapq
+import os
+from collections import deque
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from operator import attrgetter
+from pathlib import Path
+from typing import NamedTuple
+
+import mmh3
+
+from kvctl.transfer.jsonl import parse_fields, parse_record, value_text
+from kvctl.transfer.typed_records import with_new_dots
+from kvctl_node.causality.backup_restore import encode_backup_object, restore_object
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT
+from kvctl_node.causality.dvvset import StoredObject, decode_object
+from kvctl_node.config import ClusterConfig
+from kvctl_node.config.node_layout import DATABASE_FILE
+from kvctl_node.errors import StoreError
+from kvctl_node.replication.replica.gc_marks import newest_stamp_ms
+from kvctl_node.ring.partitioner import partition_of
+from kvctl_node.storage.damaged_store import DamagedStore
+from kvctl_node.storage.load_format import OBJECT_FIELD
+from kvctl_node.storage.lost_found import Entry
+
+
+class Copy(NamedTuple):
+    """One entry's version of a key."""
+
+    partition: int
+    key: bytes
+    stored: StoredObject
+    entry: Entry
+    has_clock: bool = True
+    """False if release 0.9.0 saved only the value. `stored` then has dots of its own."""
+    is_reported_deleted: bool = False
+    """Whether a node dropped the record because its peers reported the key as deleted."""
+
+    @property
+    def written_ms(self) -> int:
+        """The time of the copy's last write, or an upper bound if it has no clock."""
+        return newest_stamp_ms(self.stored.context)
+
+
+def read_copies(
+    entries: Sequence[Entry], config: ClusterConfig, errors: dict[Path, Exception]
+) -> Iterator[list[Copy]]:
+    """Yield the copies of each key, and note in `errors` why an entry could not be read in full."""
+
+    def read(entry: Entry) -> Iterator[Copy]:
+        try:
+            deque(os.walk(entry.path, onerror=_raise), 0)  # A glob would hide what it cannot list.
+            if file := entry.dropped_records_file():
+                yield from sorted(_read_lines(file, entry, config, errors), key=position)
+            elif entry.has_store():
+                yield from _read_store(entry)
+        except (OSError, StoreError) as error:
+            errors[entry.path] = error
+
+    position = attrgetter("partition", "key")
+    for _, copies in groupby(heapq.merge(*map(read, entries), key=position), position):
+        yield list(copies)
+
+
+def _raise(error: OSError) -> None:
+    raise error
+
+
+def _read_store(entry: Entry) -> Iterator[Copy]:
+    source = next((path.parent for path in entry.path.rglob(f"{DATABASE_FILE}*")), entry.path)
+    with DamagedStore(source) as store:
+        for partition, key, record in store.records():
+            yield Copy(partition, key, decode_object(record.content), entry)
+
+
+def _read_lines(
+    path: Path, entry: Entry, config: ClusterConfig, errors: dict[Path, Exception]
+) -> Iterator[Copy]:
+    with path.open("rb") as file:
+        for number, line in enumerate(file, 1):
+            try:
+                yield _parse_line(line, entry, config)
+            except (StoreError, ValueError) as error:
+                errors[entry.path] = ValueError(f"{path.name}, line {number}: {error}")
+
+
+def _parse_line(line: bytes, entry: Entry, config: ClusterConfig) -> Copy:
+    record = parse_record(line)
+    if encoded := value_text(parse_fields(line).get(OBJECT_FIELD, b"null")):
+        stored = decode_object(base64.b64decode(encoded))
+    else:  # Equal lines get equal dots, so they count as one write.
+        stored = restore_object(
+            encode_backup_object(with_new_dots(record)),
+            EMPTY_CONTEXT,
+            request=(mmh3.hash64(line, signed=False)[0], 0),
+            stamp_ms=entry.note.at_ms,
+            limits=config.limits,
+            allow_expiry=True,
+        )
+    key = record.key.encode(errors="surrogateescape")
+    partition = partition_of(key, config.partitions)
+    return Copy(partition, key, stored, entry, bool(encoded), not entry.note.may_be_last_copy)

@@ -1,0 +1,198 @@
+"""Following `kvctl doctor`'s advice after a loss restores data, and overwrites nothing newer."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+import kvctl
+from kvctl.errors import ExitCode
+from kvctl_node.storage import lost_found
+from kvctl_node.storage.lost_found import LostFound, write_note
+from tests.cli.cli_run import Command
+
+pytestmark = pytest.mark.slow
+QUICK_GC = """
+timing = { replica_timeout_ms = 500, hint_ttl_ms = 300, retry_window_ms = 1200 }
+repair = { recheck_pause_ms = 600, reap_grace_ms = 1600, reap_interval_ms = 200 }
+nodes = [{ name = "n1" }, { name = "n2" }, { name = "n3" }]
+"""
+
+
+class Shell:
+    """Runs command lines that must succeed, separated by semicolons."""
+
+    def __init__(self, run: Command, home: Path) -> None:
+        self.run, self.cluster = run, home / "clusters/default"
+
+    def __call__(self, script: str) -> str:
+        for line in script.split(";"):
+            result = self.run(*shlex.split(line))
+            assert result.code == ExitCode.DONE, (line, result.stderr)
+        return result.stderr
+
+    def lose_databases(self, nodes: str = "*") -> str:
+        self("down")
+        for path in self.cluster.glob(f"nodes/{nodes}/data.sqlite*"):
+            path.unlink()
+        warnings = self("up")
+        self("wait converged")
+        return warnings[warnings.find("warning") :]
+
+    def advice(self) -> list[list[str]]:
+        findings = self.run("doctor", "--fix", "-o", "json").document["findings"]
+        commands = re.findall("`kvctl (.*?)`", " ".join(finding["fix"] for finding in findings))
+        return list(map(shlex.split, commands))
+
+    def follow(self, advice: list[list[str]] | None = None) -> None:
+        for arguments in self.advice() if advice is None else advice:
+            self.run(*arguments)
+
+    def values(self) -> dict[str, object]:
+        lines = self.run("dump").lines
+        return {line["key"]: line.get("value", line.get("total", line)) for line in lines}
+
+    def recover(self, *options: str) -> dict[str, str]:
+        document = self.run("recover", "-o", "json", *options).document
+        return {row["key"]: row["outcome"] for row in document["keys"]}
+
+
+@pytest.fixture
+def sh(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Shell]:
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path / "home"))
+    monkeypatch.chdir(tmp_path)
+    shell = Shell(Command(monkeypatch), tmp_path / "home")
+    with ExitStack() as stack:
+        stack.callback(shell.run, "down", "--purge")
+        yield shell
+
+
+def test_the_newest_copy_wins_and_saved_deletes_apply(sh: Shell) -> None:
+    sh("up -n 3 --linearizable lock")
+    sh("put k old -w 3; put lock alice -w 3; incr n 5 -w 3; put gone old -w 3; flush; stop n3")
+    sh("put k new; put lock bob; incr n 5; del gone; flush n1 n2")
+    sh.lose_databases()
+    assert sh.recover("--dry-run") == dict.fromkeys(("k", "lock", "n", "gone"), "missing")
+    [obstacle] = [entry / "data.sqlite" for entry in sh.cluster.glob("lost+found/*-n1-*")]
+    obstacle.mkdir()
+    assert set(sh.recover().values()) == {"unavailable"}
+    obstacle.rmdir()
+    assert sh.values() == {}
+    for _ in range(2):
+        sh.follow()
+        assert sh.values() == {"k": "new", "lock": "bob", "n": 10}
+    sh("put k newer; del lock; incr n")
+    assert sh.recover() == {}
+    assert sh.values() == {"k": "newer", "n": 11}
+
+
+@pytest.mark.long
+def test_a_delete_that_only_lost_found_has_is_applied(sh: Shell) -> None:
+    sh("up -n 3; put k v -w 3; set add s a b -w 3; stop n2 n3")
+    sh("del k -w 1; set rm s a -w 1; flush n1")
+    sh.lose_databases("n1")
+    sh.follow()
+    assert sh.values().keys() == {"s"}
+    assert sh.values()["s"]["elements"] == ["b"]
+
+
+@pytest.mark.long
+def test_keys_that_were_deleted_and_written_again_stay(sh: Shell, eventually: Callable) -> None:
+    Path("gc.toml").write_text(QUICK_GC)
+    sh("up --linearizable lock --config gc.toml")
+    sh("put k old -w 3; put lock alice -w 3; put gone old -w 3; stop n3")
+    shutil.copytree(sh.cluster / "nodes/n3", "n3")
+    sh("start n3; wait converged; del k; del lock; del gone")
+
+    def reaped() -> int:
+        events = sh.run("events", "--kind", "tombstone_reaped", "-o", "jsonl").lines
+        return sum(event["count"] for event in events)
+
+    eventually(lambda: reaped() >= 3)
+    with kvctl.connect() as client:
+        assert client.status("n1").reap_watermark_ms
+    sh("put k new; put lock bob; stop n3")
+    shutil.rmtree(sh.cluster / "nodes/n3")
+    shutil.copytree("n3", sh.cluster / "nodes/n3")
+    sh("start n3; wait converged")
+    sh.follow()
+    assert sh.values() == {"k": "new", "lock": "bob"}
+    assert sh.recover("--include-unverified") == {"gone": "deleted"}
+    sh("doctor")
+
+
+def test_late_advice_overwrites_nothing(sh: Shell) -> None:
+    sh("up -n 1 --linearizable lock")
+    sh("put lost old; put k old; put lock alice; put lock2 alice; incr n 10; flush")
+    assert sh.lose_databases().startswith("warning: data may be missing")
+    advice = sh.advice()
+    sh("put k new; put lock bob; put lock2 bob; del lock2; incr n")
+    sh.follow(advice)
+    assert sh.values() == {"lost": "old", "k": "new", "lock": "bob", "n": 1}
+    conflicts = dict.fromkeys(("k", "lock", "lock2", "n"), "conflict")
+    assert sh.recover("--export", "skipped.jsonl") == conflicts
+    exported = Path("skipped.jsonl").read_text()
+    assert {json.loads(line)["key"] for line in exported.splitlines()} == conflicts.keys()
+    assert sh.run("recover", "--export", "skipped.jsonl").code == ExitCode.USAGE
+    sh.advice()
+    [records] = sh.cluster.glob("lost+found/*/records.jsonl")
+    assert records.read_text() == "", "each --fix refreshes the file"
+
+
+def test_a_last_copy_does_not_expire_once_it_has_been_found(sh: Shell) -> None:
+    sh("up -n 3; stop n2 n3; put k v -w 1; flush n1")
+    sh.lose_databases("n1")
+    doctor = sh.run("doctor", "--fix", "-o", "json")
+    assert doctor.code == ExitCode.NO
+    assert doctor.document["findings"][-1]["message"].startswith("data is missing")
+    assert "kvctl recover" in sh.run("status").text
+    found = LostFound(sh.cluster)
+    [(path, note)] = found.entries()
+    write_note(path, replace(note, at_ms=note.at_ms - 2 * lost_found.AGE_MAX_MS))
+    found.expire()
+    sh("stop n3")
+    assert sh.recover() == {"k": "unavailable"}
+    found.expire()
+    sh("start n3; wait converged; recover; doctor")
+    assert sh.values() == {"k": "v"}
+    found.expire()
+    assert found.entries() == []
+
+
+def test_records_that_0_9_0_saved_without_clocks_need_consent(sh: Shell) -> None:
+    sh("up -n 1; put taken new; put same v")
+    entry = LostFound(sh.cluster).add("n1", "a test", may_be_last_copy=True)
+    lines = [{"key": key, "value": "v"} for key in ("absent", "taken", "same")]
+    lines.append({"key": "n", "type": "counter", "total": 7})
+    lines.append({"key": "expired", "value": "v", "expires_ms": int(time.time())})
+    (entry / "records.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines * 2))
+    sh.follow()
+    assert sh.recover() == {"absent": "unverified", "n": "unverified", "taken": "conflict"}
+    for _ in range(2):
+        assert sh.recover("--include-unverified") == {"taken": "conflict"}
+        assert sh.values() == {"absent": "v", "n": 7, "same": "v", "taken": "new"}
+    sh("put taken v; recover; doctor")
+    with (entry / "saved.jsonl").open("a") as file:
+        file.write('{"key": "torn')
+    assert sh.run("recover").code == sh.run("doctor").code == ExitCode.NO
+
+
+def test_an_old_record_needs_consent(sh: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    sh("up -n 1; put k v; flush")
+    sh.lose_databases()
+    with monkeypatch.context() as patch:
+        tomorrow = type("time", (), {"time": lambda: time.time() + 24 * 3600})
+        patch.setattr("kvctl.cluster.lost_found.recover.time", tomorrow)
+        assert sh.recover() == {"k": "unverified"}
+        assert sh.recover("--include-unverified") == {}
+    with kvctl.connect() as client:
+        assert client.get("k").value == b"v"

@@ -1,0 +1,203 @@
+"""The decisions of `kvctl recover`, on seeded histories of one key."""
+
+from __future__ import annotations
+
+import itertools
+import random
+from pathlib import Path
+
+import pytest
+
+from kvctl.cluster.lost_found import decisions
+from kvctl.cluster.lost_found.decisions import Saved, decide, replacement
+from kvctl.cluster.lost_found.saved_copies import Copy
+from kvctl.transfer.typed_records import with_new_dots
+from kvctl_node.causality.backup_restore import encode_backup_object, restore_object
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT
+from kvctl_node.causality.crdt import Updater, elements_of, total_of
+from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, merge_objects, put_version
+from kvctl_node.causality.register import Proposal
+from kvctl_node.config import LimitsConfig
+from kvctl_node.storage.lost_found import Entry, Note
+
+KINDS = ("value", "counter", "set")
+NOW_MS = 10**6
+_times_ms = itertools.count(1)
+
+
+def copy_of(stored: StoredObject, *, lost_ms: int = NOW_MS, **fields: bool) -> Copy:
+    return Copy(0, b"k", stored, Entry(Path("entry"), Note("n1", "", True, lost_ms)), **fields)
+
+
+def combine(copies: list[Copy]) -> Saved:
+    return decisions.combine(copies, NOW_MS)[0]
+
+
+def write(stored: StoredObject, kind: str, actor: str, rng: random.Random) -> StoredObject:
+    at_ms = next(_times_ms)
+    updater = Updater(stored, actor, at_ms, None)
+    if kind == "value" or rng.random() < 0.1:
+        value = None if kind != "value" or rng.random() < 0.2 else b"%d" % at_ms
+        seen = EMPTY_CONTEXT if value and rng.random() < 0.2 else stored.context
+        return put_version(stored, value, actor=actor, seen=seen, stamp_ms=at_ms)[0]
+    if kind == "counter":
+        return updater.increment(rng.randint(1, 9)).stored
+    if elements_of(stored.siblings) and rng.random() < 0.3:
+        return updater.remove([min(elements_of(stored.siblings))]).stored
+    return updater.add([b"%d" % at_ms], bytes_max=9999).stored
+
+
+def history(kind: str, rng: random.Random, stored=EMPTY_OBJECT, epoch=1) -> list[StoredObject]:
+    states = [stored]
+    for _ in range(rng.randint(2, 8)):
+        states.append(write(states[-1], kind, f"n{rng.randint(1, 3)}#{epoch}", rng))
+    return states[1:]
+
+
+def visible(stored: StoredObject) -> tuple[object, ...]:
+    values = sorted(part.value for part in stored.siblings if part.value and not part.type)
+    return values, total_of(stored.siblings), elements_of(stored.siblings)
+
+
+def recover(copies: list[Copy], read: StoredObject, held: StoredObject | None = None):
+    """Return what a replica holds after a recovery that has read `read` from the cluster."""
+    saved, held, at_ms = combine(copies), held or read, next(_times_ms)
+    if decide(saved, read, 0) != "missing":
+        return held
+    record, context = replacement(saved, read)
+    if all(value is None for value in record.versions):
+        return put_version(held, None, actor="n1#9", seen=context, stamp_ms=at_ms)[0]
+    content, limits = encode_backup_object(with_new_dots(record)), LimitsConfig()
+    written = restore_object(content, context, request=(1, at_ms), stamp_ms=at_ms, limits=limits)
+    return merge_objects(held, written)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_newest_copy_is_restored_once_in_any_order(kind: str) -> None:
+    for seed in range(100):
+        rng = random.Random(seed)
+        states = history(kind, rng)
+        copies = [copy_of(state) for state in (states[-1], *rng.choices(states, k=2))]
+        current = rng.choice([EMPTY_OBJECT, *states])
+        for order in itertools.permutations(copies):
+            recovered = recover(list(order), current)
+            assert visible(recovered) == visible(states[-1]), seed
+        for later in (recovered, *history(kind, rng, recovered, epoch=2)):
+            assert recover(copies, later) == later, seed
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_write_after_the_loss_is_never_replaced(kind: str) -> None:
+    for seed in range(100):
+        rng = random.Random(seed)
+        states = history(kind, rng)
+        epoch = rng.choice([1, 2])  # A restored home reuses its dots.
+        for later in history(kind, rng, rng.choice([EMPTY_OBJECT, *states]), epoch):
+            assert recover([copy_of(state) for state in states], later) == later, seed
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_write_between_the_read_and_the_recovery_survives(kind: str) -> None:
+    for seed in range(200):
+        rng = random.Random(seed)
+        states = history(kind, rng)
+        read = rng.choice([EMPTY_OBJECT, *states])
+        concurrent = write(read, kind, "n4#1", rng)
+        if not concurrent.deleted:
+            recovered = recover([copy_of(states[-1])], read, concurrent)
+            assert visible(recovered) == visible(merge_objects(states[-1], concurrent)), seed
+
+
+def test_a_concurrent_increment_does_not_count_its_subtotal_twice() -> None:
+    read = Updater(EMPTY_OBJECT, "n1#1", 1, None).increment(5).stored
+    saved = Updater(read, "n2#1", 2, None).increment(5).stored
+    concurrent = Updater(read, "n1#1", 3, None).increment(1).stored
+    assert total_of(recover([copy_of(saved)], read, concurrent).siblings) == 11
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_second_loss_restores_the_newest_state_or_nothing(kind: str) -> None:
+    for seed in range(100):
+        rng = random.Random(seed)
+        states = history(kind, rng)
+        first, kept = copy_of(states[-1]), rng.choice([EMPTY_OBJECT, *states])
+        newest = history(kind, rng, recover([first], kept), epoch=2)[-1]
+        if kept == EMPTY_OBJECT and first.stored.deleted:
+            continue  # Nothing was written, so the old tombstone is concurrent.
+        recovered = recover([first, copy_of(newest)], EMPTY_OBJECT)
+        assert visible(recovered) == visible(newest) or kept != recovered == EMPTY_OBJECT, seed
+
+
+def test_a_counter_that_was_loaded_after_a_loss_is_not_added_to_its_earlier_copy() -> None:
+    first = Updater(EMPTY_OBJECT, "n1#1", 1, None).increment(10).stored
+    loaded = Updater(EMPTY_OBJECT, "restored#~1.1", 2, None).increment(10).stored
+    assert decide(combine([copy_of(first), copy_of(loaded)]), EMPTY_OBJECT, 0) == "conflict"
+
+
+def test_expired_parts_stay_expired_and_the_others_keep_their_times() -> None:
+    parts = [
+        Updater(EMPTY_OBJECT, f"n{by}#1", 1, expires_ms).increment(by).stored
+        for by, expires_ms in ((100, NOW_MS), (10, NOW_MS + 1), (1, None))
+    ]
+    record, _ = replacement(combine(list(map(copy_of, parts))), EMPTY_OBJECT)
+    assert dict(record.with_expiry()) == {b"10": NOW_MS + 1, b"1": None}
+
+
+@pytest.mark.parametrize(
+    ("fields", "reaped_ms", "outcome"),
+    [
+        ({}, 4, "missing"),
+        ({}, 5, "unverified"),
+        ({"has_clock": False}, 0, "unverified"),
+        ({"is_reported_deleted": True}, 0, "deleted"),
+    ],
+)
+def test_an_absent_key_may_have_been_deleted(fields: dict, reaped_ms: int, outcome: str) -> None:
+    stored, _ = put_version(EMPTY_OBJECT, b"v", actor="n1#1", seen=EMPTY_CONTEXT, stamp_ms=5)
+    assert decide(combine([copy_of(stored, **fields)]), EMPTY_OBJECT, reaped_ms) == outcome
+
+
+def lock(revision: int, at_ms: int, owner: bytes | None) -> StoredObject:
+    return Proposal(revision, revision, owner, (0, 0), at_ms).client_view()
+
+
+@pytest.mark.parametrize(
+    ("current", "outcome"),
+    [
+        (lock(4, 40, b"earlier"), "missing"),
+        (lock(6, 60, b"before the loss"), None),
+        (lock(6, 60, None), None),
+        (lock(6, 90, b"after the loss"), "conflict"),
+        (lock(1, 90, b"after a wipe"), "conflict"),
+        (lock(1, 90, None), "conflict"),
+    ],
+)
+def test_a_lock_needs_a_higher_revision_and_a_later_time(current, outcome: str | None) -> None:
+    copies = [copy_of(lock(*fields), lost_ms=70) for fields in ((5, 50, b"a"), (3, 30, b"b"))]
+    assert decide(combine(copies), current, 0) == outcome
+
+
+def test_locks_from_both_sides_of_a_wipe_are_not_ordered() -> None:
+    copies = [copy_of(lock(5, 50, b"a")), copy_of(lock(1, 90, b"b"))]
+    assert decide(combine(copies), EMPTY_OBJECT, 0) == "conflict"
+
+
+def test_a_copy_from_before_a_loss_is_not_merged_into_later_writes() -> None:
+    first = Updater(EMPTY_OBJECT, "n1#1", 1, None).increment(100).stored
+    later = Updater(EMPTY_OBJECT, "n1#2", 3, None).increment(1).stored
+    combined = decisions.combine([copy_of(first, lost_ms=2), copy_of(later)], NOW_MS)
+    assert [decide(saved, later, 0) for saved in combined] == [None, "conflict"]
+    assert [decide(saved, EMPTY_OBJECT, 0) for saved in combined] == ["missing", "conflict"]
+    assert combined[0].stored == later
+
+
+def test_equal_totals_do_not_hide_lost_increments() -> None:
+    lost, new = (Updater(EMPTY_OBJECT, f"n1#{n}", n, None).increment(1).stored for n in (1, 2))
+    assert decide(combine([copy_of(lost)]), new, 0) == "conflict"
+
+
+def test_a_restored_delete_outlasts_its_entry() -> None:
+    value, _ = put_version(EMPTY_OBJECT, b"v", actor="n1#1", seen=EMPTY_CONTEXT, stamp_ms=1)
+    deleted, _ = put_version(value, None, actor="n1#1", seen=value.context, stamp_ms=2)
+    recovered = recover([copy_of(value), copy_of(deleted)], EMPTY_OBJECT)
+    assert recover([copy_of(value)], recovered).deleted
