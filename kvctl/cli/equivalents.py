@@ -49,7 +49,7 @@ _NODETOOL = (
         "`metrics`",
         "Prints metrics in the OpenMetrics text format.",
     ),
-    Equivalent(["scrub"], "`salvage`", "Needed only with one replica."),
+    Equivalent(["scrub"], "`salvage`", "Also repairs a node that cannot start."),
     Equivalent(["snapshot"], "`backup`", "Backs up the cluster, not a single node."),
 )
 _CCM = (

@@ -12,11 +12,12 @@ from kvctl_node.errors import InvalidRequestError
 
 PAGE_GROUPS = {
     "Getting started": "install failures dashboard coming-from",
-    "Concepts": "architecture keys data-types expiry guarantees glossary",
+    "Concepts": "architecture keys data-types expiry guarantees",
     "Learning and teaching": "learn lab assignments",
-    "Operations": "commands settings membership data-centers upgrade performance troubleshooting",
+    "Operations": "membership data-centers upgrade performance troubleshooting",
     "Observability and testing": "testing simulate check scenarios monitoring",
-    "Integration": "python scripts json records redis http cassandra protocol",
+    "Integration": "scripts records redis http cassandra",
+    "Reference": "commands settings python json protocol glossary",
 }
 """The sections of the `index` page and of the site's sidebar, with their pages in reading order."""
 
@@ -37,8 +38,8 @@ SECTION_ALIASES = {
     "example-service": ("testing", "Example service"),
     "exit-codes": ("scripts", "Exit codes"),
     "limits": ("keys", "Limits"),
-    "metrics": ("monitoring", "Metrics"),
     "lost+found": ("troubleshooting", "lost+found"),
+    "metrics": ("monitoring", "Metrics"),
     "stores": ("records", "External stores"),
     "traces": ("monitoring", "Tracing"),
 }
