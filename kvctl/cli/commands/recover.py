@@ -112,7 +112,7 @@ def _summarize(
     counts = Counter[str](row.outcome for row in document.keys)
     verb = "would restore" if document.dry_run else "restored"
     restored = pluralize(document.restored + counts["missing"], "key")
-    run.out.note(f"{verb} {restored}; {document.redundant} already up to date")
+    run.out.note(f"{verb} {restored}; {document.redundant:,} already up to date")
     problems = [
         (f"skipped {pluralize(counts[outcome], 'key')} {description}", hint)
         for outcome, (description, hint) in _SKIPPED.items()
