@@ -281,6 +281,10 @@ class Output:
         if hint:
             print_error(self._rewrite_message(f"hint: {hint}"))
 
+    def format_count(self, count: int) -> str:
+        """Format an integer cell, with thousands separators only in the `table` format."""
+        return f"{count:,}" if self.format is OutputFormat.TABLE else str(count)
+
     def format_value(self, value: bytes | None, *, terminal: bool | None = None) -> str:
         """Format a value as one line of a listing. A value of None is a tombstone.
 

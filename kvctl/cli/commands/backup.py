@@ -79,7 +79,8 @@ def backup(
             raise
     if complete:
         run.builtin().warn_if_backup_is_unchecked()
-    row = (str(directory), f"{document.keys:,}", f"{document.siblings:,}", f"{document.bytes:,}")
+    counts = (document.keys, document.siblings, document.bytes)
+    row = (str(directory), *map(run.out.format_count, counts))
     run.out.action_result(document, Table(("BACKUP", ">KEYS", ">WITH SIBLINGS", ">BYTES"), [row]))
 
 

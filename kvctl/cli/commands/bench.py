@@ -124,7 +124,9 @@ def bench(
 def _show_report(run: Invocation, report: BenchReport) -> ExitCode:
     """Print the metrics, then raise the error or interrupt that ended the run early, if any."""
     metrics = report.to_json()
-    rows = [(name, _format_metric(value)) for name, value in metrics.items() if value is not None]
+    rows = [
+        (name, _format_metric(run, value)) for name, value in metrics.items() if value is not None
+    ]
     run.out.result(metrics, Table(("METRIC", ">VALUE"), rows))
     for sample in report.error_samples:
         run.out.warn(sample)
@@ -145,7 +147,7 @@ def _cleanup_message(keys: int) -> str:
     return f"deleted {pluralize(keys, 'benchmark key')}" if keys else "no benchmark keys to delete"
 
 
-def _format_metric(value: Any) -> str:
-    if isinstance(value, float):
-        return f"{value:,.0f}" if value >= 1000 else f"{value:.3g}"
-    return f"{value:,}" if isinstance(value, int) else str(value)
+def _format_metric(run: Invocation, value: Any) -> str:
+    if isinstance(value, float) and value < 100:
+        return f"{value:.3g}"
+    return run.out.format_count(round(value)) if isinstance(value, int | float) else str(value)

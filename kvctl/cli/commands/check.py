@@ -353,8 +353,8 @@ def show_verdict(run: Invocation, verdict: Verdict, demand: Sequence[str]) -> Ex
         "GUARANTEE": itemgetter("name"),
         "REQUIRED": lambda row: "yes" if row["promised"] else "no",
         "RESULT": lambda row: labels[row["name"]] if is_table else row["result"],
-        ">CHECKED": lambda row: f"{row['looked_at']:,}",
-        ">VIOLATIONS": lambda row: f"{row['violations']:,}",
+        ">CHECKED": lambda row: run.out.format_count(row["looked_at"]),
+        ">VIOLATIONS": lambda row: run.out.format_count(row["violations"]),
     }
     run.out.result(document, Table.from_items(document["guarantees"], columns))
     if note := tolerated_note(verdict):

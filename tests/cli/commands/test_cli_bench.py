@@ -1,4 +1,4 @@
-"""Tests that `kvctl bench --cleanup` prints a sentence on a terminal and a count in a pipe."""
+"""Tests for the output of `kvctl bench` on a terminal and in a pipe."""
 
 from __future__ import annotations
 
@@ -23,3 +23,14 @@ def test_cleanup_prints_a_sentence_on_a_terminal(
     assert kvctl("bench", "--cleanup", "-q", terminal=True).stderr == ""
     assert int(kvctl("bench", "--cleanup").text) == removed
     assert kvctl("bench", "--cleanup", "-o", "json", terminal=True).document == {"removed": removed}
+
+
+def test_metrics_are_plain_numbers_in_a_pipe(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    report = Mock(error_samples=(), interrupted=False, failure=None, removed=0, errors=0)
+    report.to_json.return_value = {"ops": 1200, "ops_per_s": 2400.4, "p99_ms": 999.7}
+    monkeypatch.setattr(bench, "connect", MagicMock())
+    monkeypatch.setattr(bench, "run_bench", Mock(return_value=report))
+    assert kvctl("bench").text.split()[1::2] == ["1200", "2400", "1000"]
+    assert "1,200" in kvctl("bench", terminal=True).text

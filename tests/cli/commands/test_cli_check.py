@@ -186,3 +186,8 @@ def test_only_first_interrupt_under_load_stops_gracefully() -> None:
         with pytest.raises(KeyboardInterrupt):
             signal.raise_signal(signal.SIGINT)
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
+
+
+def test_counts_are_plain_numbers_in_a_pipe(kvctl: Command) -> None:
+    text = kvctl("check", "--import", "-", stdin=(JEPSEN_HISTORY % "1").encode() * 1000).text
+    assert max(int(line.split("\t")[3]) for line in text.splitlines()) >= 1000

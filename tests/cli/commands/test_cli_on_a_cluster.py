@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 import re
 import signal
 import subprocess
@@ -188,3 +189,11 @@ def test_benchmark_removes_its_keys_and_reports_partial_results_when_interrupted
     assert json.loads(out)["errors"] == 0
     assert b"kvctl bench --cleanup" in err
     assert int(kvctl("bench", "--cleanup").text) == 200
+
+
+def test_backup_prints_plain_numbers_in_a_pipe(kvctl: Command, tmp_path: Path) -> None:
+    kvctl("put", "large", random.Random(0).randbytes(1500).hex())
+    _, *counts = kvctl("backup", str(tmp_path / "piped")).text.split("\t")
+    assert max(map(int, counts)) > 1200
+    assert "," in kvctl("backup", str(tmp_path / "shown"), terminal=True).text
+    kvctl("del", "large")
