@@ -12,9 +12,10 @@ import shlex
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import msgspec
 from msgspec import UNSET
@@ -154,11 +155,12 @@ def get(
         run.out.item(SettingDocument(name, values[name]), _format_value(run, values[name]))
 
 
-def _full_name(name: str, values: Mapping[str, Any]) -> str:
+def _full_name(name: str, existing: Collection[str], suggestions: Collection[str] = ()) -> str:
+    """Return the setting in `existing` that `name` refers to, with or without its section."""
     for section in ("", "quorum.", "storage.", "nodes."):
-        if (candidate := section + name.lower()) in values:
+        if (candidate := section + name.lower()) in existing:
             return candidate
-    raise _unknown_setting_error(name, list(values))
+    raise _unknown_setting_error(name, list(suggestions or existing))
 
 
 def _unknown_setting_error(name: str, known: Sequence[str]) -> InvalidRequestError:
@@ -198,18 +200,26 @@ def set_(
       kvctl config set mode=strict
       kvctl config set timing.suspect_after_ms=6000 && kvctl restart --all --rolling
     """
-    return _apply(run, parse_changes(settings) if _is_builtin(run) else split_settings(settings))
+    if not _is_builtin(run):
+        return _apply(run, split_settings(settings))
+    existing: Collection[str] = ()
+    with suppress(ClusterNotFoundError):  # A usage error comes first, and `_apply` reports this.
+        existing = run.engine.settings()
+    return _apply(run, parse_changes(settings, existing))
 
 
-def parse_changes(settings: Sequence[str]) -> Mapping[str, str]:
-    """Return the values that `config set` assigns on the built-in engine, by full setting name."""
+def parse_changes(settings: Sequence[str], existing: Collection[str] = ()) -> Mapping[str, str]:
+    """Return the values that `config set` assigns on the built-in engine, by full setting name.
+
+    The names in `existing` are accepted too, so that the engine can say why they cannot change.
+    """
     if any(word.partition("=")[0].lower() == "linearizable" for word in split_list(settings)):
         raise InvalidRequestError(
             "the linearizable prefixes are fixed at creation, because those keys are stored as "
             "Paxos registers, and existing keys may have siblings that a register cannot hold",
             hint=PREFIXES_HINT,
         )
-    return parse_settings(split_list(settings), {"n": "quorum.n", **CHANGEABLE})
+    return parse_settings(split_list(settings), {"n": "quorum.n", **CHANGEABLE}, existing)
 
 
 @command("edit", needs=Capability.SETTINGS, ignore_broken_pipe=True)
@@ -234,7 +244,7 @@ def edit(run: Invocation) -> ExitCode:
     path.write_text((_EDIT_HEADER if is_builtin else _SERVER_EDIT_HEADER) + lines, encoding="utf-8")
     try:
         texts = _run_editor(path)
-        edited = parse_settings(texts, CHANGEABLE) if is_builtin else split_settings(texts)
+        edited = parse_settings(texts, CHANGEABLE, values) if is_builtin else split_settings(texts)
         changed = {
             name: value
             for name, value in edited.items()
@@ -396,16 +406,18 @@ def _hypothetical_config(run: Invocation, settings: Mapping[str, str]) -> Cluste
     return config
 
 
-def parse_settings(settings: Sequence[str], known: Mapping[str, str]) -> dict[str, str]:
+def parse_settings(
+    settings: Sequence[str], known: Mapping[str, str], existing: Collection[str] = ()
+) -> dict[str, str]:
     """Parse `NAME=VALUE` arguments into a dictionary keyed by full setting name.
 
-    `known` maps short names to full names, and both are accepted. Raises `InvalidRequestError`.
+    `known` maps short names to full names, and both are accepted. The settings in `existing` are
+    accepted but never suggested. Raises `InvalidRequestError`.
     """
 
     def full_name(name: str) -> str:
         name = name.lower()  # N, R and W are often capitalized.
-        if known.get(name, name) not in known.values():
-            raise _unknown_setting_error(name, list(known))
-        return known.get(name, name)
+        full = known.get(name, name)
+        return full if full in known.values() else _full_name(name, existing, known)
 
     return split_settings(settings, full_name)

@@ -121,7 +121,7 @@ def test_explain_names_the_consistency_level_of_its_guarantees(kvctl: Command) -
             ("set", "timing.suspect_after_ms=3s"),
             "timing.suspect_after_ms must be an integer (milliseconds)",
         ),
-        (("set", "partitions=8"), "unknown setting 'partitions'"),
+        (("set", "partitions=8"), "cannot change partitions from"),
         (("get", "timing.gosip_interval_ms"), "unknown setting 'timing.gosip_interval_ms'"),
         (("explain", "quorum.r=4"), "R must be between 1 and N=3, not 4"),
         (("explain", "x=1"), "unknown setting 'x'"),
@@ -131,7 +131,9 @@ def test_explain_names_the_consistency_level_of_its_guarantees(kvctl: Command) -
         (("explain", "n=0"), "N must be at least 1, not 0"),
         (("explain", "mode=lax"), "mode must be strict or sloppy, not 'lax'"),
         (("explain", "durability=ram"), "durability must be os or fsync, not 'ram'"),
-        (("set", "durability=os"), "unknown setting 'durability'"),
+        (("set", "durability=fsync"), "cannot change storage.durability from 'os' to 'fsync'"),
+        (("set", "storage.durability=fsync"), "cannot change storage.durability"),
+        (("set", "storage.durable=1"), "unknown setting 'storage.durable'"),
     ],
 )
 def test_invalid_settings_are_rejected(
