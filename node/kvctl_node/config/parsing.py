@@ -66,6 +66,8 @@ _ZERO_BYTE_PATTERNS = {
 _JSON_EXTENSIONS = rb'(?s)("[^"\\]*+(?:\\.[^"\\]*+)*+")|,(?=\s*[}\]])|\bNaN\b'
 _LINE = r"\(at line (\d+), column \d+\)$"
 _LOOKALIKES = {"\u00a0": "a non-breaking space"} | dict.fromkeys("“”„‘’«»", "a typographic quote")
+_FENCES = ("```", "~~~")
+_FENCE_CAUSE = ": this is a Markdown code fence; delete the fence lines around the content"
 _INVALID = r"invalid character \(byte (\d+)\)$"
 _TOML_STRING_OR_COMMENT = (
     rb'(?s)"""(?:[^"\\]++|\\.|"(?!""))*+"*|"(?:[^"\\\n]++|\\.)*+"?'
@@ -191,10 +193,14 @@ def _describe_error_location(message: str, data: bytes) -> str:
     position = re.search(_INVALID, message)
     if position:
         excerpt = data[int(position[1]) :][:20].decode(errors="replace").splitlines()
+        if excerpt and excerpt[0].startswith(_FENCES):
+            return _FENCE_CAUSE
         return f": {excerpt[0]!r}" if excerpt else ""
     line = re.search(_LINE, message)
     if line:
         lines = normalize_text(data).decode().splitlines()
+        if lines[int(line[1]) - 1].lstrip().startswith(_FENCES):
+            return _FENCE_CAUSE
         for character in lines[int(line[1]) - 1]:
             if character in _LOOKALIKES:
                 return (

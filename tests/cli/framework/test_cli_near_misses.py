@@ -74,3 +74,17 @@ def test_a_watch_with_a_timeout_points_to_for(kvctl, monkeypatch):
 
 def test_an_ignored_option_is_reported_even_with_its_default_value(kvctl, home):
     assert "--clients has no effect" in kvctl("check", "--replay", str(home), "--clients=8").stderr
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("pasted.toml", '```toml\n[[nodes]]\nname = "n1"\n```\n'),
+        ("half.toml", '[[nodes]]\nname = "n1"\n  ```'),
+        ("pasted.json", '```json\n{"nodes": [{"name": "n1"}]}\n```\n'),
+    ],
+)
+def test_a_markdown_fence_is_named(kvctl, tmp_path, name, content):
+    (tmp_path / name).write_text(content)
+    result = kvctl("config", "check", str(tmp_path / name))
+    assert result.code == 1 and "Markdown code fence" in result.stderr
