@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from kvctl.client import KeyValueClient
 from kvctl.client.arguments import as_bytes, check_key
-from kvctl.cluster.argument_types import check_argument_types
+from kvctl.cluster.argument_types import check_argument_types, check_client_options
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.faults.affected_nodes import AffectedNodes
 from kvctl.cluster.faults.injection import Network
@@ -324,6 +324,7 @@ class Cluster:
 
         The client is closed by `remove` or at the end of the cluster's `with` block.
         """
+        check_client_options(f"{type(self).__name__}.client", options)
         with self._open(options.pop("remember", RECENT_REQUESTS_MAX)) as engine:
             client = engine.connect(**{"timeout_s": _REQUEST_TIMEOUT_S, **options})
         self._clients = [*self.clients, client]
@@ -331,6 +332,7 @@ class Cluster:
 
     def async_client(self, **options: Any) -> AsyncClient:
         """Create a client as `client` does, but with `kvctl.connect_async`."""
+        check_client_options(f"{type(self).__name__}.async_client", options)
         with self._open(options.pop("remember", RECENT_REQUESTS_MAX)) as engine:
             client = engine.connect_async(**{"timeout_s": _REQUEST_TIMEOUT_S, **options})
         self._clients = [*self.clients, client]

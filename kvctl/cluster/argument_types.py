@@ -30,6 +30,9 @@ _SIMPLE_TYPES: dict[object, tuple[tuple[type, ...], str]] = {
     Path: ((str, os.PathLike), "a path"),
 }
 """The accepted classes and the description of each annotation."""
+_CLIENT_OPTIONS = ("timeout_s", "dc", "level", "remember")
+_REQUEST_OPTIONS = ("via", "r", "w", "mode")
+"""The options of a request that are easily mistaken for those of a client."""
 
 
 def check_argument_types(*, except_in: Collection[str] = ()) -> Callable[[ClassT], ClassT]:
@@ -102,6 +105,17 @@ def _check_parameter(parameter: inspect.Parameter, value: Any) -> Any:
         if isinstance(value, str | os.PathLike) and Path in _alternatives(annotation):
             return Path(value)
     return value
+
+
+def check_client_options(method: str, options: Mapping[str, Any]) -> None:
+    """Raise `TypeError`, as Python does, if `method` was given an option that clients lack."""
+    for name, value in options.items():
+        if name not in _CLIENT_OPTIONS:
+            advice = f"the options are {', '.join(_CLIENT_OPTIONS)}"
+            if name in _REQUEST_OPTIONS:
+                call = "put(key, value" if name == "w" else "get(key"
+                advice = f"pass it to each request, as in `client.{call}, {name}={value!r})`"
+            raise TypeError(f"{method}() got an unexpected keyword argument {name!r}; {advice}")
 
 
 def check_type(value: object, annotation: object, subject: str, hint: str = "") -> None:

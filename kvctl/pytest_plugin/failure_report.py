@@ -6,6 +6,7 @@ active faults with their hit counts, and the node events since the test started.
 
 from __future__ import annotations
 
+import heapq
 from collections import deque
 from collections.abc import Iterator, Sequence
 
@@ -38,11 +39,7 @@ def report_sections(name: str, cluster: Cluster, *, since_ms: int) -> list[tuple
     `since_ms` is the wall-clock time at which the test started.
     """
     sections = {
-        "last requests": (
-            format_request(pending)
-            for client in cluster.clients
-            for pending in getattr(client, "remembered", ())  # only the built-in engine has these
-        ),
+        "last requests": _requests(cluster),
         "faults": _faults(cluster),
         "events": _events(cluster, since_ms),
     }
@@ -58,6 +55,18 @@ def _section_text(lines: Iterator[str]) -> str:
         return "\n".join(lines) or "none"
     except StoreError as error:
         return f"unavailable: {error.message}"
+
+
+def _requests(cluster: Cluster) -> Iterator[str]:
+    """Yield all clients' requests by start time. Several clients are numbered by creation order."""
+    histories = [
+        [(number, pending) for pending in remembered]
+        for number, client in enumerate(cluster.clients, 1)
+        if (remembered := getattr(client, "remembered", ()))  # only the built-in engine has these
+    ]
+    for number, pending in heapq.merge(*histories, key=lambda entry: entry[1].started_at):
+        label = f"client {number}: " if len(histories) > 1 else ""
+        yield label + format_request(pending)
 
 
 def _events(cluster: Cluster, since_ms: int) -> Iterator[str]:

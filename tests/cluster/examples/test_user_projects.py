@@ -251,6 +251,24 @@ def test_failure_report_works_without_a_running_cluster() -> None:
     assert sections["own: events"] == "unavailable: the cluster has not been started"
 
 
+def test_failure_report_interleaves_the_requests_of_several_clients() -> None:
+    with Cluster(nodes=1) as cluster:
+        reader, writer = cluster.client(), cluster.client()
+        writer.put("k", "v")
+        reader.get("k")
+        writer.delete("k")
+        text = dict(report_sections("own", cluster, since_ms=0))["own: last requests"]
+    requests = [line.split(" k")[0] for line in text.splitlines() if " k" in line]
+    assert requests == ["client 2: put", "client 1: get", "client 2: del"]
+
+
+@pytest.mark.parametrize("method", ["client", "async_client"])
+@pytest.mark.parametrize(("option", "advice"), [("via", "each request"), ("timeout", "timeout_s")])
+def test_a_wrong_client_option_is_explained(method: str, option: str, advice: str) -> None:
+    with pytest.raises(TypeError, match=rf"^Cluster\.{method}\(\) .*'{option}'.*{advice}"):
+        getattr(Cluster(nodes=1), method)(**{option: "n1"})
+
+
 @pytest.mark.long
 def test_shared_cluster_is_healthy_and_empty_for_each_test(project: Project) -> None:
     project.write("tests/test_afresh.py", CHECKS_RESET_BETWEEN_TESTS)
