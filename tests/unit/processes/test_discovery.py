@@ -79,7 +79,8 @@ def test_zombie_is_gone_once_its_last_thread_exits(
 ) -> None:
     process, identity = child
     process.kill()
-    os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # exited but not reaped
+    assert wait_for_state([identity], ProcessState.GONE, timeout_s=60) == []
+    assert psutil.Process(process.pid).status() == psutil.STATUS_ZOMBIE  # exited but not reaped
     if seems_to_run:  # it became a zombie between two checks
         monkeypatch.setattr(psutil.Process, "status", lambda process: psutil.STATUS_RUNNING)
     monkeypatch.setattr(psutil.Process, "num_threads", lambda process: threads)

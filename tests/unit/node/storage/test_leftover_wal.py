@@ -27,7 +27,7 @@ def save_then_crash(tmp_path, *, checkpoints):
         engine.set_metadata("state", b"saved")
         mark_clean_stop(engine)
         engine.commit()
-    shutil.copytree(live, saved)
+    shutil.copytree(live, saved, ignore=shutil.ignore_patterns(WAL))  # Apple's SQLite keeps it.
     with closing(open_engine(live)) as engine:
         engine.set_metadata("clean_stop", b"0")
         engine.commit()
