@@ -156,6 +156,7 @@ _COMMAND_NAMES = (
     Equivalent(["nodes", "members"], "`status`"),
     Equivalent(["node list", "node ls", "node status", "node info"], "`status`"),
     Equivalent(["node remove", "node delete", "node del", "node decommission"], "`node rm`"),
+    Equivalent(["node resize"], "`node set`"),
     Equivalent(["node start"], "`start`"),
     Equivalent(["node stop"], "`stop`"),
     Equivalent(["node restart"], "`restart`"),
@@ -171,6 +172,7 @@ _COMMAND_NAMES = (
     Equivalent(["gateway start", "gateway on", "gateway up"], "`gateway redis`"),
     Equivalent(["gateway stop", "gateway down", "gateway disable"], "`gateway off`"),
     Equivalent(["config list", "config ls"], "`config show`"),
+    Equivalent(["config validate", "config verify", "config lint"], "`config check`"),
     Equivalent(["unpartition", "unlink", "unisolate", "unfault", "reconnect"], "`heal`"),
     Equivalent(["unkill", "unstop", "revive"], "`start`"),
     Equivalent(["tui", "ui", "gui"], "`dashboard`"),
@@ -185,6 +187,7 @@ _OPTION_NAMES = (
     Equivalent(["--weight"], "`--capacity`"),
     Equivalent(["--latency"], "`--delay`"),
     Equivalent(["link --cut"], "`--drop`"),
+    Equivalent(["link --drop="], "use `--loss` to drop a percentage of the messages"),
     Equivalent(["events --last", "events --lines", "events --limit"], "`--tail`"),
     Equivalent(["logs --last", "logs --lines", "logs --limit"], "`--tail`"),
 )

@@ -17,7 +17,7 @@ from typer.core import TyperCommand
 from typer.main import get_command
 
 from kvctl.cli.parameters import Parameter, RawValues, Seconds
-from kvctl.cli.suggestions import hint_for_option, hint_for_prefix_flag, usage_hint
+from kvctl.cli.suggestions import equivalent_hint, hint_for_option, hint_for_prefix_flag, usage_hint
 from kvctl.text.dashes import find_substituted_dash
 from kvctl.text.durations import format_duration
 from kvctl_node.errors import InvalidRequestError
@@ -155,7 +155,9 @@ def _usage_error(
         hint = hint_for_option(command, name, by_flag, words)
         return InvalidRequestError(f"unknown option {name}", hint=hint)
     if by_flag[name].kind is bool:
-        return InvalidRequestError(f"{name} does not take a value")
+        return InvalidRequestError(
+            f"{name} does not take a value", hint=equivalent_hint(command, f"{name}=")
+        )
     hint = usage_hint(command)
     if (command, name) == ("del", "--prefix"):
         keys = read_options(command, [*words[:-1]], options, {}, interspersed=True)
