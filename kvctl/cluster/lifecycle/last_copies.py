@@ -8,7 +8,7 @@ other node are computed from its files.
 
 from __future__ import annotations
 
-import sqlite3
+import re
 from collections.abc import Collection
 from itertools import groupby
 from operator import attrgetter
@@ -19,16 +19,17 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY, read_exit_record
 from kvctl_node.config.write_quorums import WriteQuorums
-from kvctl_node.membership.identity import REBUILDING
 from kvctl_node.protocol.admin_messages import MERKLE_HASHES, PARENTS_MAX, HashesRequest
-from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
-from kvctl_node.replication.replica.merkle_tree import HASH_BYTES, hash_leaf
+from kvctl_node.replication.replica.merkle_tree import hash_leaf
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS
 from kvctl_node.storage.damaged_store import DamagedStore
-from kvctl_node.storage.offline_identity import read_metadata
+from kvctl_node.storage.offline_identity import needs_rebuild
 
-RangeHashes = set[tuple[int, bytes]]
+RangeHashes = set[tuple[int, str]]
 """The number and the Merkle hash of each token range in which a node has records."""
+_RANGE_LEVEL = 2
+"""The level of the Merkle tree that has one hash per token range."""
+_HASH = re.compile(".{32}")
 
 
 def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
@@ -75,13 +76,8 @@ class _Stores:
         """Return False if a node that has a database is known to lack data."""
         if snapshot := self._snapshots.get(name):
             return not (snapshot.rebuilding or snapshot.storage.corrupt_sstables)
-        if name in self._processes:
-            return True  # The process is paused or busy, and has its database locked.
-        try:
-            metadata = read_metadata(self._state.directory.node(name))
-        except (sqlite3.Error, OSError):
-            return False
-        return not metadata.get(REBUILDING)
+        # A process that is paused or busy has its database locked.
+        return name in self._processes or not needs_rebuild(self._state.directory.node(name))
 
     def range_hashes(self, name: str) -> RangeHashes:
         """Return a node's hashes. Raises `OSError`.
@@ -101,20 +97,18 @@ class _Stores:
         with AdminClient(self._state.directory, config) as nodes:
             for first in groups[::PARENTS_MAX]:
                 parents = tuple(groups[first : first + PARENTS_MAX])
-                request = HashesRequest(peer=name, level=MerkleLevel.PARTITION, parents=parents)
+                request = HashesRequest(peer=name, level=_RANGE_LEVEL, parents=parents)
                 response = nodes.query({name: request}, MERKLE_HASHES, may_refuse=True).get(name)
                 if response is None or not response.ready:
                     return None
-                joined = bytes.fromhex(response.hashes)
-                split = (joined[at : at + HASH_BYTES] for at in range(0, len(joined), HASH_BYTES))
-                hashes.update(zip(response.children, split, strict=True))
-        return {(partition, hashed) for partition, hashed in hashes if any(hashed)}
+                hashes.update(zip(response.children, _HASH.findall(response.hashes), strict=True))
+        return {(partition, hashed) for partition, hashed in hashes if int(hashed, 16)}
 
 
 def _read_hashes(directory: Path) -> RangeHashes:
     """Compute the hashes of the readable records in a node's directory. Raises `OSError`."""
     with DamagedStore(directory) as store:
         return {  # A range's hash is the XOR of its leaves, so it can be hashed as one leaf.
-            (partition, hash_leaf((entry.key, entry.record.digest) for entry in entries))
+            (partition, hash_leaf((entry.key, entry.record.digest) for entry in entries).hex())
             for partition, entries in groupby(store.records(), attrgetter("partition"))
         }

@@ -1,4 +1,4 @@
-"""Reading the generation and actor epoch from the disk of a stopped node.
+"""Reading the generation, actor epoch and rebuild state from the disk of a stopped node.
 
 kvctl reads them just before it wipes the disk, and when it rebuilds its registry. The registry
 alone may be out of date, because a running node can start a new actor epoch at any time. The node
@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 
 from kvctl_node.config.node_layout import DATABASE_FILE
+from kvctl_node.membership.identity import REBUILDING
 
 
 class OfflineIdentity(msgspec.Struct, frozen=True):
@@ -33,6 +34,14 @@ def read_offline_identity(home: Path) -> OfflineIdentity | None:
     except (sqlite3.Error, OSError, ValueError, TypeError):
         return None
     return OfflineIdentity(**numbers)
+
+
+def needs_rebuild(home: Path) -> bool:
+    """Return True if a stopped node has not finished a rebuild, or its database is unreadable."""
+    try:
+        return bool(read_metadata(home).get(REBUILDING))
+    except (sqlite3.Error, OSError):
+        return True
 
 
 def read_metadata(home: Path) -> dict[str, bytes]:
