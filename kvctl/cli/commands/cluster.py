@@ -28,6 +28,7 @@ from kvctl.cli.options import (
     split_settings,
 )
 from kvctl.cli.parameters import Between, Parameter, Seconds
+from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
 from kvctl.cluster.home import Home
@@ -311,6 +312,9 @@ def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
         run.out.note(f"replicas per data center: {replicas}; consistency level: {config.level}")
     if config.linearizable:
         run.out.note(linearizable_note(config.linearizable))
+    if Capability.EXPLAIN in run.engine.capabilities:  # Other engines place replicas differently.
+        for limit in describe_capacity_limits(config):
+            run.out.note(limit)
 
 
 @command("down", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
