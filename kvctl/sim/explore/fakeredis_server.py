@@ -188,7 +188,8 @@ class _Session(CorrectedSocket):
 
     def info(self, *sections: bytes) -> bytes:
         """Hide the real host, and add what health checks read. Simulated data has no size."""
-        server, text = self._owner, super().info(*sections)
+        server = self._owner
+        text: bytes = super().info(*sections)
         server.used.clear()
         for field, lines in (
             (b"os", b"os:simulated"),

@@ -125,29 +125,18 @@ def simulate(
     kinds = parse_kinds(faults, has_redis=bool(redis))
     pinned = None if replay is None else parse_schedule(replay, config.names)
     has_node_faults = _has_node_faults(kinds, pinned)
-
     excuses_outages = faults is None and not (pinned and has_outage(pinned))
 
     def search_on(test: Callable[[Simulation], object], name: str, gateway_reason: str) -> None:
         server = partial(simulated_redis, gateway_reason, has_node_faults=has_node_faults)
         with (
             server() if redis else nullcontext() as serve_redis,
-            simulated_stdlib(),
-            guard_network(network or ("deny" if redis else "warn"), has_redis=bool(redis)),
-            failing_subtests(),
-            simulated_clocks() as reset_clocks,
-            simulated_threads(),
-            simulated_signals(),
-            simulated_process_ids(),
-            output_marker() as mark,
-            manual_collections() as collect,
+            _patched(network or ("deny" if redis else "warn"), has_redis=bool(redis)) as hooks,
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
             cluster = None if redis and not gateway_reason else config
-            searcher = Search(
-                test, cluster, limits, collect, reset_clocks, mark, serve_redis,
-                separate_pids, excuses_outages, relied_on_s=None if pause_s_max else math.inf,
-            )  # fmt: skip
+            policy = separate_pids, excuses_outages, None if pause_s_max else math.inf
+            searcher = Search(test, cluster, limits, *hooks, serve_redis, *policy)
             with searcher.publishing_notes(name):
                 searcher.explore(kinds, pause_s_max or math.inf, pinned, **budget)
 
@@ -161,6 +150,25 @@ def simulate(
         return search_on(test, name, reason)
 
     return partial(wrap_test, search=search) if test is None else wrap_test(test, search)
+
+
+@contextmanager
+def _patched(
+    network: NetworkPolicy, *, has_redis: bool
+) -> Iterator[tuple[Callable[[], None], Callable[[], None], Callable[[str], None]]]:
+    """Patch the process. Yield the `collect_garbage`, `reset_clocks` and `mark_output` hooks."""
+    with (
+        simulated_stdlib(),
+        guard_network(network, has_redis=has_redis),
+        failing_subtests(),
+        simulated_clocks() as reset_clocks,
+        simulated_threads(),
+        simulated_signals(),
+        simulated_process_ids(),
+        output_marker() as mark_output,
+        manual_collections() as collect_garbage,
+    ):
+        yield collect_garbage, reset_clocks, mark_output
 
 
 def _has_node_faults(kinds: Iterable[str], pinned: Schedule | None) -> bool:
