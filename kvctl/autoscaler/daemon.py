@@ -45,6 +45,8 @@ from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import AUTOSCALED, CHANGES, AutoscaleNote
 
 SAMPLE_INTERVAL_S: Final = 5.0
+SAMPLE_INTERVAL_S_MIN: Final = 0.5
+"""The limit on `autoscale.speedup` for sampling, which is itself a load on the nodes."""
 RESTART_DELAY_S: Final = 1.0
 
 
@@ -91,9 +93,9 @@ class Worker:
     def __init__(self, cluster: BuiltinEngine) -> None:
         self._cluster = cluster
         self._directory = cluster.directory
-        self._sampler = Sampler()
         self._state = read_state(self._directory)
         self._settings = self._cluster.config.autoscale
+        self._sampler = Sampler(self._settings)
         self._policy = AutoscalePolicy(self._settings)
         self._reported_reasons: tuple[str, ...] = ()
         """The reasons last reported for a blocked change, used to suppress duplicate events."""
@@ -109,12 +111,14 @@ class Worker:
                 return
             started_s = time.monotonic()
             self._evaluate()
-            time.sleep(max(0.0, started_s + SAMPLE_INTERVAL_S - time.monotonic()))
+            interval_s = max(SAMPLE_INTERVAL_S / self._settings.speedup, SAMPLE_INTERVAL_S_MIN)
+            time.sleep(max(0.0, started_s + interval_s - time.monotonic()))
 
     def _evaluate(self) -> None:
         config = self._directory.load()
         if config.autoscale != self._settings:
             self._settings, self._policy = config.autoscale, AutoscalePolicy(config.autoscale)
+            self._sampler = Sampler(config.autoscale)
         # Drop nodes that have left, because their names can be reused. The command that removes a
         # node also updates this list, so reload it.
         added = read_state(self._directory).added

@@ -7,6 +7,8 @@ time:
     in    the load was below `low` for 30 windows, and the load on the remaining nodes would stay
           below `LOAD_AFTER_SCALE_IN_MAX`
 
+`AutoscaleConfig.speedup` divides every duration except `STALE_S`, which a slow sample must not hit.
+
 **Flap prevention.** The load is smoothed. After a change, the policy waits until the change is
 complete and `COOLDOWN_S` has passed. Smoothing then restarts, because the earlier samples were for
 a different number of nodes. Removing a node keeps the load on the others below `high`, because
@@ -107,6 +109,10 @@ class AutoscalePolicy:
 
     def __init__(self, config: AutoscaleConfig) -> None:
         self._config = config
+        self._window_s = WINDOW_S / config.speedup
+        self._cooldown_s = COOLDOWN_S / config.speedup
+        self._half_life_s = HALF_LIFE_S / config.speedup
+        self._backoff_reset_s = BACKOFF_RESET_S / config.speedup
         self._previous_sample_s: float | None = None
         self._load = 0.0
         self._window_ends_s = 0.0
@@ -162,15 +168,15 @@ class AutoscalePolicy:
             return f"no change: {limits[0]}"
         if sample.obstacles:
             return f"{_describe(action, sample)}, but not while {sample.obstacles[0]}"
-        due_s = self._window_ends_s + (windows - 1) * WINDOW_S
+        due_s = self._window_ends_s + (windows - 1) * self._window_s
         if self._last_change_s is not None:
-            due_s = max(due_s, self._last_change_s + COOLDOWN_S)
+            due_s = max(due_s, self._last_change_s + self._cooldown_s)
         return f"{_describe(action, sample)} in {max(0, due_s - sample.at_s):.0f} s {condition}"
 
     def _update_backoff(self, action: str, at_s: float) -> None:
         """Delay the next removal if the previous one had to be reversed soon afterward."""
         if action == OUT and self._removed_s is not None:
-            lasted = at_s - self._removed_s > BACKOFF_RESET_S
+            lasted = at_s - self._removed_s > self._backoff_reset_s
             self._windows_in = WINDOWS_IN if lasted else min(2 * self._windows_in, WINDOWS_IN_MAX)
         self._removed_s = at_s if action == IN else None
 
@@ -183,13 +189,13 @@ class AutoscalePolicy:
         load, previous_s = cluster_load(self._config, sample.nodes), self._previous_sample_s
         if previous_s is None or sample.at_s - previous_s > STALE_S:
             self._reset_smoothing()
-            self._load, self._window_ends_s = load, sample.at_s + WINDOW_S
+            self._load, self._window_ends_s = load, sample.at_s + self._window_s
         else:
-            weight = 1 - 0.5 ** ((sample.at_s - previous_s) / HALF_LIFE_S)
+            weight = 1 - 0.5 ** ((sample.at_s - previous_s) / self._half_life_s)
             self._load += weight * (load - self._load)
         self._previous_sample_s = sample.at_s
-        if sample.at_s >= self._window_ends_s:
-            self._window_ends_s += WINDOW_S
+        while sample.at_s >= self._window_ends_s:
+            self._window_ends_s += self._window_s
             self._high_windows = (
                 self._high_windows + 1 if self._load > self._config.high / 100 else 0
             )
@@ -202,13 +208,13 @@ class AutoscalePolicy:
         """Return the action that the load alone calls for, and the reason."""
         percent = f"{self._load:.0%}"
         if self._high_windows >= WINDOWS_OUT:
-            seconds = self._high_windows * WINDOW_S
+            seconds = self._high_windows * self._window_s
             return (
                 OUT,
                 f"load is {percent} and has been above {self._config.high}% for {seconds:.0f} s",
             )
         if self._low_windows >= WINDOWS_IN:
-            seconds = self._low_windows * WINDOW_S
+            seconds = self._low_windows * self._window_s
             return (
                 IN,
                 f"load is {percent} and has been below {self._config.low}% for {seconds:.0f} s",
@@ -234,13 +240,13 @@ class AutoscalePolicy:
     def _cooldown_blockers(self, sample: Sample) -> tuple[str, ...]:
         if self._last_change_s is None:
             return ()
-        left_s = self._last_change_s + COOLDOWN_S - sample.at_s
+        left_s = self._last_change_s + self._cooldown_s - sample.at_s
         why = "the cooldown after the last change has not ended"
         return (f"{why} ({left_s:.0f} s left)",) if left_s > 0 else ()
 
     def _backoff_blockers(self, action: str) -> tuple[str, ...]:
         if action == OUT or self._removed_s is not None:
             return ()
-        left_s = (self._windows_in - self._low_windows) * WINDOW_S
+        left_s = (self._windows_in - self._low_windows) * self._window_s
         why = "scale-in is delayed because a node had to be added soon after the last removal"
         return (f"{why} ({left_s:.0f} s left)",) if left_s > 0 else ()

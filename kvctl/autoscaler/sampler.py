@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 import psutil
 
 from kvctl.autoscaler.policy import NodeLoad, Sample
 from kvctl.cluster.membership.progress import newest_response
 from kvctl.engine.reports import UP, ClusterStatus
+from kvctl_node.config import AutoscaleConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import NodeSnapshot
-
-HOST_BUSY: Final = 90.0
-"""The host CPU usage, in percent, at which adding a node would not help."""
 
 
 class NodeCounters(NamedTuple):
@@ -29,7 +27,8 @@ class NodeCounters(NamedTuple):
 class Sampler:
     """A converter from the nodes' cumulative counters to load samples."""
 
-    def __init__(self) -> None:
+    def __init__(self, settings: AutoscaleConfig = AutoscaleConfig()) -> None:  # noqa: B008
+        self._host_cpu_max = settings.host_cpu_max
         self._previous: dict[str, NodeCounters] = {}
         psutil.cpu_times_percent()  # the first call only sets the baseline
 
@@ -59,7 +58,7 @@ class Sampler:
             rebalancing=any(
                 response.pending or not response.clean for response in changes.values()
             ),
-            obstacles=tuple(_obstacles(status, changes)),
+            obstacles=tuple(_obstacles(status, changes, self._host_cpu_max)),
         )
 
     def _load(
@@ -87,7 +86,9 @@ class Sampler:
         )
 
 
-def _obstacles(status: ClusterStatus, changes: Mapping[str, ChangesAnswer]) -> Iterator[str]:
+def _obstacles(
+    status: ClusterStatus, changes: Mapping[str, ChangesAnswer], host_cpu_max: int
+) -> Iterator[str]:
     for node in status.nodes:
         if node.state != UP:
             yield f"{node.id} is {node.state}"
@@ -98,7 +99,7 @@ def _obstacles(status: ClusterStatus, changes: Mapping[str, ChangesAnswer]) -> I
     if 2 * len(changes) <= len(status.nodes):
         yield "at least half of the nodes are not responding"
     busy = _busy_percent()
-    if busy >= HOST_BUSY:
+    if 0 < host_cpu_max <= busy:  # A new node would only compete for the same CPUs.
         yield f"host CPU usage is too high ({busy:.0f}%)"
 
 

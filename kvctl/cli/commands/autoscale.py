@@ -20,7 +20,10 @@ Load is a percentage of the cluster's capacity. A node is at 100% when it handle
 `autoscale.ops_per_s` client requests per second (default: 5000, multiplied by the node's capacity),
 uses 80% of a CPU core, or stores `autoscale.disk_bytes` (default: no limit), whichever comes first.
 The cluster's load is the capacity-weighted average, smoothed over time. To make light traffic, such
-as the dashboard's, trigger scaling, run `kvctl config set autoscale.ops_per_s=3`."""
+as the dashboard's, trigger scaling, run `kvctl config set autoscale.ops_per_s=3`.
+
+Scaling is blocked while the host's CPU usage is at least `autoscale.host_cpu_max` (default: 90%).
+Run `kvctl demo autoscale` to watch a node join and leave."""
 
 
 @command("on", needs=Capability.AUTOSCALE)

@@ -18,6 +18,7 @@ from kvctl_node.config.parsing import (
     read_json,
     read_toml,
 )
+from kvctl_node.config.sections import AutoscaleConfig
 from kvctl_node.config.suggestions import simplify_reason, unknown_field_hint
 from kvctl_node.errors import ConfigError
 
@@ -113,10 +114,14 @@ def read_config(
 def encode_config(config: ClusterConfig) -> bytes:
     """Encode a configuration as JSON that `load_config` can read.
 
-    `linearizable` is omitted if it is empty, so that programs that still run an earlier release
-    reject only the clusters that use it.
+    Newer settings are omitted unless they are in use, so that programs that still run an earlier
+    release reject only the clusters that use them.
     """
     fields = msgspec.structs.asdict(config)
     if not config.linearizable:
         del fields["linearizable"]
+    fields["autoscale"] = msgspec.structs.asdict(config.autoscale)
+    for name in ("speedup", "host_cpu_max"):
+        if fields["autoscale"][name] == getattr(AutoscaleConfig(), name):
+            del fields["autoscale"][name]
     return msgspec.json.format(msgspec.json.encode(fields), indent=2)

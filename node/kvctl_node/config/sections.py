@@ -304,8 +304,11 @@ class AutoscaleConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The scaling policy of `kvctl autoscale`. Nodes do not use these settings."""
 
     enabled: bool = False
+    """Whether the autoscaler runs."""
     min: int = 3
+    """Minimum number of nodes."""
     max: int = 8
+    """Maximum number of nodes."""
     high: int = 80
     """Scale-up threshold, as a percentage of cluster capacity. A node is added when load stays
     above it for one minute."""
@@ -318,11 +321,18 @@ class AutoscaleConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Maximum data size per node, or 0 for no limit."""
     dry_run: bool = False
     """Whether to report scaling decisions without carrying them out."""
+    speedup: int = 1
+    """Factor that shortens every delay, up to 100."""
+    host_cpu_max: int = 90
+    """Host CPU percentage that blocks scaling, or 0 for no limit."""
 
     def validate(self) -> None:
         """Raise `ConfigError` if a value is out of range or the thresholds could cause flapping."""
-        _check_minimum("autoscale", self, 1, "min", "ops_per_s")
-        _check_minimum("autoscale", self, 0, "disk_bytes")
+        _check_minimum("autoscale", self, 1, "min", "ops_per_s", "speedup")
+        _check_minimum("autoscale", self, 0, "disk_bytes", "host_cpu_max")
+        for name in ("speedup", "host_cpu_max"):
+            if getattr(self, name) > 100:
+                raise ConfigError(f"autoscale.{name} must be at most 100")
         if self.max < self.min:
             raise ConfigError(
                 f"autoscale.max must be at least autoscale.min={self.min}, not {self.max}"

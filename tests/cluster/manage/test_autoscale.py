@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 import kvctl
-from kvctl.autoscaler import daemon, policy, sampler
+from kvctl.autoscaler import daemon
 from kvctl.autoscaler.daemon import Worker
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.membership.local_deployment import start_new_nodes
@@ -22,18 +22,6 @@ from kvctl.paths.lock import hold_lock
 from tests.cluster.fast_timing import fast_config
 
 Eventually = Callable[[Callable[[], object]], None]
-
-
-@pytest.fixture
-def hurried(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Shorten the policy's intervals from minutes to seconds, and ignore the host's load."""
-    monkeypatch.setattr(policy, "HALF_LIFE_S", 0.3)
-    monkeypatch.setattr(policy, "WINDOW_S", 0.1)
-    monkeypatch.setattr(policy, "WINDOWS_OUT", 2)
-    monkeypatch.setattr(policy, "WINDOWS_IN", 4)
-    monkeypatch.setattr(policy, "COOLDOWN_S", 1.0)
-    monkeypatch.setattr(daemon, "SAMPLE_INTERVAL_S", 0.3)
-    monkeypatch.setattr(sampler, "HOST_BUSY", 101.0)
 
 
 @contextmanager
@@ -71,13 +59,14 @@ def load(cluster: kvctl.Cluster) -> Iterator[None]:
         thread.join()
 
 
-@pytest.mark.usefixtures("hurried")
 def test_node_is_added_under_load_and_removed_when_idle(
     monkeypatch: pytest.MonkeyPatch, eventually: Eventually
 ) -> None:
     with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         settings = {"autoscale.ops_per_s": "30", "autoscale.max": "4"}
-        cluster.change_settings(settings)
+        cluster.change_settings(
+            settings | {"autoscale.speedup": "100", "autoscale.host_cpu_max": "0"}
+        )
         _simulate_interrupted_scale_out(cluster)
         with autoscaling(cluster, monkeypatch):
             eventually(lambda: cluster.nodes == ("n1", "n2", "n3"))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 import random
 import re
@@ -21,7 +22,8 @@ from kvctl.autoscaler.policy import (
     Sample,
     cluster_load,
 )
-from kvctl_node.config import AutoscaleConfig
+from kvctl_node.config import AutoscaleConfig, ClusterConfig, NodeSpec
+from kvctl_node.config.loader import encode_config
 from kvctl_node.errors import ConfigError
 
 CONFIG = AutoscaleConfig(min=3, max=5, ops_per_s=1000)
@@ -260,3 +262,24 @@ def test_load_is_the_scarcest_resource_weighted_by_capacity() -> None:
 def test_invalid_or_flapping_settings_are_rejected(wrong: dict[str, int], words: str) -> None:
     with pytest.raises(ConfigError, match=words):
         AutoscaleConfig(**wrong).validate()
+
+
+@pytest.mark.parametrize("interval_s", [0.25, 1.5])
+@pytest.mark.parametrize(("ops_per_s", "action", "after_s"), [(1000, OUT, 3), (0, IN, 15)])
+def test_speedup_shortens_the_delays_even_if_samples_are_slow(
+    interval_s: float, ops_per_s: int, action: str, after_s: float
+) -> None:
+    policy = AutoscalePolicy(AutoscaleConfig(ops_per_s=1000, speedup=20))
+    nodes = tuple(NodeLoad(f"n{number}", 1.0, ops_per_s) for number in range(1, 5))
+    times = (number * interval_s for number in range(100))
+    acted = (at_s for at_s in times if policy.decide(Sample(at_s, nodes, "n4")).action == action)
+    assert next(acted) == after_s
+
+
+def test_new_settings_are_saved_only_if_used_so_that_earlier_releases_can_read_the_file() -> None:
+    def saved(settings: AutoscaleConfig) -> dict[str, object]:
+        config = ClusterConfig((NodeSpec("n1"),), autoscale=settings)
+        return json.loads(encode_config(config))["autoscale"]
+
+    assert not saved(CONFIG).keys() & {"speedup", "host_cpu_max"}
+    assert saved(AutoscaleConfig(speedup=20, host_cpu_max=0)).keys() > {"speedup", "host_cpu_max"}

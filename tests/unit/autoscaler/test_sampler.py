@@ -12,7 +12,7 @@ from kvctl.autoscaler.daemon import busiest_dc
 from kvctl.autoscaler.policy import NodeLoad
 from kvctl.autoscaler.sampler import Sampler
 from kvctl.engine.reports import ClusterStatus
-from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+from kvctl_node.config import AutoscaleConfig, ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import NodeSnapshot, TrafficSnapshot, TransportSnapshot
 from tests.support.node_statuses import node_status
@@ -74,6 +74,15 @@ def test_busy_host_and_unresponsive_nodes_are_obstacles(processors: dict[str, fl
         "at least half of the nodes are not responding",
         "host CPU usage is too high (97%)",
     )
+
+
+@pytest.mark.parametrize(("limit", "is_blocked"), [(0, False), (100, True)])
+def test_the_limit_on_host_cpu_usage_can_be_disabled(
+    processors: dict[str, float], limit: int, is_blocked: bool
+) -> None:
+    processors["idle"] = 0.0
+    sample = Sampler(AutoscaleConfig(host_cpu_max=limit)).take(status(0, 0.0), QUIET, (), 1.0)
+    assert bool(sample.obstacles) == is_blocked
 
 
 def test_low_priority_cpu_usage_is_not_an_obstacle(processors: dict[str, float]) -> None:

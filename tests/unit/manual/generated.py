@@ -282,13 +282,14 @@ def redis() -> str:
 
 def all_settings() -> str:
     parts = []
-    for name in ("quorum", *_TUNING_SECTIONS):
+    for name in ("quorum", *_TUNING_SECTIONS, "autoscale"):
         section = getattr(config, f"{name.capitalize()}Config")
         rows = []
         for field in documented_fields(section):
             changes = f"{name}.{field.name}" in APPLIED_AT_START
-            when = "on restart" if changes else "live" if field.name in ("r", "w", "mode") else "no"
-            default = str(getattr(section(), field.name))
+            is_live = name == "autoscale" or field.name in ("r", "w", "mode")
+            when = "live" if is_live else "on restart" if changes else "no"
+            default = str(getattr(section(), field.name)).lower()
             rows.append((f"`{field.name}`", default, when, field.description))
         head = ("Setting", "Default", "Changeable", "Description")
         parts += [f"## [{name}]", "", struct_description(section), "", _table(head, rows), ""]
