@@ -176,6 +176,8 @@ class MerklePage(Page):
         return self._trees.step_back()
 
     def action_next_difference(self) -> None:
+        if self.host.narration is not None:
+            raise SkipAction  # The same key continues the demo.
         if not self._trees.select_next_difference():
             self.show_message("no differences to select")
 

@@ -54,3 +54,17 @@ def test_a_click_on_the_hint_continues_the_demo() -> None:
             await dashboard.until(lambda: proceed.called)
 
     run_dashboard(scenario, *all_up(), narration=narration)
+
+
+@pytest.mark.slow
+def test_n_continues_the_demo_on_the_page_that_also_uses_that_key() -> None:
+    narration = Narration()
+    narration.page, narration.hint = "merkle", CONTINUE_HINT
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.until(lambda: dashboard.app.page.NAME == "merkle")
+        await dashboard.press("n")
+        proceed.assert_called_once()
+
+    with mock.patch.object(narration, "proceed") as proceed:
+        run_dashboard(scenario, *all_up(), narration=narration)
