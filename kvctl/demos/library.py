@@ -9,7 +9,7 @@ from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
 COURSE = (
-    *("grow", "replace", "capacity"),
+    *("grow", "replace", "capacity", "autoscale"),
     *("quorums", "strict-vs-sloppy"),
     *("clocks", "partition", "data-centers", "truncation"),
     *("handoff", "merkle", "deletes", "two-observers"),

@@ -17,12 +17,9 @@ from kvctl.schemas.demos import Verdict
 from kvctl.terminal.output import recording
 from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import ConfigError, InvalidRequestError
+from tests.support.demos import LAB_DEMOS, NOT_IN_THE_LAB
 
-DEMOS = [
-    pytest.param(name, marks=[pytest.mark.slow] * (name == "grow"))
-    for name in scenario_names()
-    if not load_bundled_scenario(name).other_engines and name != "bad-hosts"
-]
+DEMOS = [pytest.param(name, marks=[pytest.mark.slow] * (name == "grow")) for name in LAB_DEMOS]
 
 
 def test_a_demo_that_needs_cassandra_is_rejected_in_the_lab() -> None:
@@ -31,8 +28,9 @@ def test_a_demo_that_needs_cassandra_is_rejected_in_the_lab() -> None:
     assert "more than one engine" in result.stderr
 
 
-def test_a_demo_with_disk_faults_is_rejected_in_the_lab() -> None:
-    result = run_in_process("default", ["demo", "bad-hosts", "--lab"], b"")
+@pytest.mark.parametrize("name", NOT_IN_THE_LAB)
+def test_a_demo_that_the_lab_cannot_simulate_is_rejected(name: str) -> None:
+    result = run_in_process("default", ["demo", name, "--lab"], b"")
     assert result.code == 2
     assert "omit --lab" in result.stderr
 

@@ -1,0 +1,55 @@
+"""Helpers that run every demo, several at a time, because demos often wait."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import psutil
+import pytest
+
+from kvctl.demos.library import load_bundled_scenario, scenario_names
+
+DEMO_TIMEOUT_S = 180
+DEMOS = [name for name in scenario_names() if not load_bundled_scenario(name).other_engines]
+"""The demos that need no Cassandra."""
+NOT_IN_THE_LAB = ("autoscale", "bad-hosts")
+LAB_DEMOS = [name for name in DEMOS if name not in NOT_IN_THE_LAB]
+_BATCHES = 3
+_CONCURRENT_DEMOS = 3
+
+
+def in_batches(names: Sequence[str]) -> pytest.MarkDecorator:
+    """Parametrize a test's `names`, so that `-k DEMO` selects the batch with that demo."""
+    batches = [names[first::_BATCHES] for first in range(_BATCHES)]
+    return pytest.mark.parametrize("names", batches, ids=",".join)
+
+
+def play_concurrently(play: Callable[[str, Path], None], names: Sequence[str], root: Path) -> None:
+    """Call `play` with each demo and a home of its own, and raise the errors of all that fail."""
+
+    def play_one(name: str) -> None:
+        home = root / str(names.index(name))
+        home.mkdir(mode=0o700)
+        try:
+            play(name, home)
+            assert leftovers_in(home) == []
+        except Exception as error:
+            error.add_note(f"in demo {name}")
+            raise
+
+    with ThreadPoolExecutor(_CONCURRENT_DEMOS) as pool:
+        futures = [pool.submit(play_one, name) for name in names]
+    if errors := [error for future in futures if (error := future.exception())]:
+        raise BaseExceptionGroup("some demos failed", errors)
+
+
+def leftovers_in(home: Path) -> list[str]:
+    """Return the processes and temporary clusters that remain in this home."""
+    processes = [
+        " ".join(process.info["cmdline"])
+        for process in psutil.process_iter(["cmdline"])
+        if any(str(home) in argument for argument in process.info["cmdline"] or ())
+    ]
+    return processes + [str(path) for path in home.glob("kvctl-*")]
