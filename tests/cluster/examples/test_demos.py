@@ -1,46 +1,28 @@
-"""Tests that demos pass on real processes and leave nothing behind.
+"""Tests that demos pass on the console, on real processes, and leave nothing behind.
 
-`tests/unit/demos/test_lab_backend.py` runs every demo in the lab. The demos here cover the commands
-that no manual page runs against real nodes.
+The other modes are in `tests/dashboard/end_to_end`, and in `tests/unit/demos/test_lab_backend.py`.
 """
 
 from __future__ import annotations
 
 import json
 import signal
+import subprocess
 from pathlib import Path
 from typing import Any
 
-import psutil
 import pytest
+from msgspec.structs import replace
 
+from kvctl.api import Cluster
 from kvctl.cassandra.local.install import find_jars
 from kvctl.cassandra.local.requirements import check_driver, find_java
+from kvctl.demos.cluster_fixture import fast_timing
+from kvctl.demos.library import load_bundled_scenario
+from kvctl.engine.reports import UP
 from kvctl.errors import NodeStartError
 from tests.cluster.command_process import start_kvctl
-
-DEMO_TIMEOUT_S = 240
-DEMOS = (
-    "bad-hosts",
-    "cart",
-    "counting",
-    "fencing",
-    "merkle",
-    "partition",
-    "quorums",
-    "race",
-    "replace",
-)
-
-
-def leftovers_in(home: Path) -> list[str]:
-    """Return the processes and temporary clusters that remain in this home."""
-    processes = [
-        " ".join(process.info["cmdline"])
-        for process in psutil.process_iter(["cmdline"])
-        if any(str(home) in argument for argument in process.info["cmdline"] or ())
-    ]
-    return processes + [str(path) for path in home.glob("kvctl-*")]
+from tests.support.demos import DEMO_TIMEOUT_S, DEMOS, in_batches, leftovers_in, play_concurrently
 
 
 def run_demo(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
@@ -52,12 +34,45 @@ def run_demo(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
     return json.loads(out), process.returncode
 
 
-@pytest.mark.sample("quorums")
-@pytest.mark.parametrize("name", DEMOS)
-def test_demo_passes_on_real_processes(name: str, tmp_path: Path) -> None:
-    result, code = run_demo(tmp_path, "demo", name, "--timing", "fast")
+def test_a_demo_reports_its_checks_as_json(tmp_path: Path) -> None:
+    result, code = run_demo(tmp_path, "demo", "quorums", "--timing", "fast")
     assert (result["verdict"], code) == ("holds", 0), result
     assert len(result["checks"]) >= 5
+
+
+def step_through(home: Path, *arguments: str) -> None:
+    """Run a demo to its end, with Enter already pressed for every step and question."""
+    process = start_kvctl(home, "demo", *arguments, "--step", stdin=subprocess.PIPE)
+    try:
+        out, err = process.communicate("\n" * 100, timeout=DEMO_TIMEOUT_S)
+    finally:
+        process.kill()
+    assert process.returncode == 0, out + err
+
+
+def play_on_the_console(name: str, home: Path) -> None:
+    """Run a demo on an existing cluster if it allows that, and otherwise on a temporary one."""
+    scenario = load_bundled_scenario(name)
+    if scenario.own_cluster_only:
+        step_through(home, name, "--timing", "fast")
+        return
+    config = scenario.cluster.to_config()
+    config = replace(config, timing=fast_timing(config.timing))
+    with Cluster(name="mine", home=home, config=config) as cluster:
+        try:
+            before = cluster.config
+            step_through(home, name, "-c", "mine")
+            assert not cluster.faults()
+            assert {node.state for node in cluster.status().nodes} == {UP}
+            assert cluster.config == before
+        finally:
+            cluster.remove()
+
+
+@pytest.mark.long
+@in_batches(DEMOS)
+def test_every_demo_passes_on_the_console(names: list[str], tmp_path: Path) -> None:
+    play_concurrently(play_on_the_console, names, tmp_path)
 
 
 @pytest.mark.long
