@@ -14,9 +14,10 @@ from msgspec import Struct
 
 from kvctl.cli.parameters import Between, Completer, Seconds, Ttl
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.node_selectors import node_groups
 from kvctl.paths import choose_cluster, cluster_directory, cluster_names
 from kvctl.terminal.streams import open_stdin
-from kvctl_node.config import NODES_MAX
+from kvctl_node.config import NODES_MAX, ClusterConfig
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.config.loader import ConfigFile, load_config, load_config_file, read_config
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -31,16 +32,21 @@ def complete_clusters(_: str | None) -> Iterable[str]:
 
 
 def known_nodes(cluster: str | None) -> Sequence[str]:
-    """Return the node names and `@DC` selectors, or nothing if the cluster cannot be opened."""
-    try:
-        config = load_config(cluster_directory(choose_cluster(cluster)).config_path)
-    except StoreError:
-        return ()
-    return [*config.names, *(f"@{dc}" for dc in config.replicas)]
+    """Return the node names and `@NAME` selectors, or nothing if the cluster cannot be opened."""
+    config = _config_if_readable(cluster)
+    return [*config.names, *(f"@{name}" for name in node_groups(config))] if config else ()
 
 
 def complete_dcs(cluster: str | None) -> Iterable[str]:
-    return (name[1:] for name in known_nodes(cluster) if name.startswith("@"))
+    config = _config_if_readable(cluster)
+    return config.replicas if config else ()
+
+
+def _config_if_readable(cluster: str | None) -> ClusterConfig | None:
+    try:
+        return load_config(cluster_directory(choose_cluster(cluster)).config_path)
+    except StoreError:
+        return None
 
 
 def complete_from(words: Iterable[str]) -> Completer:

@@ -146,8 +146,8 @@ def parse_links(
 ) -> tuple[Link, ...]:
     """Return the links in expressions such as `n1>n2` (one direction) and `n1<>n2` (both).
 
-    `*` matches all other nodes, and `@b` the nodes in data center b. `client` stands for the
-    applications. Raises `InvalidRequestError` for a malformed expression or an unknown node.
+    `*` matches all other nodes, and `@b` the nodes in data center or zone b. `client` stands for
+    the applications. Raises `InvalidRequestError` for a malformed expression or an unknown node.
     """
     links: set[Link] = set()
     for description in descriptions:

@@ -1,4 +1,4 @@
-"""Node selectors: names such as `n1,n2`, and `@b` for all nodes in data center b."""
+"""Node selectors: names such as `n1,n2`, and `@b` for all nodes in data center or zone b."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kvctl.text.node_names import split_list, summarize_list
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.errors import InvalidRequestError
 
 DC_PREFIX = "@"
@@ -17,16 +16,30 @@ def nodes_by_dc(config: ClusterConfig) -> dict[str, list[str]]:
     return {dc: [spec.name for spec in config.nodes if spec.dc == dc] for dc in config.replicas}
 
 
-def expand_selectors(dc_nodes: Mapping[str, Sequence[str]], selectors: Iterable[str]) -> list[str]:
-    """Expand each `@dc` selector to its nodes, and return all node names without duplicates.
+def node_groups(config: ClusterConfig) -> dict[str, list[str]]:
+    """Return the nodes that each `@NAME` selects: a data center, or else a zone of that name."""
+    return nodes_by_zone((spec.name, spec.zone) for spec in config.nodes) | nodes_by_dc(config)
 
-    Raises `InvalidRequestError` for an unknown data center.
+
+def nodes_by_zone(zones: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
+    """Group (node, zone) pairs by zone, omitting the nodes that have none."""
+    groups: dict[str, list[str]] = {}
+    for node, zone in zones:
+        if zone:
+            groups.setdefault(zone, []).append(node)
+    return groups
+
+
+def expand_selectors(dc_nodes: Mapping[str, Sequence[str]], selectors: Iterable[str]) -> list[str]:
+    """Expand each `@NAME` selector to its nodes, and return all node names without duplicates.
+
+    `dc_nodes` comes from `node_groups`. Raises `InvalidRequestError` for a name that it lacks.
     """
     names: dict[str, None] = {}
     for selector in selectors:
         selected: Sequence[str] = [selector]
         if selector.startswith(DC_PREFIX):
-            selected = _nodes_in_dc(dc_nodes, selector.removeprefix(DC_PREFIX))
+            selected = _nodes_in_group(dc_nodes, selector.removeprefix(DC_PREFIX))
         names.update(dict.fromkeys(selected))
     return list(names)
 
@@ -35,9 +48,9 @@ def select_nodes(config: ClusterConfig, selectors: Iterable[str]) -> tuple[str, 
     """Return the distinct nodes that the selectors match, or all nodes if there are no selectors.
 
     A selector can be a comma-separated list. Raises `ConfigError` for an unknown node, and
-    `InvalidRequestError` for an unknown data center.
+    `InvalidRequestError` for an unknown data center or zone.
     """
-    names = expand_selectors(nodes_by_dc(config), split_list(selectors))
+    names = expand_selectors(node_groups(config), split_list(selectors))
     return tuple(config.node(name).name for name in names) or config.names
 
 
@@ -50,7 +63,12 @@ def check_names(names: Sequence[str], given: Iterable[str]) -> None:
             )
 
 
-def _nodes_in_dc(dc_nodes: Mapping[str, Sequence[str]], dc: str) -> Sequence[str]:
-    if dc not in dc_nodes:
-        raise unknown_dc_error(dc, dc_nodes)
-    return dc_nodes[dc]
+def _nodes_in_group(groups: Mapping[str, Sequence[str]], name: str) -> Sequence[str]:
+    if name not in groups:
+        raise InvalidRequestError(
+            f"unknown data center or zone {name!r}",
+            hint=f"use one of: {', '.join(groups)}"
+            if groups
+            else "name the nodes instead; this cluster has no data centers or zones",
+        )
+    return groups[name]

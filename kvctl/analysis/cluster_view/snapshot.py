@@ -28,6 +28,7 @@ from kvctl.analysis.cluster_view.observation import (
     OperationObservation,
     ProcessStatus,
 )
+from kvctl.engine.node_selectors import nodes_by_zone
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow, HintQueueRow
@@ -228,6 +229,12 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
             if node.declared.dc:
                 nodes_by_dc.setdefault(node.declared.dc, []).append(name)
         return nodes_by_dc
+
+    @cached_property
+    def node_groups(self) -> Mapping[str, list[str]]:
+        """The nodes that each `@NAME` selects: a data center, or else a zone of that name."""
+        zones = nodes_by_zone((name, node.declared.zone) for name, node in self.nodes.items())
+        return {**zones, **self.data_centers}
 
     @cached_property
     def liveness(self) -> Mapping[str, Mapping[str, MemberBelief]]:

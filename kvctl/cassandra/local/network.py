@@ -26,7 +26,7 @@ from kvctl.cassandra.local.proxy import NetworkPlan, ProxyStatus
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault
 from kvctl.engine.link_selectors import LinkSelector
-from kvctl.engine.node_selectors import nodes_by_dc
+from kvctl.engine.node_selectors import node_groups
 from kvctl.errors import ClusterNotFoundError, NodeStartError, WaitTimeoutError
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, kill_processes, process_state
 from kvctl.processes.polling import poll
@@ -106,7 +106,7 @@ class ProxiedNetwork:
     def inject(self, selector: LinkSelector, options: FaultOptions) -> Injected:
         """Cut, delay or reset the selected links. Raises `InvalidRequestError`."""
         config = self._cluster.config
-        links = selector.resolve(config.names, nodes_by_dc(config))
+        links = selector.resolve(config.names, node_groups(config))
         is_counted = options.first and all(CLIENT in link for link in links)
         if (
             options.duplicate
@@ -173,7 +173,7 @@ class ProxiedNetwork:
         config = self._cluster.config
         names = {*config.names, *(name for link in fault.links for name in link)} - {CLIENT}
         with suppress(InvalidRequestError):  # one side has no nodes left
-            links = plan.selectors[fault.id].resolve(sorted(names), nodes_by_dc(config))
+            links = plan.selectors[fault.id].resolve(sorted(names), node_groups(config))
             return replace(fault, links=tuple(sorted({*fault.links, *links})))
         return fault
 

@@ -29,6 +29,7 @@ from kvctl.engine.reports import Rows
 from kvctl.errors import KvctlError, WaitTimeoutError
 from kvctl.processes.discovery import running_nodes
 from kvctl.schemas.replication import RangeComparison
+from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
@@ -119,6 +120,8 @@ def repair_nodes(
     """Run a full repair of every user keyspace on the selected nodes, one node at a time."""
     if dc and selectors:
         raise InvalidRequestError("--dc cannot be used together with node names")
+    if dc and dc not in cluster.config.replicas:
+        raise unknown_dc_error(dc, cluster.config.replicas)
     names = select_nodes(cluster.config, [f"{DC_PREFIX}{dc}"] if dc else selectors)
     started_ms, keyspaces = int(time.time() * 1000), user_keyspaces(cluster)
     placement = _placement(cluster, keyspaces)

@@ -31,7 +31,7 @@ from kvctl_node.errors import InvalidRequestError
 Nodes = Annotated[
     Names,
     "NODE",
-    "Node names, separated by spaces or commas. @b selects all nodes in data center b.",
+    "Node names, separated by spaces or commas. @b selects all nodes in data center or zone b.",
     known_nodes,
 ]
 All = Annotated[bool, "--all", "Select all nodes in the cluster."]

@@ -12,7 +12,7 @@ from kvctl.cli.render.explain import explain_placement, explain_ring
 from kvctl.client.arguments import check_key
 from kvctl.engine.base import STATUS_TIMEOUT_S
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.node_selectors import expand_selectors, nodes_by_dc
+from kvctl.engine.node_selectors import expand_selectors, node_groups
 from kvctl.engine.protocols import Ring
 from kvctl.engine.reports import describe_unavailable
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
@@ -85,7 +85,7 @@ def where(
     for key in keys:
         check_key(key, config.limits.key_bytes_max)
     snapshot = _current_ring(run)
-    unreachable = expand_selectors(nodes_by_dc(config), without)
+    unreachable = expand_selectors(node_groups(config), without)
     placements = [snapshot.locate(key, unreachable) for key in keys]
     is_table = run.out.format is OutputFormat.TABLE
     columns: dict[str, str | Callable[[PlaceDocument], object]] = {

@@ -37,7 +37,7 @@ from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
 from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault
 from kvctl.engine.link_selectors import LinkSelector
-from kvctl.engine.node_selectors import nodes_by_dc
+from kvctl.engine.node_selectors import node_groups
 from kvctl.errors import ClusterNotFoundError, HomeError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory, make_private_directory, write_private_file
 from kvctl.processes.discovery import running_nodes
@@ -129,7 +129,7 @@ class Network:
         """Return a fault's part for each joining node that its recorded selector matches."""
         selector = self._run.faults.get(fault.id, LinkSelector(fault.kind))
         departed = {name for link in fault.links for name in link} - {*config.names, CLIENT}
-        names, dcs = (*config.names, *departed), nodes_by_dc(config)
+        names, dcs = (*config.names, *departed), node_groups(config)
         try:
             current = replace(
                 fault, links=selector.resolve(names, dcs), nodes=selector.resolve_hosts(names, dcs)
@@ -221,8 +221,8 @@ class Network:
         self, config: ClusterConfig, selector: LinkSelector, options: FaultOptions
     ) -> LinkFault:
         """Create a fault with a new ID, and record its selector in the registry."""
-        links = selector.resolve(config.names, nodes_by_dc(config))
-        hosts = selector.resolve_hosts(config.names, nodes_by_dc(config))
+        links = selector.resolve(config.names, node_groups(config))
+        hosts = selector.resolve_hosts(config.names, node_groups(config))
         others = self._active_faults(config)
         numbers = [parse_fault_number(active.id) for active in others]
         number = 1 + max([self._run.faults_made, *numbers])

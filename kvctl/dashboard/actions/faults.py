@@ -30,8 +30,8 @@ def _fault_action(
     from kvctl.engine.faults import FaultOptions, new_fault  # noqa: PLC0415 - fast startup
 
     options = (effect or FaultOptions(drop=True))._replace(for_s=line.values["for_"])
-    links = selector.resolve(tuple(view.nodes), view.data_centers)
-    hosts = selector.resolve_hosts(tuple(view.nodes), view.data_centers)
+    links = selector.resolve(tuple(view.nodes), view.node_groups)
+    hosts = selector.resolve_hosts(tuple(view.nodes), view.node_groups)
     fault = new_fault(options, "new", selector.kind, links, hosts)
     cut = fault.cuts and fault.node_links
     summary = "partitioned the network" if cut else f"degraded {pluralize(len(links), 'link')}"

@@ -31,11 +31,12 @@ from kvctl.client.operations import (
 from kvctl.client.request import failure_error
 from kvctl.client.results import IncrementResult, SetResult
 from kvctl.engine.capabilities import UnsupportedError
+from kvctl.engine.node_selectors import nodes_by_dc
 from kvctl.lab.engine.step_driver import StepDriver
 from kvctl.lab.steps.handlers import FILL_MAX
 from kvctl.sim.cluster import expect_reply
 from kvctl_node.causality.context_token import token_to_text
-from kvctl_node.config.data_centers import Quorum, quorum_size
+from kvctl_node.config.data_centers import Quorum, quorum_size, unknown_dc_error
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientReply, Failed, GetDone, PutDone
 
@@ -198,7 +199,10 @@ class LabClient(KeyValueClient):
         """Return a node in the client's data center, preferably a running one."""
         if self._dc is None:
             return None
-        names, running = self._driver.select([f"@{self._dc}"]), self._driver.cluster.running()
+        dcs = nodes_by_dc(self._driver.cluster.config)
+        if self._dc not in dcs:
+            raise unknown_dc_error(self._dc, dcs)
+        names, running = dcs[self._dc], self._driver.cluster.running()
         return next((name for name in names if name in running), names[0])
 
     def _client_with_context(self, key: bytes, token: str) -> str:

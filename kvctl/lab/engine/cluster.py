@@ -18,7 +18,7 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Healed, Injected
 from kvctl.engine.link_selectors import LinkSelector
-from kvctl.engine.node_selectors import nodes_by_dc
+from kvctl.engine.node_selectors import node_groups
 from kvctl.engine.protocols import Membership, NodeLogs, Ring
 from kvctl.engine.reports import DEAD, JOINING, LEAVING, PAUSED, UP, ClusterStatus, NodeStatus, Rows
 from kvctl.errors import WaitTimeoutError
@@ -215,7 +215,7 @@ class LabEngine(Engine):
     # ------------------------------------------------------------ network faults
 
     def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
-        pairs = links.resolve(self.config.names, nodes_by_dc(self.config))
+        pairs = links.resolve(self.config.names, node_groups(self.config))
         if options.reset or any(CLIENT in pair for pair in pairs):
             raise self.unsupported("faults on client links")
         if not (options.drop or options.loss == 1) or options.first or options.duplicate:

@@ -18,7 +18,7 @@ from kvctl.engine.change_request import (
     reweight_request,
 )
 from kvctl.engine.link_selectors import LinkSelector
-from kvctl.engine.node_selectors import nodes_by_dc
+from kvctl.engine.node_selectors import node_groups
 from kvctl.errors import RefutedError
 from kvctl.lab.assertions.parser import parse_assertion
 from kvctl.lab.steps.args import ParsedArgs, StepError
@@ -152,7 +152,7 @@ def slow(cluster: SteppedCluster, args: ParsedArgs) -> None:
 def cut(cluster: SteppedCluster, args: ParsedArgs) -> None:
     kind = "link" if any(">" in word for word in args.positional) else "partition"
     selector = LinkSelector.parse(kind, args.positional)
-    links = selector.resolve(list(cluster.hosts), nodes_by_dc(cluster.config))
+    links = selector.resolve(list(cluster.hosts), node_groups(cluster.config))
     cluster.cut_links(links, args.options.get("kind", ""))
 
 

@@ -100,5 +100,5 @@ def test_dc_selector_covers_all_of_its_nodes() -> None:
 
 @pytest.mark.parametrize("centers", [DCS, {}])
 def test_unknown_data_center_is_rejected(centers: dict[str, list[str]]) -> None:
-    with pytest.raises(InvalidRequestError, match="unknown data center 'c'"):
+    with pytest.raises(InvalidRequestError, match="unknown data center or zone 'c'"):
         parse_links(NAMES, ["@c>n1"], centers)
