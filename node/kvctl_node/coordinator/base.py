@@ -43,7 +43,7 @@ from kvctl_node.protocol.peer_messages import (
 from kvctl_node.protocol.register_messages import RegisterReply
 from kvctl_node.protocol.trace_messages import TRACED
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.replica.local_replica import Replica
+from kvctl_node.replication.replica.local_replica import MintedVersion, Replica
 from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 
 
@@ -59,6 +59,8 @@ class Origin(msgspec.Struct, frozen=True, gc=False):
 
     Such a put may become visible regardless of how the new attempt ends.
     """
+    applied: tuple[MintedVersion, int] | None = None
+    """If that put is an update, the version and the result that it produced."""
 
 
 Reply = (

@@ -5,7 +5,8 @@ mode, whatever is reachable), because it could otherwise miss an acknowledged de
 or its expiry. It then applies the operation locally, and replicates the record like any put.
 
 Only a primary replica coordinates an update, which keeps the number of actors small. An update has
-no idempotency record, so it is never retried once it may have been applied.
+no idempotency record, so it is never retried once it may have been applied. If the ring changes
+during replication, the coordinator replicates the same version again under the new ring.
 """
 
 from __future__ import annotations
@@ -13,12 +14,14 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from kvctl_node.coordinator import put_responses
+from kvctl_node.coordinator.base import UnfinishedRequest
 from kvctl_node.coordinator.errors import UNREACHABLE_HINT, describe_unresponsive
-from kvctl_node.coordinator.put import PutCoordinator
+from kvctl_node.coordinator.put import PutCoordinator, PutState
 from kvctl_node.coordinator.read_before_write import PriorRead
 from kvctl_node.errors import FailureKind, InvalidRequestError
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientUpdate, PutDone
+from kvctl_node.replication.replica.local_replica import MintedVersion
 
 
 class UpdateCoordinator(PutCoordinator):
@@ -29,7 +32,7 @@ class UpdateCoordinator(PutCoordinator):
 
     def start(self, now: Instant) -> None:
         here = self.here
-        if self._request.attempt:
+        if self._request.attempt and self.origin.applied is None:
             self.fail(
                 FailureKind.INDETERMINATE,
                 "the update was interrupted, and may or may not have been applied",
@@ -38,8 +41,27 @@ class UpdateCoordinator(PutCoordinator):
             self.reject(self.too_few_reachable())
         elif not here.storage.accepts_writes():
             self.reject(put_responses.storage_backpressure(self.origin.request_id, here.name))
+        elif self.origin.applied is not None:
+            self._replicate_applied(*self.origin.applied, now)
         else:
             self._start_read(now)
+
+    def _replicate_applied(self, earlier: MintedVersion, result: int, now: Instant) -> None:
+        """Replicate the version that this node stored before a ring change.
+
+        Merging is idempotent. It comes first because the local record counts toward W, and may have
+        been lost or handed off since.
+        """
+        sent, self._result = earlier.record, result
+        record = self.here.replica.apply(
+            self._partition, self._request.key, sent.content, sent.recent
+        )
+        self.replicate_stored(MintedVersion(record, earlier.dot, 1, earlier.answer), now)
+
+    def unfinished_requests(self) -> list[UnfinishedRequest]:
+        if self._state is not PutState.READING:
+            self.origin = replace(self.origin, applied=(self._minted, self._result))
+        return super().unfinished_requests()
 
     def _write_after_read(self, prior: PriorRead, now: Instant) -> None:
         replica, request = self.here.replica, self._request

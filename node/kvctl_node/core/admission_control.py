@@ -25,6 +25,7 @@ from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan
 from kvctl_node.protocol.consensus_messages import MapMessage
 from kvctl_node.protocol.peer_messages import (
     Forward,
+    ForwardReply,
     GossipDeltas,
     GossipDigest,
     GossipReply,
@@ -39,6 +40,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaPutAck,
     ReplicaPutReport,
     ReplicaPuts,
+    ReplicaRefused,
     ReplicaSame,
     ReplicaScan,
 )
@@ -69,12 +71,21 @@ DATA_PATH_MESSAGES = frozenset(
 )
 """Put and get messages, which create no follow-up work for the timers."""
 WITHOUT_DATA = (
-    PingAck | GossipDigest | GossipReply | GossipDeltas | WitnessQuery | WitnessReply | MapMessage
+    PingAck
+    | GossipDigest
+    | GossipReply
+    | GossipDeltas
+    | WitnessQuery
+    | WitnessReply
+    | MapMessage
+    | ForwardReply
+    | ReplicaRefused
 )
 """Messages that a node handles before it trusts its disk.
 
 `Ping` is excluded so that the node appears to be down during the stale-disk check
-(`kvctl_node.replication.bootstrap.stale_disk_check`).
+(`kvctl_node.replication.bootstrap.stale_disk_check`). The replies are included so that a node that
+has just been removed can relay the outcome of the requests that it forwarded.
 """
 DEFERRED_FRAMES_MAX = 1024
 """Maximum number of frames buffered until this node catches up with the sender's topology."""

@@ -389,7 +389,15 @@ class Node:
     def _handle_non_member(
         self, sender: str, messages: Sequence[PeerMessage], now: Instant
     ) -> None:
-        """Accept only topology messages from a node that is joining, removed, lost or behind."""
+        """Accept only topology messages from a node that is joining, removed, lost or behind.
+
+        A forwarded request is rejected, because the sender may not know of its own removal yet.
+        """
+        for message in messages:
+            if type(message) is Forward and self._router.forward_filter.admit(sender, message):
+                self.parts.replica_service.reject(
+                    sender, message.id, FailureKind.UNAVAILABLE, "the forwarder is not a member"
+                )
         topology_messages = [message for message in messages if isinstance(message, MapMessage)]
         self.rejected_messages += len(messages) - len(topology_messages)
         self._dispatch(sender, topology_messages, now)

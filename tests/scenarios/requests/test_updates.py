@@ -11,7 +11,14 @@ from kvctl_node.causality.dvvset import EMPTY_OBJECT, ValueType, decode_object, 
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.protocol.client_messages import ClientUpdate, PutKind, UpdateOperation
-from kvctl_node.protocol.peer_messages import FeatureSupport, ReplicaGet, ReplicaPut, ReplicaPutAck
+from kvctl_node.protocol.peer_messages import (
+    FeatureSupport,
+    Forward,
+    ForwardReply,
+    ReplicaGet,
+    ReplicaPut,
+    ReplicaPutAck,
+)
 from tests.scenarios.frames import send_batch
 from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.repair.helpers import (
@@ -96,17 +103,43 @@ def test_retry_is_not_applied(cluster):
     assert cluster.get("n1", "k").content == b""
 
 
-def test_ring_change_does_not_apply_a_stored_update_again():
+def check_update_during_ring_change(leaving):
     cluster = PaxosCluster(timing=PATIENT)
     cluster.hold(kind=ReplicaPutAck)
     request = cluster.put_request("counter", "", kind=PutKind.UPDATE, timeout_s=30)
     cluster.send("n1", ClientUpdate(**asdict(request), by=1))
     cluster.run_for(0.05)
     cluster.stop_holding()
-    cluster.change_members("n1", add=(cluster.add_host("n4"),), remove=("n3",))
-    reply = cluster.await_reply(request.id, 20)
-    assert total_of(decode_object(cluster.get("n1", "counter").content).siblings) == 1
-    assert failure_kind(reply) == FailureKind.INDETERMINATE
+    cluster.change_members("n1", add=(cluster.add_host("n4"),), remove=(leaving,))
+    assert cluster.await_reply(request.id, 20).result == b"1"
+    assert total_of(decode_object(cluster.get("n2", "counter").content).siblings) == 1
+
+
+def test_ring_change_does_not_apply_a_stored_update_again():
+    check_update_during_ring_change(leaving="n3")
+
+
+def test_leaving_coordinator_finishes_a_stored_update():
+    check_update_during_ring_change(leaving="n1")
+
+
+@pytest.mark.parametrize(("held", "total"), [(Forward, 0), (ForwardReply, 1)])
+def test_a_forwarder_that_is_removed_reports_the_outcome(held, total):
+    cluster = PaxosCluster(4, timing=PATIENT)
+    forwarder = non_replica_for(cluster, "counter")
+    other = next(name for name in cluster.hosts if name != forwarder)
+    cluster.hold(kind=held)
+    request = cluster.put_request("counter", "", kind=PutKind.UPDATE, timeout_s=30)
+    cluster.send(forwarder, ClientUpdate(**asdict(request), by=1))
+    cluster.run_for(0.05)
+    cluster.stop_holding()
+    cluster.change_members(other, remove=(forwarder,))
+    rings = [cluster.node(name).parts.ring for name in cluster.hosts]
+    assert cluster.run_until(lambda: all(forwarder not in ring.map.members for ring in rings))
+    cluster.deliver(held)
+    reply = cluster.await_reply(request.id, 1)
+    assert reply.result == b"1" if total else failure_kind(reply) == FailureKind.UNAVAILABLE
+    assert bool(cluster.get(other, "counter").content) == bool(total)
 
 
 def test_set_is_not_limited_by_the_number_of_siblings(cluster):
