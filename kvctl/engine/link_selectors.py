@@ -20,6 +20,7 @@ command prints which nodes are bridges. With a single group, all other nodes for
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
 
@@ -151,6 +152,12 @@ def parse_links(
     """
     links: set[Link] = set()
     for description in descriptions:
+        if re.fullmatch(r"[\d.]+%", description):  # as in `--drop 50%`
+            raise InvalidRequestError(
+                f"invalid link {description!r}",
+                hint=f"use `--loss {description}` to drop that share of the messages; "
+                "`--drop` takes no value",
+            )
         both_ways = "<>" in description
         sender, arrow, receiver = (
             part.strip() for part in description.partition("<>" if both_ways else ">")

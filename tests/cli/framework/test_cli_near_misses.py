@@ -88,3 +88,8 @@ def test_a_markdown_fence_is_named(kvctl, tmp_path, name, content):
     (tmp_path / name).write_text(content)
     result = kvctl("config", "check", str(tmp_path / name))
     assert result.code == 1 and "Markdown code fence" in result.stderr
+
+
+def test_a_percentage_after_drop_points_to_loss(kvctl):
+    result = kvctl("link", "n1>n2", "--drop", "50%")
+    assert result.code == 2 and "--loss 50%" in result.stderr
