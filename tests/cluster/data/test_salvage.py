@@ -193,6 +193,26 @@ def test_wipe_asks_first_while_a_missed_write_has_no_hint(monkeypatch: pytest.Mo
         assert run("wipe", "n1", "n2", terminal=True, typed=b"no\n").code == ExitCode.NO
 
 
+@pytest.mark.long
+def test_doctor_advises_no_backup_while_a_rebuild_waits_for_a_replica(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    run = Command(monkeypatch)
+    with kvctl.Cluster(nodes=3) as cluster:
+        monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+        monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
+        run("put", "k", "v")
+        cluster.stop("n1", "n2")
+        shutil.rmtree(cluster.directory.node("n1"))
+        cluster.start("n1")
+        advice = run("doctor").text
+        assert "backup" not in advice
+        assert "start" in advice
+        cluster.start("n2")
+        cluster.wait("converged")
+        assert run("doctor").code == ExitCode.DONE
+
+
 def test_salvage_resurrects_no_reaped_key(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Command(monkeypatch)
     with kvctl.Cluster(nodes=2) as cluster:
