@@ -66,11 +66,11 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.cluster.state.autoscale import AutoscaleDocument as AutoscaleDocument
     from kvctl.engine.caller import Caller as Caller
     from kvctl.engine.change_request import MembershipChange as MembershipChange
-    from kvctl.engine.data_loss import DataLossEstimate as DataLossEstimate
     from kvctl.engine.faults import FaultOptions as FaultOptions
     from kvctl.engine.faults import Healed as Healed
     from kvctl.engine.faults import Injected as Injected
     from kvctl.engine.link_selectors import LinkSelector as LinkSelector
+    from kvctl.engine.loss_estimate import DataLossEstimate as DataLossEstimate
     from kvctl.engine.registry import connect as connect
     from kvctl.engine.registry import connect_async as connect_async
     from kvctl.engine.reports import ClusterStatus as ClusterStatus
@@ -197,7 +197,7 @@ _EXPORTS = {
     "kvctl.cluster.state.autoscale": ("AutoscaleDocument",),
     "kvctl.engine.caller": ("Caller",),
     "kvctl.engine.change_request": ("MembershipChange",),
-    "kvctl.engine.data_loss": ("DataLossEstimate",),
+    "kvctl.engine.loss_estimate": ("DataLossEstimate",),
     "kvctl.engine.faults": ("FaultOptions", "Healed", "Injected"),
     "kvctl.engine.link_selectors": ("LinkSelector",),
     "kvctl.engine.registry": ("connect", "connect_async"),

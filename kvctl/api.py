@@ -40,9 +40,9 @@ from kvctl.engine.execute_change import execute_change
 from kvctl.engine.faults import FaultOptions, Healed, Injected, disk_effect
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import select_nodes
-from kvctl.engine.recovery import recover
 from kvctl.engine.registry import open_engine
 from kvctl.engine.reports import ClusterStatus, UpReport
+from kvctl.engine.restore_health import recover
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.gateway_types import HTTP, REDIS

@@ -23,9 +23,9 @@ Its arguments and results:
 * `wait_syntax`: validates the conditions of `kvctl wait`.
 * `node_selectors` and `link_selectors`: expand `n1,n2`, `@b` and `n1>n2` to nodes and links.
 * `faults`: the effect of a fault, and the results of injecting and healing one.
-* `recovery`: heals all faults and starts all nodes, for `kvctl reset`.
-* `change_request`, `data_loss` and `execute_change`: a membership change, what it could lose, and
-  the steps that run it.
+* `restore_health`: heals all faults and starts all nodes, for `kvctl reset`.
+* `change_request`, `loss_estimate` and `execute_change`: a membership change, what it could lose,
+  and the steps that run it.
 * `reports`: the results of `status`, `up`, `repair`, `ls` and `doctor`.
 * `repair_progress`: the keys done, the total and the time left of a rebuild, join or repair.
 * `node_survey`: what the dashboard displays about an engine that it polls.

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Protocol
 
 from kvctl.engine.change_request import MembershipChange
-from kvctl.engine.data_loss import DataLossEstimate
+from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.schemas.cluster import ChangesDocument, PlaceDocument, RingDocument
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.admin_messages import PlanAnswer

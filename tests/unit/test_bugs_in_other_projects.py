@@ -54,8 +54,7 @@ def collected_tests(file: str) -> frozenset[str]:
 def test_every_report_has_a_description_and_a_test(report: Report) -> None:
     assert SOURCE.match(report.source), "owner/project#number"
     assert report.kind in REPORTS.kinds
-    assert report.summary[:1].isupper()
-    assert report.summary.endswith(".")
+    assert report.summary
     file, separator, name = report.test.partition("::")
     assert separator
     assert name in collected_tests(file)

@@ -16,7 +16,7 @@ address and advertise another, where a proxy forwards their traffic and applies 
 * `processes`, `watchdog`: start and find the cluster's processes, and clean up after a killed `up`.
 * `node_log`, `readiness`: what a node's log says about it, and waiting for nodes to start.
 * `up_down`, `nodes`, `membership`: the cluster's and the nodes' lifecycle.
-* `replication`, `data_loss`: each keyspace's replicas, and the guards that depend on them.
+* `replication`, `last_replica_guards`: each keyspace's replicas, and the guards against loss.
 * `proxy`, `cql_relay`, `network`: the fault proxy, its CQL ports, and the commands' side of it.
 * `cql_frames`: finds the statements on a CQL connection, for faults that count them.
 * `nodetool`, `repair`, `flush_compact`, `keyspace`: operations on running nodes.

@@ -23,8 +23,8 @@ from kvctl.cassandra.local.cluster_directory import (
     PendingChange,
     lock_cluster,
 )
-from kvctl.cassandra.local.data_loss import check_decommission, estimate_loss
 from kvctl.cassandra.local.keyspace import KEYSPACE, estimate_size, serving_nodes
+from kvctl.cassandra.local.last_replica_guards import check_decommission, estimate_loss
 from kvctl.cassandra.local.login import set_up_login
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import (
@@ -58,7 +58,7 @@ from kvctl.cassandra.local.tokens import (
 from kvctl.engine.caller import Caller
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.change_request import MembershipChange
-from kvctl.engine.data_loss import DataLossEstimate
+from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.errors import ContradictionError, KvctlError, NameTakenError, WaitTimeoutError
 from kvctl.processes.discovery import ProcessState, kill_processes, process_state, running_nodes
 from kvctl.processes.polling import poll

@@ -10,9 +10,9 @@ import shutil
 from collections.abc import Sequence
 
 from kvctl.cassandra.local.cluster_directory import HOST, JoinMode, LocalCluster
-from kvctl.cassandra.local.data_loss import check_wipe
 from kvctl.cassandra.local.jvm import Jvm
 from kvctl.cassandra.local.keyspace import cql_session, ensure_keyspace
+from kvctl.cassandra.local.last_replica_guards import check_wipe
 from kvctl.cassandra.local.login import set_up_login
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_config import prepare_node

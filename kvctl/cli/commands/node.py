@@ -22,8 +22,8 @@ from kvctl.engine.change_request import (
     replacement_request,
     reweight_request,
 )
-from kvctl.engine.data_loss import DataLossEstimate
 from kvctl.engine.execute_change import REBALANCE_TIMEOUT_S
+from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.engine.protocols import Membership
 from kvctl.engine.repair_progress import INDICATOR_DELAY_S, change_progress, show_slowest
 from kvctl.errors import AlreadyRunningError, ContradictionError, ExitCode, NameTakenError

@@ -7,7 +7,7 @@ from typing import Annotated
 from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.recovery import recover
+from kvctl.engine.restore_health import recover
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ExitCode
 from kvctl.schemas.faults import ResetDocument

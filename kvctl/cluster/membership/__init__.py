@@ -7,7 +7,7 @@ from before it joins until after it has left.
 * `manager`: the entry point, which plans, begins, follows and cancels changes.
 * `deployment`, `local_deployment`: the interface for all I/O, and its implementation.
 * `lost_nodes`: declares nodes lost, by vote or by force.
-* `data_loss`: estimates what force-removing nodes would lose.
+* `removal_impact`: estimates what force-removing nodes would lose.
 * `restore_votes`: restores the votes of wiped nodes before a change.
 * `propose`: starts new nodes, and waits for consensus on beginning the change.
 * `progress`: summarizes the streaming progress that the nodes report.

@@ -9,7 +9,6 @@ from dataclasses import replace
 import msgspec
 
 from kvctl.cluster.membership.cancel import opposite_change, roll_back
-from kvctl.cluster.membership.data_loss import estimate_data_loss
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.finalize import finalize_change, resume_change, undecided_joiners
 from kvctl.cluster.membership.local_deployment import LocalDeployment
@@ -28,13 +27,14 @@ from kvctl.cluster.membership.propose import (
     begin_change,
     plan_change,
 )
+from kvctl.cluster.membership.removal_impact import estimate_data_loss
 from kvctl.cluster.membership.restore_votes import Responses, admit_new_disks, await_new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.process_registry import ChangeRecord, ClusterRun
 from kvctl.engine.caller import Caller
 from kvctl.engine.change_request import MembershipChange
-from kvctl.engine.data_loss import DataLossEstimate
 from kvctl.engine.execute_change import REBALANCE_TIMEOUT_S, execute_change
+from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.errors import (
     ClusterUnreachableError,
     ContradictionError,

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from kvctl.cluster.membership.data_loss import count_lost_ranges
 from kvctl.cluster.membership.progress import changes_document
+from kvctl.cluster.membership.removal_impact import count_lost_ranges
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.change_request import MembershipChange
-from kvctl.engine.data_loss import DataLossEstimate
 from kvctl.engine.execute_change import REBALANCE_TIMEOUT_S
+from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.errors import ContradictionError, WaitTimeoutError
 from kvctl.lab.engine.step_driver import StepDriver
 from kvctl.schemas.cluster import ChangesDocument

@@ -49,7 +49,7 @@ that hides older versions of its keys (`compaction`).
 **A stale disk**, such as a restored backup or a commit log that lost its tail, is detected at
 startup (`disk`). The node then rebuilds its data from other replicas.
 
-**Recovery destroys nothing.** What `recovery` discards goes to the cluster's `lost_found`: files as
+**Recovery destroys nothing.** `set_aside` moves what it discards to `lost_found`: files as
 they are, and records as JSON Lines (`load_format`). `damaged_store` reads what is left in such
 files, and `salvage` uses it to build a new store for a node that cannot start.
 

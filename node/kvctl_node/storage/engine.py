@@ -35,8 +35,8 @@ from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.storage.maintenance import Maintenance
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.metadata import ConflictedKeys, Metadata
-from kvctl_node.storage.recovery import Recovery
 from kvctl_node.storage.scan import ReadableRecords, ScanSource, scan_page
+from kvctl_node.storage.set_aside import Recovery
 from kvctl_node.storage.space_reclaimer import SpaceReclaimer
 from kvctl_node.storage.sqlite_database import Database, translate_error, translate_open_error
 from kvctl_node.storage.sstable.record_codec import ABSENT

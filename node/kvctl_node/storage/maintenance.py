@@ -33,7 +33,7 @@ Key-Value Stores", USENIX ATC 2019.
 space for the result. If data was lost, the result is discarded and `corrupt_partitions` reports the
 affected token ranges. Once the node has stopped counting as authoritative for those ranges, it
 abandons the lost data (`discard_quarantined`). The SSTable is then rewritten again. This time
-it is replaced, and goes to `lost+found` (`recovery`).
+it is replaced, and goes to `lost+found` (`set_aside`).
 """
 
 from __future__ import annotations

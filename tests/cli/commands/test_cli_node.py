@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cluster.membership.manager import Members
-from kvctl.engine.data_loss import DataLossEstimate
+from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl_node.protocol.admin_messages import ChangesAnswer, PlanAnswer, ShareChange
 from tests.cli.cli_run import Command
 from tests.unit.cluster.membership.test_progress import NAMES, changes_response

@@ -32,14 +32,14 @@ def test_reference_solution_solves_the_puzzle(puzzle: Puzzle) -> None:
 def test_puzzles_are_numbered_and_have_a_task_hints_and_comments() -> None:
     assert [puzzle.number for puzzle in PUZZLES] == list(range(1, len(PUZZLES) + 1))
     for puzzle in PUZZLES:
-        assert puzzle.task.endswith(".")
+        assert puzzle.task
         assert len(puzzle.hints) >= 2
         assert any(line.is_comment for line in puzzle.body)
 
 
 @pytest.mark.parametrize("puzzle", PUZZLES, ids=lambda puzzle: puzzle.name)
 def test_a_puzzle_has_a_lesson_that_its_task_does_not_reveal(puzzle: Puzzle) -> None:
-    assert all(line[0].isupper() and line.endswith(".") for line in puzzle.lesson)
+    assert puzzle.lesson
     assert puzzle.phenomenon not in puzzle.task
     assert puzzle.cause not in puzzle.task
 

@@ -32,7 +32,7 @@ from kvctl_node.storage.migrations.v5_hints import (
     attach_hint,
     read_legacy_hints,
 )
-from kvctl_node.storage.recovery import Recovery
+from kvctl_node.storage.set_aside import Recovery
 from kvctl_node.storage.sqlite_database import (
     HINTS_TABLE,
     WAL_SUFFIX,

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from kvctl.cluster.membership.data_loss import estimate_data_loss
-from kvctl.engine.data_loss import DataLossEstimate
+from kvctl.cluster.membership.removal_impact import estimate_data_loss
+from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer

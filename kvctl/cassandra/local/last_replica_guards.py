@@ -8,7 +8,7 @@ from kvctl.cassandra.local.cluster_directory import LocalCluster
 from kvctl.cassandra.local.processes import node_processes
 from kvctl.cassandra.local.replication import Keyspace, range_replicas, user_keyspaces
 from kvctl.cassandra.local.tokens import ANY_DC, Replication, in_dc
-from kvctl.engine.data_loss import DataLossEstimate
+from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.errors import ContradictionError
 from kvctl.text.plural import pluralize
 from kvctl_node.config import NodeSpec

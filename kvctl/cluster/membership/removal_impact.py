@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
-from kvctl.engine.data_loss import DataLossEstimate
+from kvctl.engine.loss_estimate import DataLossEstimate
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.write_quorums import WriteQuorums
