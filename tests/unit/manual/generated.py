@@ -53,7 +53,7 @@ from tests.unit.manual.links import with_links
 
 ROOT = Path(__file__).parents[3]
 _SCHEMA_NAMES = {struct: name for name, structs in reversed(SCHEMAS.items()) for struct in structs}
-_TUNING_SECTIONS = ("storage", "limits", "timing", "repair", "tracing")
+_TUNING_SECTIONS = ("storage", "limits", "timing", "repair", "tracing", "autoscale")
 _GENERATED_SECTION = re.compile(
     r"^(<!-- generated: ([\w -]+) -->\n).*?^(<!-- end -->)$", re.M | re.S
 )
@@ -282,7 +282,7 @@ def redis() -> str:
 
 def all_settings() -> str:
     parts = []
-    for name in ("quorum", *_TUNING_SECTIONS, "autoscale"):
+    for name in ("quorum", *_TUNING_SECTIONS):
         section = getattr(config, f"{name.capitalize()}Config")
         rows = []
         for field in documented_fields(section):
