@@ -2,12 +2,15 @@
 
 A **side** is the set of nodes that some node can reach. A range is available on a side if a request
 for it can succeed through at least one such node, which `request_model` decides.
+
+If every key is linearizable, the predictions are for Paxos. Otherwise they are for plain keys, and
+say so if the cluster also has linearizable ones.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache, lru_cache
 
 from kvctl.analysis.cluster_view.connectivity import Sides, serving_nodes
@@ -17,7 +20,6 @@ from kvctl.analysis.request_model import (
     UNAVAILABLE,
     RangeAvailability,
     RangeHealth,
-    RangeState,
     ReadAvailability,
     RequestModel,
     best_of,
@@ -30,14 +32,10 @@ from kvctl_node.protocol.link_fault import LinkFault
 
 Ranges = tuple[RangeAvailability, ...]
 """The availability of each range of the ring."""
-
-
-def count_range_states(ranges: Iterable[RangeAvailability]) -> Counter[RangeState]:
-    """Count the ranges in each state. The counts add up to the number of ranges."""
-    counts = Counter[RangeState]()
-    for availability, count in Counter(ranges).items():
-        counts[availability.state] += count
-    return counts
+_REQUESTS: Mapping[str, Callable[[RangeAvailability], bool]] = {
+    "read": lambda item: item.reads is ReadAvailability.ALL,
+    "write": lambda item: item.writes is not RangeHealth.BROKEN,
+}
 
 
 @lru_cache(maxsize=8)
@@ -122,7 +120,8 @@ def request_model(
         view.lost_links,
         view.replica_timeout_ms,
     )
-    return RequestModel(view.ring, quorum or view.quorum, impairments, view.is_last_write_wins)
+    model = RequestModel(view.ring, quorum or view.quorum, impairments, view.is_last_write_wins)
+    return model.for_linearizable_keys() if "" in view.linearizable else model
 
 
 def predict_availability(
@@ -131,6 +130,60 @@ def predict_availability(
     """Return the availability with additional `faults`, or None if the ring is unknown."""
     model = request_model(view, faults=faults)
     return None if model is None else cluster_outlook(model)
+
+
+def predicted_keys(linearizable: Sequence[str]) -> str:
+    """Return the noun for the keys that predictions cover, given the linearizable prefixes."""
+    return "plain keys" if linearizable and "" not in linearizable else "keys"
+
+
+def describe_exclusions(linearizable: Sequence[str]) -> list[str]:
+    """Return a sentence about the keys that predictions do not cover, if there are any."""
+    if predicted_keys(linearizable) == "keys":
+        return []
+    return ["This excludes linearizable keys, which need a majority of their replicas."]
+
+
+def describe_consequences(after: ClusterOutlook) -> list[str]:
+    """Describe the lost quorums, and what each side could still read and write."""
+    sides = [describe_side(side) for side in after.sides] or ["No nodes would be available."]
+    return [*describe_lost_quorums(after), *sides]
+
+
+def describe_lost_quorums(after: ClusterOutlook) -> list[str]:
+    """Count the ranges that no side could write, and those that no side could read."""
+    return [
+        f"{count} of {after.partitions} ranges would have no {kind} quorum."
+        for kind, count in (("write", after.no_write), ("read", after.no_read))
+        if count
+    ]
+
+
+def describe_availability(sides: Mapping[str, Ranges], noun: str) -> list[str]:
+    """Return a clause that says which requests fail, in ever shorter versions, or [] if none do.
+
+    `sides` holds the ranges as seen from each side of a network partition, by letter, or under ""
+    if there is no partition. `noun` is the word for what the ranges contain.
+    """
+    shares = {
+        verb: [format_share(sum(map(is_served, ranges)), len(ranges)) for ranges in sides.values()]
+        for verb, is_served in _REQUESTS.items()
+    }
+    if shares["read"] == shares["write"]:
+        shares = {"read and write": shares["read"]}
+    failing = {verb: values for verb, values in shares.items() if set(values) != {"100%"}}
+    if not failing:
+        return []
+    clauses = []
+    for verb, (first, *others) in failing.items():
+        letter, *letters = sides
+        subject = f"side {letter}" if letter else "clients"
+        rest = (f", side {name} {share}" for name, share in zip(letters, others, strict=True))
+        clauses.append(f"{subject} can {verb} {first} of {noun}{''.join(rest)}")
+    text = "; ".join(clauses)
+    unaffected = "".join(f"; all {verb}s have a quorum" for verb in shares if verb not in failing)
+    brief = text.replace("side ", "").replace("read and write", "use")
+    return [text + unaffected, text, brief, f"some {noun} are unavailable"]
 
 
 def describe_side(side: SideOutlook) -> str:

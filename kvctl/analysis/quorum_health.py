@@ -15,8 +15,7 @@ from kvctl.analysis.impairments import Impairments
 from kvctl.analysis.request_model import RequestModel
 from kvctl.engine.reports import ClusterStatus
 from kvctl.text.node_names import summarize_list
-from kvctl_node.config import ClusterConfig, QuorumConfig
-from kvctl_node.config.data_centers import majority
+from kvctl_node.config import ClusterConfig
 from kvctl_node.ring.partition_map import PartitionMap
 
 
@@ -53,13 +52,12 @@ def _count_failing_ranges(
 ) -> dict[str, int]:
     """Return the number of token ranges that lack each kind of quorum."""
     failing = {}
+    quorum = with_data_centers(status.quorum, config.centers, config.level)
+    model = RequestModel(ring, quorum, impairments)
     if "" not in config.linearizable:
-        quorum = with_data_centers(status.quorum, config.centers, config.level)
-        outlook = cluster_outlook(RequestModel(ring, quorum, impairments))
+        outlook = cluster_outlook(model)
         failing = {"read quorum": outlook.no_read, "write quorum": outlook.no_write}
-    if config.linearizable:  # Paxos needs a majority of the primary replicas, whatever R and W are.
-        n = status.quorum.n
-        paxos = QuorumConfig(n, majority(n), majority(n), "strict")
-        outlook = cluster_outlook(RequestModel(ring, paxos, impairments))
+    if config.linearizable:
+        outlook = cluster_outlook(model.for_linearizable_keys())
         failing["majority for linearizable keys"] = max(outlook.no_read, outlook.no_write)
     return failing

@@ -1,4 +1,4 @@
-"""A model of the plain gets and puts for one token range, which predicts whether they succeed.
+"""A model of the gets and puts for one token range, which predicts whether they succeed.
 
 A node fills the N slots of the range's preference list from the nodes that it can reach. In strict
 mode, only primary replicas fill slots. In sloppy mode, the next reachable node clockwise is the
@@ -12,6 +12,8 @@ node coordinates the request if it fills a slot itself, and otherwise forwards i
   nodes, just the keys on those nodes are readable, because a key's absence from a fallback node
   does not prove that the key does not exist. A rebuilding primary is like a fallback node in this.
 
+A linearizable key needs a majority of its authoritative primaries, for reads and for writes.
+
 With several data centers, a fallback node must be in the same data center as its primary, and the
 consistency level determines which data centers need a quorum.
 
@@ -21,7 +23,7 @@ consistency level determines which data centers need a quorum.
 from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
-from enum import Enum, IntEnum
+from enum import IntEnum
 from functools import cached_property
 from typing import NamedTuple
 
@@ -51,17 +53,6 @@ class RangeHealth(IntEnum):
     FULL = 2
 
 
-class RangeState(Enum):
-    """A summary of a range's availability. Every range is in exactly one state."""
-
-    OK = "ok"
-    DEGRADED = "degraded"
-    NO_READ_QUORUM = "no read quorum"
-    NO_WRITE_QUORUM = "no write quorum"
-    UNAVAILABLE = "unavailable"
-    """The range has neither a read quorum nor a write quorum."""
-
-
 class RangeAvailability(NamedTuple):
     """The write and read availability of a range."""
 
@@ -72,16 +63,6 @@ class RangeAvailability(NamedTuple):
     def health(self) -> RangeHealth:
         """The overall health, which is `BROKEN` unless every key is readable."""
         return self.writes if self.reads is ReadAvailability.ALL else RangeHealth.BROKEN
-
-    @property
-    def state(self) -> RangeState:
-        """The one state under which the range is counted."""
-        can_read = self.reads is ReadAvailability.ALL
-        if self.writes is RangeHealth.BROKEN:
-            return RangeState.NO_WRITE_QUORUM if can_read else RangeState.UNAVAILABLE
-        if not can_read:
-            return RangeState.NO_READ_QUORUM
-        return RangeState.OK if self.writes is RangeHealth.FULL else RangeState.DEGRADED
 
 
 UNAVAILABLE = RangeAvailability(RangeHealth.BROKEN, ReadAvailability.NONE)
@@ -102,6 +83,14 @@ class RequestModel(NamedTuple):
     impairments: Impairments
     is_last_write_wins: bool = False
     """Whether any node can coordinate, and a write reads nothing, as in Cassandra."""
+    is_linearizable: bool = False
+    """Whether the requests are for linearizable keys."""
+
+    def for_linearizable_keys(self) -> RequestModel:
+        """Return the model for Paxos, which needs a majority of the primaries, whatever R and W."""
+        n = self.quorum.n
+        paxos = QuorumConfig(n, majority(n), majority(n), "strict")
+        return self._replace(quorum=paxos, is_linearizable=True)
 
 
 def range_availability(
@@ -242,7 +231,10 @@ class _Range:
         readers, r = self._readers(coordinator), self._quorum.r
         if self._has_quorum(coordinator, readers & self._authoritative, r, reads=True):
             return ReadAvailability.ALL
-        if self._has_quorum(coordinator, readers, r, reads=True):
+        if (
+            self._has_quorum(coordinator, readers, r, reads=True)
+            and not self._model.is_linearizable
+        ):
             return ReadAvailability.FALLBACK_KEYS
         return ReadAvailability.NONE
 

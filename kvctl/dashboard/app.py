@@ -100,7 +100,7 @@ class KvctlApp(App[None]):
     .panel:focus { border-top: solid $primary; border-title-color: $text; }
     .-wide .panel, .-vast .panel { border: round $rule; }
     .-wide .panel:focus, .-vast .panel:focus { border: round $primary; }
-    .-low .panel, .-narrow RingPane { border: none !important; }
+    .-low .panel, .-narrow RingPane, .-narrow #nodes, .-tiny #nodes { border: none !important; }
     .-ascii SearchIcon { display: none; }
     """
 
@@ -411,6 +411,8 @@ class KvctlApp(App[None]):
 
     def action_follow(self, advice: str) -> None:
         """Press the key or run the `:command` that the user has clicked."""
+        if self.page.has_focus_within:  # The click has focused the pane that holds the advice.
+            self.page.focus_main_widget()
         if advice.startswith(":"):
             self.interpreter.run(advice[1:])
         else:

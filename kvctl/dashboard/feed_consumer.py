@@ -9,6 +9,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+import msgspec
+
+from kvctl.analysis.cluster_view.connectivity import cut_links
 from kvctl.analysis.cluster_view.observation import NodeResponse, NodeSilent, Observation
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
@@ -88,10 +91,10 @@ class FeedMonitor:
 
     def observe(self, observation: Observation) -> None:
         """Apply an observation from the feed."""
-        before, self.view = self.view, reduce(self.view, observation)
+        before = self.view
+        self.replace(reduce(before, observation))
         if before.incarnation != self.view.incarnation and before.cluster_id:
             self._report_erasure(is_reset=before.cluster_id == self.view.cluster_id)
-        self.problem = ""
         if self.frozen is not None:
             self.observed_while_frozen += 1
         if self._recorder is not None:
@@ -120,9 +123,11 @@ class FeedMonitor:
         self._status.show(f"cluster {name!r} was {verb}; cleared the dashboard's history")
 
     def replace(self, view: ClusterView) -> None:
-        """Replace the view after a replay seeks to another position."""
-        self.view = view
-        self.problem = ""
+        """Replace the view. The letters of a planned partition's sides last until it heals."""
+        if letters := self.view.side_letters:
+            is_healed = cut_links(self.view) and not cut_links(view)
+            view = msgspec.structs.replace(view, side_letters={} if is_healed else letters)
+        self.view, self.problem = view, ""
 
     def toggle_freeze(self) -> None:
         """Freeze or unfreeze the display. In a replay, pause or resume playback."""

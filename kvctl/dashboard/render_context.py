@@ -17,7 +17,7 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.request_model import AVAILABLE, RangeHealth, RequestModel
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
 from kvctl.dashboard.model.convergence import Convergence, convergence
-from kvctl.dashboard.model.fault_summary import lettered_sides, link_problems
+from kvctl.dashboard.model.fault_summary import lettered_sides, letters_by_node, link_problems
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress, estimate_rebalance
 
 
@@ -56,19 +56,14 @@ class RenderContext:
         return convergence(self.view)
 
     @cached_property
-    def _lettered_sides(self) -> Mapping[str, frozenset[str]]:
-        return lettered_sides(self.view)
-
-    @cached_property
     def sides(self) -> Sides:
         """The responding nodes, grouped by their side of a network partition, starting with A."""
-        return tuple(self._lettered_sides.values())
+        return tuple(lettered_sides(self.view).values())
 
     @cached_property
     def side_names(self) -> Mapping[str, str]:
         """The letter of each responding node's side. Empty unless the network is partitioned."""
-        sides = self._lettered_sides.items()
-        return {name: letter for letter, side in sides for name in side if letter}
+        return letters_by_node(self.view)
 
     @cached_property
     def link_problems(self) -> Mapping[str, str]:

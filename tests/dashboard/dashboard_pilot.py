@@ -89,6 +89,9 @@ class FakeCluster:
     def close(self) -> None:
         pass
 
+    def status(self, *, timeout_s: float) -> SimpleNamespace:
+        return SimpleNamespace(nodes=[SimpleNamespace(id=name, state="up") for name in NAMES])
+
     def inject_fault(self, links: LinkSelector, options: FaultOptions) -> str:
         effect = {name: value for name, value in options._asdict().items() if value}
         if links.kind != "link":

@@ -171,8 +171,8 @@ def test_header_shows_the_connection_state_and_unwritable_ranges() -> None:
     for new, expected in (
         ([], "no ring yet"),
         ([cluster_observation(w=3, mode="strict")], "polling nodes"),
-        (up, "64 ok"),
-        ([no_response("n1", NOW_MS)], " no write quorum"),
+        (up, "all 5 nodes are up"),
+        ([no_response("n1", NOW_MS)], "n1 is down; clients can write "),
         (down, "STOPPED 7.0s"),
     ):
         observations += new

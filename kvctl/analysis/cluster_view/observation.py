@@ -17,6 +17,7 @@ import msgspec
 
 from kvctl.analysis.write_clock import WriteClock
 from kvctl.cluster.state.autoscale import AutoscaleDocument
+from kvctl.engine.status_warnings import StatusWarning
 from kvctl.schemas.cluster import Placement
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.protocol.admin_messages import (
@@ -48,7 +49,7 @@ class DeclaredNode(Placement, frozen=True):
 
 
 class ClusterObservation(msgspec.Struct, frozen=True, tag="cluster"):
-    """The cluster's identity, nodes, ring and quorum settings."""
+    """The cluster's identity, nodes, ring, quorum settings and warnings."""
 
     at_ms: int
     cluster: str
@@ -65,6 +66,10 @@ class ClusterObservation(msgspec.Struct, frozen=True, tag="cluster"):
     replica_timeout_ms: int = TimingConfig().replica_timeout_ms
     resets: int = 0
     """How often the feed has seen `kvctl reset --purge` erase the cluster, which keeps its ID."""
+    linearizable: tuple[str, ...] = ()
+    """The prefixes of the linearizable keys."""
+    warnings: tuple[StatusWarning, ...] = ()
+    """The warnings of the latest health check."""
 
 
 class NodeResponse(msgspec.Struct, frozen=True, tag="answer"):

@@ -60,7 +60,7 @@ def reduce(view: ClusterView, observation: Observation) -> ClusterView:
 def without_liveness(view: ClusterView) -> ClusterView:
     """Return the view with every node's state unknown, for use when the feed has failed."""
     nodes = {name: replace(node, process=None, answers=False) for name, node in view.nodes.items()}
-    return replace(view, nodes=nodes)
+    return replace(view, nodes=nodes, reported_warnings=())
 
 
 def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
@@ -88,6 +88,8 @@ def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
         nodes=nodes,
         hints={pair: queue for pair, queue in view.hints.items() if queue.holder in nodes},
         replica_timeout_ms=cluster.replica_timeout_ms,
+        linearizable=cluster.linearizable,
+        reported_warnings=cluster.warnings,
     )
 
 

@@ -29,6 +29,7 @@ from kvctl.analysis.cluster_view.observation import (
     ProcessStatus,
 )
 from kvctl.engine.node_selectors import nodes_by_zone
+from kvctl.engine.status_warnings import StatusWarning
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow, HintQueueRow
@@ -210,6 +211,12 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     replica_timeout_ms: int = TimingConfig().replica_timeout_ms
     is_last_write_wins: bool = False
     """Whether the engine orders writes by timestamp instead of by vector clock."""
+    linearizable: tuple[str, ...] = ()
+    """The prefixes of the linearizable keys. The empty prefix matches every key."""
+    reported_warnings: tuple[StatusWarning, ...] = ()
+    """The warnings of the latest health check, which runs less often than the polls."""
+    side_letters: Mapping[str, str] = {}
+    """The letter of each node's side, if the user has planned the current network partition."""
 
     @property
     def incarnation(self) -> tuple[str, int]:
@@ -235,6 +242,16 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         """The nodes that each `@NAME` selects: a data center, or else a zone of that name."""
         zones = nodes_by_zone((name, node.declared.zone) for name, node in self.nodes.items())
         return {**zones, **self.data_centers}
+
+    @cached_property
+    def warnings(self) -> Mapping[str, tuple[StatusWarning, ...]]:
+        """The warnings by node, or under "", except for nodes that have changed state since."""
+        states = {name: node.snapshot.state * node.answers for name, node in self.nodes.items()}
+        current: dict[str, tuple[StatusWarning, ...]] = {}
+        for warning in self.reported_warnings:
+            if warning.node_state in (None, states.get(warning.node)):
+                current[warning.node] = (*current.get(warning.node, ()), warning)
+        return current
 
     @cached_property
     def liveness(self) -> Mapping[str, Mapping[str, MemberBelief]]:

@@ -12,9 +12,10 @@ from typing import Annotated
 import msgspec
 from msgspec import Struct
 
-from kvctl.analysis.availability import cluster_outlook, describe_side
+from kvctl.analysis.availability import cluster_outlook, describe_exclusions, describe_side
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.impairments import Impairments
+from kvctl.analysis.quorum_summary import describe_quorum
 from kvctl.analysis.request_model import RequestModel
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, complete_from, known_nodes
@@ -27,7 +28,6 @@ from kvctl.engine.node_selectors import expand_selectors, nodes_by_dc
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import split_list, summarize_list
-from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link
 
@@ -332,19 +332,24 @@ def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
         ring = client.describe().ring
     dc_by_node = {spec.name: spec.dc for spec in config.nodes}
     quorum = with_data_centers(status.quorum, dc_by_node, config.level)
-    outlook = cluster_outlook(RequestModel(ring, quorum, impairments))
+    model = RequestModel(ring, quorum, impairments)
+    if "" in config.linearizable:
+        model = model.for_linearizable_keys()
+    outlook = cluster_outlook(model)
     rows = [(describe_side(side),) for side in outlook.sides]
-    title = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}; dry run, no links were cut"
+    title = f"{describe_quorum(quorum, ring, config.linearizable)}; dry run, no links were cut"
     run.out.result(outlook, Table(("AVAILABILITY ON EACH SIDE",), rows, title), outlook.sides)
-    for sentence in _explain_outlook(outlook, quorum):
+    for sentence in (*describe_exclusions(config.linearizable), *_explain_outlook(outlook, model)):
         run.out.note(sentence)
 
 
-def _explain_outlook(outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[str]:
+def _explain_outlook(outlook: ClusterOutlook, model: RequestModel) -> Iterator[str]:
     """Explain what clients on each side of the network partition would observe."""
-    if any(side.writes_degraded for side in outlook.sides):
+    if model.is_linearizable:
+        yield "Every key is linearizable, so reads and writes need a majority of its replicas."
+    elif any(side.writes_degraded for side in outlook.sides):
         yield "Writes for unreachable replicas are delivered later by hinted handoff."
-        if quorum.mode != "strict":
+        if model.quorum.mode != "strict":
             yield "A key gets siblings if both sides write to it."
             yield "A key also gets siblings if a side writes to it but cannot read its old value."
     if any(side.reads_stand_ins for side in outlook.sides):

@@ -13,11 +13,11 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import Keyspace
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
-from kvctl.cli.render.transports import tcp_notes
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.reports import JOINING, LEAVING, UP, ClusterStatus, describe_unavailable
+from kvctl.engine.status_warnings import status_warnings
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.cluster import StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
@@ -25,12 +25,6 @@ from kvctl_node.errors import UnavailableError
 
 STATUS_TIMEOUT_S = 1.0
 WATCH_INTERVAL_S = 1.0
-_DEAD_SIDECAR_NOTES = {
-    "gateway": "the Redis gateway has died; run `kvctl up` to restart it",
-    "http-gateway": "the HTTP gateway has died; run `kvctl up` to restart it",
-    "autoscale": "autoscaling is enabled but the autoscaler has died; run `kvctl up` to restart it",
-}
-"""The note to print for each sidecar process that should be running but is not."""
 
 
 @command("status", needs=Capability.STATUS)
@@ -124,15 +118,9 @@ def _show(run: Invocation, status: ClusterStatus) -> None:
     run.out.result(document, Table.from_items(status.nodes, columns, title))
     if status.linearizable:
         run.out.note_if_table(linearizable_note(status.linearizable))
-    for node in status.nodes:
-        if node.reason:
-            run.out.note_if_table(f"{node.id}: {node.reason}")
-    for note in tcp_notes(status.nodes):
-        run.out.note_if_table(note)
-    for name in status.missing:
-        run.out.note(_DEAD_SIDECAR_NOTES[name])
-    for message in failing.values():
-        run.out.note(f"{message}; run `kvctl doctor --fix` to restart it")
+    for warning in status_warnings(status, failing.values()):
+        note = run.out.note_if_table if warning.node or warning.is_minor else run.out.note
+        note(str(warning))
     if status.in_force:
         run.out.note(active_faults_note(status.in_force))
     if any(node.state == UP for node in status.nodes):  # Otherwise, the table says it all.

@@ -10,7 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from kvctl.analysis.availability import cluster_outlook, describe_side, request_model
+from kvctl.analysis.availability import (
+    cluster_outlook,
+    describe_consequences,
+    describe_exclusions,
+    request_model,
+)
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.engine.capabilities import Capability
@@ -137,20 +142,7 @@ def recheck_confirmation(
     if asked.incarnation != current.incarnation or (asked.is_complete and before != now):
         return None
     after = predict_quorum_loss(current, action)
-    lines = [*action.preview, *([] if after is None else describe_consequences(after))]
-    return lines or ["No range would lose a quorum."]
-
-
-def describe_consequences(after: ClusterOutlook) -> list[str]:
-    """Describe the lost quorums, and what each side could still read and write."""
-    sides = [describe_side(side) for side in after.sides] or ["No nodes would be available."]
-    return [*describe_lost_quorums(after), *sides]
-
-
-def describe_lost_quorums(after: ClusterOutlook) -> list[str]:
-    """Count the ranges that no side could write, and those that no side could read."""
-    return [
-        f"{count} of {after.partitions} ranges would have no {kind} quorum."
-        for kind, count in (("write", after.no_write), ("read", after.no_read))
-        if count
-    ]
+    if after is None:
+        return list(action.preview) or ["No range would lose a quorum."]
+    exclusions = describe_exclusions(current.linearizable)
+    return [*action.preview, *describe_consequences(after), *exclusions]

@@ -18,7 +18,7 @@ from kvctl.cli.commands.lifecycle import check_selection
 from kvctl.client.operations import DELETE, GET, INCREMENT, PUT, SET_ADD, SET_REMOVE, Operation
 from kvctl.cluster.config.explain import update_quorum
 from kvctl.dashboard.actions import faults
-from kvctl.dashboard.actions.action import Action, ActionResult
+from kvctl.dashboard.actions.action import Action, ActionResult, nodes_report_progress
 from kvctl.dashboard.actions.key_commands import (
     increment_key,
     prompt_options,
@@ -31,6 +31,7 @@ from kvctl.dashboard.actions.repair import compare, repair
 from kvctl.dashboard.actions.syntax import CommandLine, Syntax, parse_line, shell_only_error
 from kvctl.dashboard.model.hint_queues import hint_queues
 from kvctl.engine.node_selectors import check_names, expand_selectors
+from kvctl.engine.startup import wait_for_response
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names, split_list
 from kvctl.text.plural import pluralize
@@ -43,7 +44,8 @@ if TYPE_CHECKING:
 ResolvedCommand = Action | str
 """An action on the cluster, or a Textual action string for the application."""
 START_COMMANDS = frozenset(("start", "restart"))
-"""Commands that wait for a node to be ready by default. The dashboard turns the wait off."""
+"""Commands that wait for a node to be ready by default. The dashboard needs only a response."""
+STARTUP_TIMEOUT_S = 10.0
 _OPERAND_COUNTS = {"put": 2, "get": 1, "del": 1, "incr": 1, "where": 1}
 """The commands whose keys and values may start with a dash, and how many operands each takes."""
 Completions = Callable[[ClusterView], Iterable[str]]
@@ -180,8 +182,12 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
         changed = getattr(engine, name)(*nodes, **options)
         if not changed:
             return ActionResult(f"no nodes to {name}")
+        is_done = name not in START_COMMANDS or (  # A Cassandra node takes too long to wait for.
+            nodes_report_progress(engine)
+            and wait_for_response(engine, changed, timeout_s=STARTUP_TIMEOUT_S)
+        )
         return ActionResult(
-            f"{past_tense} {format_names(changed)}",
+            f"{past_tense if is_done else f'{name}ing'} {format_names(changed)}",
             _process_action(inverse, changed) if inverse else None,
             irreversible_reason="" if inverse else "a restart cannot be reversed",
             processes=dict.fromkeys(changed, process),

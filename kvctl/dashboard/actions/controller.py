@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from textual.app import App
 
-from kvctl.analysis.cluster_view.observation import NodeSilent
+from kvctl.analysis.cluster_view.observation import NodeSilent, ProcessStatus
 from kvctl.dashboard.actions.action import (
     Action,
     ActionResult,
@@ -265,7 +265,8 @@ class EngineActionRunner:
                 self._usage_marker.touch()
         for node, process in result.processes.items():
             # Update the view now, or the next key press would act on the node's old state.
-            self._monitor.observe(NodeSilent(self._monitor.now_ms, node, process))
+            if process is not ProcessStatus.RUNNING or node in self._monitor.view.silent:
+                self._monitor.observe(NodeSilent(self._monitor.now_ms, node, process))
         if result.follow_up is not None:
             self._status.show(result.message, DIM, command=action.words)
             self.submit(result.follow_up._replace(on_done=action.on_done))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from msgspec.structs import replace
 from textual.app import App
 from textual.widget import AwaitMount
 
@@ -110,6 +111,10 @@ class Shortcuts:
 
         def on_command(words: Sequence[str] | None) -> None:
             if words:
+                if isinstance(dialog, PartitionDialog):
+                    self._monitor.view = replace(
+                        self._monitor.view, side_letters=dialog.pane.letters
+                    )
                 self.submit_command(*words)
 
         dialog = dialog_class(

@@ -1,31 +1,32 @@
 """The dialog for planning a network partition and previewing each side's availability.
 
 The preview is recomputed after every edit from the cluster's current state, including nodes that
-are down and links that are already cut. Its letters and colors are those of the result, and its
-sentences are those of the confirmation.
+are down and links that are already cut. The first list is side A, however the nodes move, and the
+result keeps the letters and colors. The sentences are those of the confirmation.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
+from string import ascii_uppercase
 from typing import ClassVar
 
+from msgspec.structs import replace
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Vertical, VerticalScroll
 
-from kvctl.analysis.availability import describe_side, predict_availability
+from kvctl.analysis import availability
 from kvctl.analysis.cluster_view.connectivity import cut_links, node_conditions
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.dashboard.actions.action import describe_lost_quorums
+from kvctl.analysis.quorum_summary import describe_quorum
 from kvctl.dashboard.dialogs.active_faults import fault_lines
 from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
 from kvctl.dashboard.dialogs.plan_pane import ALREADY_CUT, PlanPane
-from kvctl.dashboard.model.fault_summary import lettered_sides
+from kvctl.dashboard.model.fault_summary import letters_by_node
 from kvctl.dashboard.model.partition_plan import PRESETS, connected_plan, suggested_plan
-from kvctl.dashboard.model.quorum_summary import describe_quorum
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN, side_color
 from kvctl.dashboard.widgets.key_hints import key_hints
@@ -123,9 +124,10 @@ class PartitionDialog(Dialog[Sequence[str]]):
     def update_content(self) -> None:
         """Recompute the preview from the plan and the cluster's current state."""
         view = self._view()
-        sides = lettered_sides(view, self.pane.plan.links()).items()
+        lists = {name: ascii_uppercase[n - 1] for name, n in self.pane.plan.groups.items() if n}
+        view = replace(view, side_letters=letters_by_node(view) or lists)  # Keep existing letters.
         conditions = node_conditions(view)
-        self.pane.letters = {name: letter for letter, side in sides for name in side if letter}
+        self.pane.letters = letters_by_node(view, self.pane.plan.links())
         self.pane.outages = {name: conditions[name] for name in view.silent}
         self.pane.active_cuts = cut_links(view)
         cuts = (fault for fault in view.faults.values() if fault.cuts and fault.node_links)
@@ -135,15 +137,17 @@ class PartitionDialog(Dialog[Sequence[str]]):
     def _preview_lines(self, view: ClusterView) -> list[Text]:
         links = tuple(sorted(self.pane.plan.links()))
         planned = [LinkFault(id="new", kind="partition", links=links, drop=True)] if links else []
-        outlook = predict_availability(view, faults=planned)
+        outlook = availability.predict_availability(view, faults=planned)
         if outlook is None:
             return [Text("waiting for the ring topology", DIM)]
         command = wrap_command(self.pane.plan.command(), self._cluster, width=COMMAND_WIDTH)
         placeholder = "no additional links would be cut" if view.faults else "no links would be cut"
         lines = [Text(row, "bold") for row in command or [placeholder]]
-        losses = [Text(line, BAD) for line in describe_lost_quorums(outlook)]
+        losses = [Text(line, BAD) for line in availability.describe_lost_quorums(outlook)]
         first, *others = losses or [Text("Every range would have a quorum on some side.")]
-        lines += [Text.assemble((f"{describe_quorum(view)}: ", DIM), first), *others]
+        quorum = describe_quorum(view.quorum, view.ring, view.linearizable)
+        lines += [Text.assemble((f"{quorum}: ", DIM), first), *others]
+        lines += [Text(line, WARN) for line in availability.describe_exclusions(view.linearizable)]
         letters = self.pane.letters
         sides = sorted(outlook.sides, key=lambda side: letters.get(side.nodes[0], ""))
         lines += [_side_line(side, letters) for side in sides[:SIDES_SHOWN_MAX]]
@@ -158,6 +162,6 @@ class PartitionDialog(Dialog[Sequence[str]]):
 
 def _side_line(side: SideOutlook, letters: Mapping[str, str]) -> Text:
     style = WARN if side.writes_degraded or side.reads_stand_ins else OK
-    line = Text(describe_side(side), BAD if side.no_writes or side.no_reads else style)
+    line = Text(availability.describe_side(side), BAD if side.no_writes or side.no_reads else style)
     letter = letters.get(side.nodes[0])
     return Text.assemble((f"{letter}: ", f"bold {side_color(letter)}"), line) if letter else line

@@ -14,13 +14,13 @@ The feed never modifies the cluster. All of its sockets are opened and closed in
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
-import msgspec
 import zmq.asyncio
+from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import (
     ClusterObservation,
@@ -68,6 +68,7 @@ CONFIG_POLL_INTERVAL_S = 1.0
 DEADLINE_S = 0.7
 """How long a node has to respond before it is reported as silent."""
 FOLLOW_INTERVAL_S = 0.25
+WARNINGS_INTERVAL_S = 5.0
 _TICK_S = 0.001
 """How early a timer may fire."""
 _POLLED_COMMANDS: tuple[AdminCommand[Any, Any], ...] = (
@@ -108,8 +109,7 @@ class LiveFeed:
     ) -> None:
         """Create the feed. No files or sockets are opened until `run` is called."""
         self._directory: ClusterDirectory = cluster_directory(name, home)
-        self._clock = clock
-        self._look_up = look_up
+        self._home, self._clock, self._look_up = home, clock, look_up
         self._cluster: ClusterObservation | None = None
         self._schedule = PollSchedule(clock())
         self._wake: dict[str, asyncio.Event] = {}
@@ -151,6 +151,7 @@ class LiveFeed:
         tasks = [
             asyncio.ensure_future(self._follow_config(config, sink)),
             asyncio.ensure_future(self._follow_events(events, subscriptions, sink)),
+            asyncio.ensure_future(self._follow_warnings(sink)),
             asyncio.ensure_future(checks.run(sink, self._roots_changed)),
             *(
                 asyncio.ensure_future(self._poll_forever(spec, connection, sink))
@@ -177,6 +178,22 @@ class LiveFeed:
             if latest != config:
                 self._report_config(sink, config := latest)
 
+    async def _follow_warnings(self, sink: Sink) -> None:
+        """Run the checks of `kvctl status` every few seconds, and when a node changes state."""
+        checked, due_ms = None, 0.0
+        while True:
+            await asyncio.sleep(2 * FOLLOW_INTERVAL_S * self._schedule.slowdown)
+            states = [(n.process, n.answers, n.snapshot.state) for n in sink.view.nodes.values()]
+            if states != checked or self._clock() >= due_ms:
+                self._update_cluster(sink, warnings=await asyncio.to_thread(self._check_warnings))
+                checked = states
+                due_ms = self._clock() + 1000 * WARNINGS_INTERVAL_S * self._schedule.slowdown
+
+    def _check_warnings(self) -> Sequence[object]:
+        from kvctl.cluster.warning_check import check_warnings  # noqa: PLC0415 - fast startup
+
+        return check_warnings(self._directory.name, self._home)
+
     # ------------------------------------------------------------ cluster description
 
     def _report_config(self, sink: Sink, config: ClusterConfig) -> None:
@@ -184,8 +201,10 @@ class LiveFeed:
         cluster, known = self._cluster_from_config(config), self._cluster
         if known is None or (known.cluster_id, known.resets) != (config.cluster_id, self._resets):
             self._last_operation, self._ring_epoch = {}, 0
-        elif self._ring_epoch and sink.view.ring and {*sink.view.ring.members} <= {*config.names}:
-            cluster = msgspec.structs.replace(cluster, ring=known.ring)
+        else:
+            cluster = replace(cluster, warnings=known.warnings)
+            if self._ring_epoch and sink.view.ring and {*sink.view.ring.members} <= {*config.names}:
+                cluster = replace(cluster, ring=known.ring)
         self._report_cluster(sink, cluster)
 
     def _cluster_from_config(self, config: ClusterConfig) -> ClusterObservation:
@@ -213,27 +232,24 @@ class LiveFeed:
             config.level,
             config.timing.replica_timeout_ms,
             self._resets,
+            config.linearizable,
         )
 
     def _report_cluster(self, sink: Sink, cluster: ClusterObservation) -> None:
-        if (
-            self._cluster is None
-            or msgspec.structs.replace(cluster, at_ms=self._cluster.at_ms) != self._cluster
-        ):
+        if self._cluster is None or replace(cluster, at_ms=self._cluster.at_ms) != self._cluster:
             self._cluster = cluster
             sink.observe(cluster)
 
+    def _update_cluster(self, sink: Sink, **changes: Any) -> None:
+        assert self._cluster is not None
+        self._report_cluster(sink, replace(self._cluster, at_ms=self._clock(), **changes))
+
     def _on_description(self, sink: Sink, description: Description, epoch: int) -> None:
         """Report a node's ring, unless the node has missed a topology change."""
-        assert self._cluster is not None
-        if epoch < self._ring_epoch:
-            return
-        self._ring_epoch = epoch
-        n, r, w, mode = description.quorum
-        changed = msgspec.structs.replace(
-            self._cluster, at_ms=self._clock(), ring=description.ring, n=n, r=r, w=w, mode=mode
-        )
-        self._report_cluster(sink, changed)
+        if epoch >= self._ring_epoch:
+            self._ring_epoch = epoch
+            n, r, w, mode = description.quorum
+            self._update_cluster(sink, ring=description.ring, n=n, r=r, w=w, mode=mode)
 
     # ------------------------------------------------------------ polling
 
@@ -365,7 +381,7 @@ def _with_admin_results(response: NodeResponse, replies: Mapping[int, ClientRepl
     hints, repair = _admin_response(replies, HINTS), _admin_response(replies, REPAIR_STATUS)
     faults, changes = _admin_response(replies, FAULTS), _admin_response(replies, CHANGES)
     traced, roots = _admin_response(replies, OPERATIONS), _admin_response(replies, MERKLE_ROOTS)
-    return msgspec.structs.replace(
+    return replace(
         response,
         hints=hints.queues if hints else (),
         repair=repair.pairs if repair else (),

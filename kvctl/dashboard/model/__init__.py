@@ -5,10 +5,9 @@
 * `fault_summary`: the sides of a partition, and the nodes behind faulty links.
 * `hint_queues`: the depth of each hint queue, and why it is or is not draining.
 * `log_repeats`: runs of log entries that differ only in their numbers.
-* `outages`: how to bring back a node that is down or paused.
+* `outages`: why a node does not respond, and how to bring it back.
 * `overview_layout`: the size of each pane of the overview page.
 * `partition_plan`: a network partition that the user is editing.
-* `quorum_summary`: the quorum sizes at the cluster's consistency level.
 * `rebalance_progress`: how much data remains to be streamed during a topology change.
 * `repairs`: the running and latest rebuilds, joins and repairs.
 * `ring_walk`: the primary replicas and fallback nodes of a key.

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.connectivity import liveness_reports
 from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
-from kvctl.analysis.cluster_view.observation import KeyConflict, ProcessStatus
+from kvctl.analysis.cluster_view.observation import KeyConflict
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import OUTAGE_KINDS, group_events, liveness_subject, outage_reason
@@ -22,6 +22,7 @@ from kvctl.analysis.key_history import format_dot
 from kvctl.analysis.merkle_diff import LevelDiff, Pair, TreeLevel, TreePosition
 from kvctl.analysis.write_clock import format_clock
 from kvctl.cluster.config.explain import explain
+from kvctl.dashboard.model.outages import outage
 from kvctl.dashboard.model.sibling_clocks import common_ancestor, key_clock
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import describe_outdated_nodes, format_names
@@ -44,14 +45,6 @@ class Explanation(NamedTuple):
 
 
 # ---------------------------------------------------------------- node outages
-
-
-_CAUSES = {
-    ProcessStatus.DEAD: ("The {} process has exited.", "R", "start"),
-    ProcessStatus.STOPPED: ("{} was stopped.", "R", "start"),
-    ProcessStatus.PAUSED: ("{} is paused and cannot respond.", "P", "resume"),
-}
-"""A template for the cause of each process state, and the key and the command that end it."""
 
 
 def explain_outage(
@@ -80,13 +73,13 @@ def explain_outage(
 
 
 def _describe_lost_contact(view: ClusterView, name: str, now_ms: int) -> Iterator[str]:
-    outage = _last_outage(view, name)
+    events = _last_outage(view, name)
     liveness = liveness_reports(view, name)
     suspecting = [
         observer for observer, entry in liveness.items() if entry.state in ("suspect", "down")
     ]
-    if outage and suspecting:
-        reason, since_ms = outage_reason(outage), outage[0].at_ms
+    if events and suspecting:
+        reason, since_ms = outage_reason(events), events[0].at_ms
         yield (
             f"{format_names(suspecting)} lost contact with {name} at "
             f"{format_local_time(since_ms)[:8]} "
@@ -115,11 +108,10 @@ def _last_outage(view: ClusterView, name: str) -> list[NodeEvent]:
 def _describe_causes(
     view: ClusterView, name: str, can_act: bool, is_selected: bool
 ) -> Iterator[str]:
-    node = view.nodes[name]
-    if node.process in _CAUSES:
-        cause, key, verb = _CAUSES[node.process]
-        how = f"Press {key}" if is_selected else f"Type `:{verb} {name}`"
-        yield cause.format(name) + f" {how} to {verb} it." * can_act
+    if (found := outage(view, name)) and (process := view.nodes[name].process):
+        how = f"Press {found.key}" if is_selected else f"Type `:{found.verb} {name}`"
+        advice = f" {how} to {found.verb} it." if can_act and found.key else ""
+        yield f"The {name} process is {process.value}.{advice}"
     for fault in view.faults.values():
         others = {end for link in fault.node_links if name in link for end in link} - {name}
         if fault.cuts and others:

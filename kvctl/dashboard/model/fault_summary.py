@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from string import ascii_uppercase
 
 from kvctl.analysis.cluster_view.connectivity import (
@@ -20,23 +20,20 @@ _PROBLEMS = ("cut", "lossy", "slow", "dup")
 """The words that mark a node behind a faulty link, from most to least severe."""
 
 
-def name_sides(sides: Sides) -> dict[str, str]:
-    """Map each node to the letter of its side. Return no nodes if there is only one side."""
-    if len(sides) < 2:
-        return {}
-    return {
-        name: ascii_uppercase[index] if index < len(ascii_uppercase) else str(index + 1)
-        for index, side in enumerate(sides)
-        for name in side
-    }
+def name_sides(sides: Sides, chosen: Mapping[str, str]) -> dict[str, str]:
+    """Map each node to the letter of its side. Return no nodes if there is only one side.
 
-
-def order_sides(view: ClusterView, groups: Iterable[frozenset[str]]) -> Sides:
-    """Sort groups of nodes as they are lettered: largest first, and then by their first node."""
-    indexes = {name: index for index, name in enumerate(view.nodes)}
-    return tuple(
-        sorted(groups, key=lambda group: (-len(group), min(map(indexes.__getitem__, group))))
-    )
+    The letter that was `chosen` for a node goes to the first side that has such a node. The other
+    sides get the remaining letters in order.
+    """
+    named: dict[str, frozenset[str]] = {}
+    for side in sides:
+        if wanted := {chosen[name] for name in side if name in chosen} - named.keys():
+            named[min(wanted)] = side
+    labels = (*ascii_uppercase, *map(str, range(len(ascii_uppercase) + 1, len(sides) + 1)))
+    free = (label for label in labels if label not in named)
+    named |= {next(free): side for side in sides if side not in named.values()}
+    return {name: label for label, side in named.items() for name in side if len(sides) > 1}
 
 
 def lettered_sides(
@@ -61,10 +58,20 @@ def lettered_sides(
             linked[0].add(name)
         elif not linked:
             detached.append(name)
-    ordered = order_sides(view, (*map(frozenset, groups), *connected_groups(detached, cut)))
-    letters = name_sides(ordered)
+    indexes = {name: index for index, name in enumerate(view.nodes)}
+    ordered = sorted(
+        (*map(frozenset, groups), *connected_groups(detached, cut)),
+        key=lambda group: (-len(group), min(map(indexes.__getitem__, group))),
+    )
+    letters = name_sides(tuple(ordered), view.side_letters)
     responding = (group.difference(view.silent) for group in ordered)
-    return {letters[min(side)]: side for side in responding if side}
+    return dict(sorted((letters[min(side)], side) for side in responding if side))
+
+
+def letters_by_node(view: ClusterView, planned: frozenset[Link] = frozenset()) -> dict[str, str]:
+    """Return the letter of each node in `lettered_sides`. Empty if there is only one side."""
+    sides = lettered_sides(view, planned).items()
+    return {name: letter for letter, side in sides for name in side if letter}
 
 
 def endpoints(fault: LinkFault) -> list[str]:

@@ -1,9 +1,40 @@
-"""The keys and commands that bring a node back."""
+"""Why a node does not respond, and the keys and commands that bring it back."""
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+
+
+class Outage(NamedTuple):
+    """The cause of an outage, and the key and the command that end it, if any do."""
+
+    reason: str
+    key: str = ""
+    verb: str = ""
+
+
+_OUTAGES = {
+    ProcessStatus.DEAD: Outage("process exited", "R", "start"),
+    ProcessStatus.STOPPED: Outage("stopped", "R", "start"),
+    ProcessStatus.PAUSED: Outage("paused", "P", "resume"),
+    ProcessStatus.RUNNING: Outage("running, but not responding", "R", "restart"),
+}
+
+
+def outage(view: ClusterView, name: str) -> Outage | None:
+    """Return a node's outage, with the reason that `kvctl status` gives, or None if it has none."""
+    node = view.nodes[name]
+    if node.process is None or node.answers:
+        return None
+    known = _OUTAGES[node.process]
+    for warning in view.warnings.get(name, ()):
+        if node.process in (ProcessStatus.STOPPED, ProcessStatus.PAUSED):
+            return known._replace(reason=f"{known.reason}; {warning.text}")
+        return Outage(warning.text) if warning.blocks_start else known._replace(reason=warning.text)
+    return known
 
 
 def is_down(view: ClusterView, name: str) -> bool:
@@ -18,8 +49,7 @@ def recovery_hint(view: ClusterView, selected: str) -> str:
     The hint gives a command rather than a key, because it stays while the selection moves.
     """
     for name in sorted(view.nodes, key=lambda name: name != selected):
-        if is_down(view, name):
-            return f"{name} is down: type `:start {name}`"
-        if view.nodes[name].process is ProcessStatus.PAUSED:
-            return f"{name} is paused: type `:resume {name}`"
+        if (found := outage(view, name)) and found.verb in ("start", "resume"):
+            state = "down" if is_down(view, name) else "paused"
+            return f"{name} is {state}: type `:{found.verb} {name}`"
     return ""

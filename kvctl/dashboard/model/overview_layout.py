@@ -26,7 +26,7 @@ RING_SIZE, LARGE_RING_SIZE = (40, 24), (64, 32)
 LARGE_RING_SHARE_MAX = 0.28
 TABLES_WIDTH = 78
 """The width of the tables if the node details are next to them."""
-LINES_PER_FAULT = 7
+LINES_PER_FAULT = 3
 """The page height that allows the list of faults one more line."""
 
 
@@ -88,10 +88,6 @@ class OverviewLayout(NamedTuple):
         return self.columns.tables - 2 * self._is_wide
 
     @property
-    def has_fault_box(self) -> bool:
-        return self._is_wide and self.height >= TALL_HEIGHT
-
-    @property
     def fault_lines_max(self) -> int:
         return self.page_height // LINES_PER_FAULT
 
@@ -103,10 +99,10 @@ class OverviewLayout(NamedTuple):
     def _has_large_ring(self) -> bool:
         return self.width >= VAST_WIDTH and self.height >= TALL_HEIGHT
 
-    def table_size(self, rows: int, is_too_wide: bool) -> TableSize:
+    def table_size(self, table: str, rows: int, is_too_wide: bool) -> TableSize:
         """Return the lines that a table could use. One that is too wide has a scroll bar."""
-        frame = 1 if self.height < HIGH_HEIGHT else 3 if self._is_wide else 2
-        return TableSize(frame + is_too_wide, rows)
+        frame = 3 if self._is_wide else 1 if table == NODES else 2  # as in the app's CSS
+        return TableSize((frame if self.height >= HIGH_HEIGHT else 1) + is_too_wide, rows)
 
     def heights(
         self, tables: Mapping[str, TableSize], used: int, focused: str, narrated: str | None

@@ -22,7 +22,7 @@ _SAME_COMMAND_MS = 1000
 
 def list_repairs(view: ClusterView) -> list[RepairProgress]:
     """Return the active repairs, rebuilds and joins first, and then the others, newest first."""
-    repairs = [*_streaming(view), *_exchanges(view)]
+    repairs = [*streaming(view), *_exchanges(view)]
     return sorted(repairs, key=lambda item: (0, 0) if item.is_active else (1, -item.ended_ms))
 
 
@@ -41,7 +41,8 @@ def as_observed(view: ClusterView, exchange: ComparisonRow) -> ComparisonRow:
     return replace(exchange, state="interrupted", finished=True, reason=reason)
 
 
-def _streaming(view: ClusterView) -> Iterator[RepairProgress]:
+def streaming(view: ClusterView) -> Iterator[RepairProgress]:
+    """Yield each node's running or latest rebuild or join."""
     if view.ring is None:
         return
     snapshots = {name: node.snapshot for name, node in view.nodes.items()}

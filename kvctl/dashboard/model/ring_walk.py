@@ -33,7 +33,7 @@ def walk_key(view: ClusterView, key: str) -> KeyWalk | None:
     unreachable = [name for name in ring.members if name not in usable]
     node_dcs = {name: node.declared.dc for name, node in view.nodes.items()}
     slots = assign_slots(preference, unreachable, node_dcs)
-    if view.quorum.mode == "strict":
+    if view.quorum.mode == "strict" or key.startswith(view.linearizable):
         slots = [Slot(slot.primary, None if slot.hinted else slot.node) for slot in slots]
     active_fallbacks = {slot.node for slot in slots if slot.hinted}
     return KeyWalk(

@@ -16,7 +16,7 @@ from kvctl.dashboard.model.outages import is_down
 from kvctl.dashboard.model.repairs import current_repairs
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.convergence_text import convergence_lines
+from kvctl.dashboard.widgets.convergence_text import convergence_lines, repair_remedy, with_remedy
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key
@@ -205,7 +205,8 @@ class MerklePage(Page):
         rows = pair_rows(context, self._trees.roots_match(context.view))
         self.table.show(PAIR_COLUMNS, rows, context.empty_message("no node pairs to compare"))
         self._follow_repair(context.view)
-        state = Text("; ").join(convergence_lines(context, self.cursor_node))
+        remedy, width = repair_remedy(context, self.cursor_node), self.app.size.width
+        state = with_remedy(convergence_lines(context), remedy, width - len("╭─ node pairs:  ─╮"))
         self.table.border_title = escape_line(Text.assemble("node pairs: ", state))
         self._trees.paint(context)
 

@@ -8,7 +8,7 @@ from textual.containers import Container
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.node_detail import NodeDetail
-from kvctl.dashboard.widgets.node_rows import LOAD_COLUMNS, NODE_COLUMNS, node_rows
+from kvctl.dashboard.widgets.node_rows import DETAIL_COLUMNS, NODE_COLUMNS, node_rows
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 
 
@@ -33,6 +33,6 @@ class NodesPage(Page):
             yield panel("node details", NodeDetail(id="node-detail"))
 
     def paint(self, context: RenderContext) -> None:
-        columns = (*NODE_COLUMNS, *LOAD_COLUMNS)
+        columns = (*NODE_COLUMNS, *DETAIL_COLUMNS)
         self.table.show(columns, node_rows(context), context.empty_message("no nodes yet"))
         self.query_one(NodeDetail).paint(context, self.cursor_node)

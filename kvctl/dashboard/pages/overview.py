@@ -237,12 +237,11 @@ class OverviewPage(Page):
     def lay_out(self, context: RenderContext) -> int:
         """List the active faults, and size all panes. Return the height of the summaries."""
         layout, narration = self._arrange_columns(), self.host.narration
-        faults = self.query_one(FaultPane).set_class(layout.has_fault_box, "panel")
-        used = faults.paint(context, self.selected_node, layout.fault_lines_max)
+        used = self.query_one(FaultPane).paint(context, self.selected_node, layout.fault_lines_max)
         stack = self.query_one("#overview-tables").query_children(FixedTable)
         tables = {table.id or "": table for table in stack}
         sizes = {
-            name: layout.table_size(len(table.rows), table.is_wider_than(layout.table_width))
+            name: layout.table_size(name, len(table.rows), table.is_wider_than(layout.table_width))
             for name, table in tables.items()
         }
         focused = next((name for name, table in tables.items() if table.has_focus), NODES)

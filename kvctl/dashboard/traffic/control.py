@@ -1,9 +1,6 @@
-"""Starting and stopping the background traffic, and the lines that count its requests.
+"""Starting and stopping the background traffic, and the line that counts its requests.
 
-There is one line, or one for each side of a network partition:
-
-    side A  412 ok  57 failed  1 unknown   get ✓✓✗✓✓✓✗✓  put ✓✓✗✓?✓✓✗  via n3,n4,n5
-    side B  140 ok  329 failed  0 unknown  get ✗✗✓✗✗✗✓✗  put ✗✓✗✗✗✓✗✗  via n1,n2
+A: 412 ok 57 failed get ✓✗✓✓ put ✓✓✓✓ │ B: 140 ok 329 failed get ✗✓✗✗ put ✓✓?✓
 """
 
 from __future__ import annotations
@@ -24,10 +21,20 @@ from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.model.fault_summary import lettered_sides
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.traffic.generator import RECENT_COUNT, Outcome, Tally, TrafficGenerator
-from kvctl.dashboard.widgets.glyphs import BAD, COUNTED, DIM, OK, UNREACHABLE, WARN, side_color
+from kvctl.dashboard.widgets.glyphs import (
+    ALARM,
+    BAD,
+    COUNTED,
+    DIM,
+    OK,
+    SEPARATOR,
+    UNREACHABLE,
+    WARN,
+    side_color,
+)
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.wrapped_text import TextPane
-from kvctl.text.node_names import format_names, natural_order
+from kvctl.text.node_names import natural_order
 from kvctl.text.plural import pluralize
 
 if TYPE_CHECKING:
@@ -40,8 +47,6 @@ SIDES_MAX = 4
 """The number of sides of a network partition that get a client, largest first."""
 ENTRY_NODES_MAX = 5
 """The number of nodes on a side that its client connects to."""
-COLUMNS_PER_MARK = 8
-"""The screen width that allows each strip of outcomes one more mark."""
 _MARKS = {
     Outcome.OK: (COUNTED, OK),
     Outcome.FAILED: (UNREACHABLE, BAD),
@@ -182,9 +187,7 @@ class TrafficControl:
                 run.stop()
             if not run.is_stopping:
                 run.route(lettered_sides(self._monitor.view))
-            lines = traffic_lines(run, self._app.size.width)
-            pane.styles.height = len(lines)
-            pane.show(*lines)
+            pane.show(traffic_line(run, self._app.size.width))
             await asyncio.sleep(REFRESH_S)
         if not self._app.is_running:
             return
@@ -197,32 +200,32 @@ class TrafficControl:
             self._status.show(f"stopped background traffic and deleted its keys ({summary})", OK)
 
 
-def traffic_lines(run: TrafficRun, width: int) -> list[Text]:
+def traffic_line(run: TrafficRun, width: int) -> Text:
     """Render each client's counts and latest outcomes, or the progress of the cleanup."""
     if run.is_stopping:
         cleanup = f"  deleting {pluralize(run.keys_left, 'key')} (waiting for replicas)"
-        return [_counts_text("", run.totals).append(cleanup, WARN)]
-    tallies, marks = run.tallies, min(RECENT_COUNT, width // COLUMNS_PER_MARK)
-    lines = [_counts_text(side, tally.totals) for side, tally in tallies.items()]
-    counts_width, prefix = max(map(len, lines)), Text(f"{run.prefix}*", DIM)
-    for line, tally in zip(lines, tallies.values(), strict=True):
-        line.pad_right(counts_width - len(line))
-        for operation, outcomes in tally.recent.items():
-            line.append(f"  {operation} ", DIM)
-            for outcome in outcomes[-marks:]:
-                line.append(*_MARKS[outcome])
-            line.append(" " * (marks - len(outcomes)))
-        route = [Text(f"via {format_names(tally.nodes)}", DIM)]
-        notes = route if tally.nodes else [key_hints(("T", "stop"), style=DIM), prefix]
-        for note in notes:
-            if len(line) + 2 + len(note) <= width:
-                line.append("  ").append_text(note)
-    return lines
+        return _counts_text("", run.totals).append(cleanup, WARN)
+    tallies = dict(sorted(run.tallies.items()))
+    texts = [_counts_text(side, tally.totals) for side, tally in tallies.items()]
+    room = (width + 3 - sum(map(len, texts))) // len(texts) - len(" | get  put ") - 1
+    marks = min(RECENT_COUNT, room // 2)
+    for text, tally in zip(texts, tallies.values(), strict=True):
+        for operation, outcomes in tally.recent.items() if marks > 0 else ():
+            text.append(f" {operation} ", DIM).append_tokens(
+                map(_MARKS.__getitem__, outcomes[-marks:])
+            )
+            text.pad_right(max(0, marks - len(outcomes)))
+    line = Text(f" {SEPARATOR} ").join(texts)
+    for note in (key_hints(("T", "stop"), style=DIM), Text(f"{run.prefix}*", DIM)):
+        if len(line) + 2 + len(note) <= width:
+            line.append("  ").append_text(note)
+    return line
 
 
 def _counts_text(side: str, totals: Mapping[Outcome, int]) -> Text:
-    label = (f"side {side}", f"bold {side_color(side)}") if side else ("traffic", "bold")
-    text = Text.assemble(label)
-    for outcome, (_, style) in _MARKS.items():
-        text.append(f"  {totals[outcome]:,} {outcome.value}", style if totals[outcome] else DIM)
+    label = (f"{side}:", f"bold {side_color(side)}") if side else ("traffic:", "bold")
+    text = Text.assemble(label, f" {totals[Outcome.OK]:,} ok")
+    for outcome, style in ((Outcome.FAILED, ALARM), (Outcome.UNKNOWN, WARN)):
+        if totals[outcome]:
+            text.append(" ").append(f"{totals[outcome]:,} {outcome.value}", style)
     return text

@@ -5,7 +5,7 @@ from __future__ import annotations
 from rich.text import Text
 
 from kvctl.dashboard.model.convergence import SyncState
-from kvctl.dashboard.model.repairs import current_repairs
+from kvctl.dashboard.model.repairs import current_repairs, streaming
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
 from kvctl.dashboard.widgets.key_hints import clickable, link_advice
@@ -13,26 +13,35 @@ from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 
 
-def convergence_lines(context: RenderContext, selected_node: str) -> list[Text]:
-    """Return the state of the replicas, followed by its remedy and its exceptions."""
+def convergence_lines(context: RenderContext) -> list[Text]:
+    """Return the state of the replicas, followed by its details and its exceptions."""
     sync = context.convergence
     if sync.state is SyncState.UNKNOWN:
         return [Text(f"unknown: {describe_silence(context) or 'no Merkle roots to compare'}", DIM)]
     if sync.state is SyncState.DIVERGED:
         pairs = pluralize(len(sync.pairs), "pair differs", "pairs differ")
         lines = [Text(f"{pairs} in {pluralize(sync.ranges, 'range')}", f"bold {WARN}")]
-        behind = f"{_subject(sync.behind)} behind" if sync.behind else ""
-        if parts := [part for part in (Text(behind), _remedy(context, selected_node)) if part]:
-            lines.append(Text.assemble(Text("; ").join(parts), style=WARN))
+        lines += [Text(f"{_subject(sync.behind)} behind", WARN)] if sync.behind else []
+    elif context.view.changes or any(item.is_active for item in streaming(context.view)):
+        lines = [Text("not converged yet", WARN)]
     elif sync.state is SyncState.CHECKING:
         lines = [Text("some roots differ; comparing ranges...", DIM)]
     else:
         lines = [Text("the compared replicas agree") if sync.uncompared else Text("converged", OK)]
-        if sync.state is SyncState.IN_FLIGHT and not sync.uncompared:
+        if (warned := context.view.warnings.keys() - {""}) and not sync.uncompared:
+            lines = [Text(f"converged; see warning on {format_names(warned)}", WARN)]
+        elif sync.state is SyncState.IN_FLIGHT and not sync.uncompared:
             lines[0].append(", with writes in flight", DIM)
     if sync.uncompared:
         lines.append(Text(f"{format_names(sync.uncompared)} cannot be compared", DIM))
     return lines
+
+
+def with_remedy(parts: list[Text], remedy: Text, width: int) -> Text:
+    """Join `parts` and `remedy` into one line. Parts are dropped from the end to make it fit."""
+    line = Text("; ").join([*parts, remedy] if remedy else parts)
+    is_cut = remedy and parts and line.cell_len > width
+    return with_remedy(parts[:-1], remedy, width) if is_cut else line
 
 
 def describe_silence(context: RenderContext) -> str:
@@ -51,10 +60,11 @@ def _subject(names: frozenset[str]) -> str:
     return f"{format_names(names)} {'is' if len(names) == 1 else 'are'}"
 
 
-def _remedy(context: RenderContext, selected_node: str) -> Text:
+def repair_remedy(context: RenderContext, selected_node: str) -> Text:
+    """Say what would end the differences between replicas, if the user has to do anything."""
     sync = context.convergence
     is_repairing = any(repair.state == "running" for repair in current_repairs(context.view))
-    if context.read_only or is_repairing:
+    if context.read_only or is_repairing or not sync.pairs:
         return Text()
     if any(context.is_cut(*pair.nodes) for pair in sync.pairs):
         return link_advice("press H to heal" if context.view.faults else "")
@@ -63,5 +73,4 @@ def _remedy(context: RenderContext, selected_node: str) -> Text:
     if not sync.nodes_to_repair:
         return clickable(Text("run :repair"), ":repair")
     name = min(sync.nodes_to_repair)
-    advice = f"select {'it' if sync.behind == {name} else name} and press F"
-    return clickable(Text(advice), f":repair {name}")
+    return clickable(Text(f"select {name} and press F"), f":repair {name}")

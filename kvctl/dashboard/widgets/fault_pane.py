@@ -1,7 +1,7 @@
-"""The list of active faults and node outages, with their ages and remedies.
+"""The list of node outages, the warnings of `kvctl status` and the faults, with their remedies.
 
-f1   27s  partition  A: n3,n4,n5 | B: n1,n2             :heal f1
 n6    4s  process exited                                :start n6
+f1   27s  partition  A: n3,n4,n5 | B: n1,n2             :heal f1
 """
 
 from __future__ import annotations
@@ -9,33 +9,28 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from rich.console import Console
 from rich.text import Text
 from textual.containers import Container
 
 from kvctl.analysis.cluster_view.connectivity import cut_links, outage_onset
-from kvctl.analysis.cluster_view.observation import ProcessStatus
+from kvctl.analysis.verdict import ROUTINE_STATES
 from kvctl.cli.render.faults import format_effect, format_links
 from kvctl.dashboard.model.fault_summary import common_endpoints, endpoints, partition_groups
+from kvctl.dashboard.model.outages import outage
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, PARTITIONED, WARN, side_color
+from kvctl.dashboard.widgets.glyphs import ALARM, DIM, PARTITIONED, WARN, side_color
 from kvctl.dashboard.widgets.key_hints import clickable
 from kvctl.dashboard.widgets.node_rows import format_age, format_onset
 from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line, last_size
 from kvctl.text.node_names import format_names
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 
-_OUTAGES = {
-    ProcessStatus.DEAD: ("process exited", "R", "start"),
-    ProcessStatus.STOPPED: ("stopped", "R", "start"),
-    ProcessStatus.PAUSED: ("paused", "P", "resume"),
-    ProcessStatus.RUNNING: ("running, but not responding", "R", "restart"),
-}
-"""The description of each kind of outage, and the key and the command that end it."""
 _AGE_WIDTH = 4
 
 
 class FaultEntry(NamedTuple):
-    """One line of the list."""
+    """One item of the list."""
 
     subject: str
     """The fault's ID or the node's name."""
@@ -46,11 +41,13 @@ class FaultEntry(NamedTuple):
     verb: str = ""
     command: str = ""
     """The command that a click runs, which does not depend on the selection."""
+    style: str = "bold"
+    """The style of the subject."""
 
 
 def fault_entries(context: RenderContext, selected_node: str) -> list[FaultEntry]:
-    """List the injected faults, and then the nodes that are not responding."""
-    view, entries = context.view, []
+    """List the outages and warnings, and then the injected faults."""
+    view, entries = context.view, [*_outages(context, selected_node), *_warnings(context)]
     for fault in view.faults.values():
         age = format_onset(view.fault_onsets.get(fault.id), context.now_ms)
         remedy = ("H", "heal") if len(view.faults) == 1 else (f":heal {fault.id}", "")
@@ -58,20 +55,31 @@ def fault_entries(context: RenderContext, selected_node: str) -> list[FaultEntry
         entries.append(FaultEntry(fault.id, age, description, *remedy, f":heal {fault.id}"))
     if context.side_names and not cut_links(view):
         sides = _format_sides(context, context.sides)
-        entries.append(
-            FaultEntry("", "", Text.assemble(("no heartbeats", PARTITIONED), "  ", sides))
-        )
-    return [*entries, *_outage_entries(context, selected_node)]
+        text = Text.assemble(("no heartbeats", PARTITIONED), "  ", sides, no_wrap=True)
+        entries.append(FaultEntry("", "", text))
+    return entries
 
 
-def _outage_entries(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]:
-    for name, node in context.view.nodes.items():
-        if node.process is not None and not node.answers:
-            description, key, verb = _OUTAGES[node.process]
+def _outages(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]:
+    for name in context.view.silent:
+        if found := outage(context.view, name):
             age = format_onset(outage_onset(context.view, name), context.now_ms)
-            command = f":{verb} {name}"
-            remedy = (key, verb) if name == selected_node else (command, "")
-            yield FaultEntry(name, age, Text(description, BAD), *remedy, command)
+            command = found.verb and f":{found.verb} {name}"
+            remedy = (found.key, found.verb) if name == selected_node else (command, "")
+            yield FaultEntry(name, age, Text(found.reason), *remedy, command, ALARM)
+
+
+def _warnings(context: RenderContext) -> Iterator[FaultEntry]:
+    """Yield the warnings that are not about an outage, once for all the nodes that share them."""
+    view, nodes = context.view, dict[tuple[str, bool, bool], list[str]]()
+    for name in (name for name in view.warnings if name not in view.silent):
+        is_routine = name in view.nodes and view.nodes[name].snapshot.state in ROUTINE_STATES
+        for warning in view.warnings[name]:
+            nodes.setdefault((warning.text, is_routine, warning.is_minor), []).append(name)
+    for (text, is_routine, is_minor), names in nodes.items():
+        remedy = ("5", "progress", "5") if is_routine else ("", "", "")
+        style = f"bold {WARN}" if is_routine or is_minor else ALARM
+        yield FaultEntry(format_names(names) or "!", "", Text(text), *remedy, style)
 
 
 def _describe_fault(context: RenderContext, fault: LinkFault) -> Text:
@@ -82,6 +90,7 @@ def _describe_fault(context: RenderContext, fault: LinkFault) -> Text:
         text = Text.assemble((format_effect(fault), WARN), "  ", _summarize_links(context, fault))
     if fault.expires_ms is not None:
         text.append(f"  ends in {format_age(max(0, fault.expires_ms - context.now_ms))}", DIM)
+    text.no_wrap = True
     return text
 
 
@@ -105,51 +114,51 @@ def _format_sides(context: RenderContext, groups: tuple[frozenset[str], ...]) ->
             (f"{side}: ", f"bold {side_color(side)}") for side in letters if len(letters) == 1
         ]
         texts.append(Text.assemble(*labels, format_names(group)))
-    return Text(" | ").join(texts)
+    return Text(" | ").join(sorted(texts, key=str))
 
 
-def fault_lines(entries: list[FaultEntry], width: int, height: int, *, can_act: bool) -> list[Text]:
-    """Lay out the entries in at most `height` lines, with the remedies on the right."""
-    visible = entries if len(entries) <= height else entries[: max(1, height - 1)]
-    subject_width = max(len(entry.subject) for entry in visible)
-    lines = []
-    for subject, age, description, key, verb, command in visible:
-        start = ((subject.ljust(subject_width), "bold"), f" {age:>{_AGE_WIDTH}}  ")
-        line = escape_line(Text.assemble(*start, description))
-        if can_act and key:
-            label = Text.assemble((key, "bold"), (verb and f" {verb}", DIM))
-            remedy = Text(" ") + clickable(escape_line(label), command)
-            line.truncate(max(1, width - remedy.cell_len), overflow="ellipsis", pad=True)
-            line += remedy
-        lines.append(line)
-    if len(lines) < min(height, len(entries)):
-        hidden = format_names(entry.subject for entry in entries[len(lines) :] if entry.subject)
-        lines.append(Text(f"and {len(entries) - len(lines)} more: {hidden}", DIM))
+def _entry_lines(entry: FaultEntry, indent: int, width: int, console: Console) -> list[Text]:
+    """Lay out an entry with its key on the right. A reason wraps, because it may hold a remedy."""
+    label = Text.assemble((entry.key, "bold"), (entry.verb and f" {entry.verb}", DIM))
+    remedy = Text(" ") + clickable(escape_line(label), entry.command) if entry.key else Text()
+    start = escape_line(Text.assemble((entry.subject, entry.style)))
+    start.append(f"{entry.age}  ".rjust(indent - start.cell_len))
+    room, text = max(1, width - start.cell_len - remedy.cell_len), escape_line(entry.description)
+    first, *rest = text.wrap(console, room, overflow="ellipsis" if text.no_wrap else "fold")
+    first.truncate(room, pad=True)
+    return [start + first + remedy, *(Text(" " * start.cell_len) + line for line in rest)]
+
+
+def fault_lines(entries: list[FaultEntry], width: int, height: int, console: Console) -> list[Text]:
+    """Lay out the entries that fit in `height` lines, and at least the first one."""
+    indent, lines = max(len(entry.subject) for entry in entries) + _AGE_WIDTH + 3, list[Text]()
+    for index, entry in enumerate(entries):
+        block = _entry_lines(entry, min(indent, width // 4), width, console)
+        if index and len(lines) + len(block) + (index + 1 < len(entries)) > height:
+            hidden = format_names(entry.subject for entry in entries[index:] if entry.subject)
+            return [*lines, Text(f"and {len(entries) - index} more in `kvctl status`: {hidden}")]
+        lines += block
     return lines
 
 
 class FaultPane(TextPane):
-    """A pane that lists faults and outages, and is hidden while there are none."""
+    """A pane that lists outages, warnings and faults, and is hidden while there are none."""
 
     SCOPED_CSS = False
     DEFAULT_CSS = """
     FaultPane { display: none; height: auto; background: $fault-background; }
     .-wide FaultPane, .-vast FaultPane { margin: 0 1; }
-    .-tall FaultPane.panel { margin: 0; }
-    FaultPane.panel { background: $background; }
     """
 
     def paint(self, context: RenderContext, selected_node: str, height: int) -> int:
-        """Show the current faults in `height` lines, or at least one. Return the pane's height."""
-        entries, can_act = fault_entries(context, selected_node), not context.read_only
+        """Show the entries that fit in `height` lines. Return the pane's height."""
+        entries = fault_entries(context, selected_node)
         self.display = bool(entries)
         if not entries:
             return 0
-        heals_all = can_act and len(context.view.faults) > 1
-        remedy = clickable(Text(" (H heals all faults)" * heals_all), "H")
-        self.border_title = Text.assemble("faults and outages", remedy)
         size = last_size(self)
         width = size.width or self.query_ancestor(Container).outer_size.width
-        lines = fault_lines(entries, width, max(1, height), can_act=can_act)
+        entries = [entry._replace(key="") for entry in entries] if context.read_only else entries
+        lines = fault_lines(entries, width, height, self.app.console)
         self.show(*lines, layout=len(lines) != size.height)
-        return len(lines) + 2 * self.has_class("panel")
+        return len(lines)

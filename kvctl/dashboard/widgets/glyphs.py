@@ -27,6 +27,8 @@ because the last node's arc always touches the first node's.
 NODE_SYMBOLS = "123456789abcdefghijklmnopqrstuvwxyz"
 
 OK, WARN, BAD, DIM, PLAIN = "#2fe0c8", "#f0e442", "#ff7043", "#94979c", ""
+ALARM = f"bold reverse {BAD}"
+"""The style of a failure, which stands out even to a reader who cannot see its color."""
 INFO, PARTITIONED = "#6ea8ff", "#e58ae0"
 MARK = "#fefefe"
 """The color that stands out most. It is not pure white, which Textual uses in every theme."""
@@ -81,6 +83,12 @@ def condition_label(condition: Condition) -> str:
 def condition_style(condition: Condition) -> str:
     """Return the color for a condition."""
     return _CONDITION_STYLES[condition][1]
+
+
+def alarm_style(condition: Condition) -> str:
+    """Return the style for the name of a condition, which is reverse video for an outage."""
+    is_outage = condition in (Condition.DOWN, Condition.PAUSED, Condition.SUSPECT)
+    return "bold reverse " * is_outage + condition_style(condition)
 
 
 def liveness_condition(state: str) -> Condition:

@@ -14,8 +14,10 @@ from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, UNKNOWN, Cell, 
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     DIM,
+    LINE,
     PARTITIONED,
     WARN,
+    alarm_style,
     column_headings,
     condition_label,
     condition_style,
@@ -40,18 +42,18 @@ NODE_COLUMNS = (
     Column("NODE", 7),
     Column("STATE", STATE_WIDTH),
     Column("OWNS", 6, right=True),
-    Column("PHI", 4, right=True),
     Column("HEARTBEAT", HEARTBEAT_WIDTH),
     Column("KEYS", 6, right=True),
     Column("HINTS", 6, right=True),
-    Column("RTT", 7, right=True),
 )
-"""The basic columns, chosen to fit an 80-column terminal."""
+"""The overview's columns. The nodes page adds `DETAIL_COLUMNS`."""
 OBSERVER_WIDTH = 8
 STATE_AND_AGE_WIDTH, GLYPH_AND_AGE_WIDTH = 12, 7
 LIVENESS_WIDTHS = (STATE_AND_AGE_WIDTH, GLYPH_AND_AGE_WIDTH, 3, 1)
 """Gossip matrix column widths. The narrowest columns show only a glyph."""
-LOAD_COLUMNS = (
+DETAIL_COLUMNS = (
+    Column("PHI", 4, right=True),
+    Column("RTT", 7, right=True),
     Column("CPU", 5, right=True, optional=True),
     Column("RSS", 7, right=True, optional=True),
     Column("MSG/S", 7, right=True, optional=True),
@@ -60,9 +62,9 @@ LOAD_COLUMNS = (
 
 
 def node_rows(context: RenderContext) -> list[Row]:
-    """Return a row of `NODE_COLUMNS` and `LOAD_COLUMNS` for each node that matches the filter."""
+    """Return a row of `NODE_COLUMNS` and `DETAIL_COLUMNS` for each node that matches the filter."""
     return [
-        Row(name, _node_cells(context, name, index) + _load_cells(context, name))
+        Row(name, _node_cells(context, name, index) + _detail_cells(context, name))
         for name, index in context.node_indexes.items()
         if _is_listed(context, name)
     ]
@@ -94,8 +96,7 @@ def name_color(context: RenderContext, name: str) -> str:
 
 def _node_cells(context: RenderContext, name: str, index: int) -> tuple[Cell, ...]:
     node, condition = context.view.nodes[name], context.conditions[name]
-    snapshot, phi = node.snapshot, context.phis.get(name)
-    has_responded = node.responded_ms > 0
+    snapshot, has_responded = node.snapshot, node.responded_ms > 0
     color = name_color(context, name)
     faded = "" if node.answers else DIM
     return (
@@ -103,26 +104,19 @@ def _node_cells(context: RenderContext, name: str, index: int) -> tuple[Cell, ..
         Cell(full_name(context.view, name), f"bold {color}"),
         state_cell(context, name),
         Cell(f"{node.share:.1%}"),
-        _phi_cell(phi),
         _heartbeat_cell(node, condition),
         Cell(format_count(snapshot.keys) if has_responded else "-", faded),
         Cell(
             format_count(snapshot.hints) if has_responded else "-",
             faded or (WARN if snapshot.hints else ""),
         ),
-        _rtt_cell(node),
     )
-
-
-def _rtt_cell(node: NodeView) -> Cell:
-    """Return the round-trip time, which is gray if the latest poll could not measure it."""
-    if not node.answers or node.rtt_ms is None:
-        return UNKNOWN
-    return Cell(format_latency(node.rtt_ms), DIM if node.answer.rtt_ms is None else "")
 
 
 def _heartbeat_cell(node: NodeView, condition: Condition) -> Cell:
     """Draw a pulse for the polls at which some peer had a current heartbeat of the node."""
+    if condition in (Condition.DOWN, Condition.PAUSED):
+        return Cell(LINE * HEARTBEAT_WIDTH, condition_style(condition))
     beats = [None if age is None else age <= HEARTBEAT_FRESH_MS for age in node.heartbeat_ages_ms]
     trace = pulse_trace(beats, HEARTBEAT_WIDTH, node.seen_ms)
     return Cell(trace, condition_style(condition))
@@ -132,7 +126,7 @@ def state_cell(context: RenderContext, name: str) -> Cell:
     """Return `state_text` as a cell that is `STATE_WIDTH` wide."""
     spans = _state_spans(context, name)
     text = "".join(text for text, _ in spans)
-    if len(spans) == 1 or not text[1:].isascii():
+    if not text[1:].isascii():
         return Cell(text, spans[0][1])
     parts = (*((len(text), style) for text, style in spans), (STATE_WIDTH, ""))
     return Cell(fit_to_width(stabilize_width(text), STATE_WIDTH), parts=parts)
@@ -173,21 +167,21 @@ def _condition_span(context: RenderContext, name: str) -> tuple[str, str]:
     if node.answers and condition is Condition.SUSPECT:
         verdict = peer_verdict(context.view, name, context.sides)
         text += f" {verdict.votes}/{verdict.peers}"
-    return text, condition_style(condition)
+    return text, alarm_style(condition)
 
 
-def _phi_cell(phi: float | None) -> Cell:
-    if phi is None:
-        return UNKNOWN
-    return Cell(f"{min(phi, 99):.1f}", BAD if phi > PHI_BAD else WARN if phi > PHI_WARN else "")
-
-
-def _load_cells(context: RenderContext, name: str) -> tuple[Cell, ...]:
-    node = context.view.nodes[name]
+def _detail_cells(context: RenderContext, name: str) -> tuple[Cell, ...]:
+    """Return the cells of `DETAIL_COLUMNS`. RTT is gray if the latest poll could not measure it."""
+    node, phi, suspicion = context.view.nodes[name], context.phis.get(name), UNKNOWN
+    if phi is not None:
+        style = BAD if phi > PHI_BAD else WARN if phi > PHI_WARN else ""
+        suspicion = Cell(f"{min(phi, 99):.1f}", style)
     if not node.answers:
-        return (UNKNOWN,) * len(LOAD_COLUMNS)
-    snapshot, rates = node.snapshot, node.rates
+        return (suspicion, *[UNKNOWN] * (len(DETAIL_COLUMNS) - 1))
+    snapshot, rates, faded = node.snapshot, node.rates, DIM * (node.answer.rtt_ms is None)
     return (
+        suspicion,
+        UNKNOWN if node.rtt_ms is None else Cell(format_latency(node.rtt_ms), faded),
         Cell(f"{rates.cpu_share:.0%}"),
         Cell(format_compact_bytes(snapshot.rss_bytes)),
         Cell(format_count(round(rates.messages))),
@@ -246,7 +240,9 @@ def _liveness_cell(view: ClusterView, observer: str, member: str, width: int) ->
         text = f"{entry.state} {age}"
     elif width >= GLYPH_AND_AGE_WIDTH:
         text += f" {age}"
-    return Cell(text, condition_style(condition))
+    word = len(text.split()[0])
+    parts = ((word, alarm_style(condition)), (width, condition_style(condition)))
+    return Cell(fit_to_width(text, width), parts=parts)
 
 
 def _format_heartbeat_age(age_ms: int) -> str:

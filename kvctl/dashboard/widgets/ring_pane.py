@@ -236,7 +236,7 @@ class RingPane(Widget):
             for color, state in zip(colors, states, strict=True)
         ]
         occupied = set[int]()
-        for position, label, _ in self.picture.overlay.labels:
+        for position, label, label_style in self.picture.overlay.labels:
             text = stabilize_width(label)
             length = cell_width(text)
             first = min(max(0, round(position * width - length / 2)), width - length)
@@ -244,12 +244,10 @@ class RingPane(Widget):
             if first < 0 or occupied.intersection(range(first - 1, first + length + 1)):
                 continue
             occupied.update(range(first, first + length))
-            style = Style(
-                color=MARK if self._is_offline(position) else INK,
-                bgcolor=self._owner_color(position),
-                bold=True,
-                underline=any(state is not Rim.OK for state in states[first : first + length]),
-            )
+            style = Style(color=INK, bgcolor=self._owner_color(position), bold=True)
+            style += Style(underline=any(s is not Rim.OK for s in states[first : first + length]))
+            if self._is_offline(position):
+                style = Style.parse(label_style)
             cells[first : first + length] = [Segment(text, style), *[Segment("")] * (length - 1)]
         return cells
 

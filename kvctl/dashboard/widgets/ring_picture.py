@@ -18,7 +18,7 @@ from kvctl.dashboard.widgets.glyphs import (
     OK,
     UNREACHABLE,
     WARN,
-    condition_style,
+    alarm_style,
     condition_symbol,
     node_color,
     side_color,
@@ -29,8 +29,8 @@ from kvctl.dashboard.widgets.ring_pane import Label, Line, RingOverlay, RingPict
 from kvctl.text.width import stabilize_width, truncate_middle
 
 NAME_WIDTH = 6
-OPERATION_AGE_MAX_MS = 60_000
-"""The age after which a request is not drawn, because its nodes may have recovered since."""
+OPERATION_AGE_MAX_MS = 5000
+"""The age after which a request is not drawn."""
 
 
 class Mark(NamedTuple):
@@ -115,7 +115,7 @@ def ring_labels(
         text = clip(full_name(context.view, name), NAME_WIDTH)
         if name in offline:
             condition = context.conditions[name]
-            text, style = f"{condition_symbol(condition)} {text}", condition_style(condition)
+            text, style = f"{condition_symbol(condition)} {text}", alarm_style(condition)
         else:
             side = context.side_names.get(name)
             style = side_color(side) if side and mark is None else style

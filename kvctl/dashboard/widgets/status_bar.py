@@ -23,6 +23,8 @@ MESSAGE_TIMEOUT_S = 30.0
 """How long a message is shown, which is long enough to copy its command."""
 AGE_STEP_S = 5
 """The interval at which the age of a message is updated."""
+SHORT_HEIGHT = 24
+"""The screen height up to which a command yields its line to the background traffic."""
 COMMAND_IS_LONG = "[command too long to show]"
 _GAP = "  "
 
@@ -30,7 +32,7 @@ _GAP = "  "
 class StatusBar(WrappedText):
     """The message area above the key hints."""
 
-    DEFAULT_CSS = "StatusBar { min-height: 1; max-height: 5; }"
+    DEFAULT_CSS = "StatusBar { min-height: 1; max-height: 33vh; }"
 
     def __init__(self) -> None:
         super().__init__(id="notice")
@@ -78,7 +80,11 @@ class StatusBar(WrappedText):
         message, style, hint, command = self._current
         if message and self._age_s and style != DIM:  # A dim message is advice, not an outcome.
             message += f" ({self._age_s}s ago)"
-        self.show(*status_lines(message, style, hint, command, width=max(20, self.app.size.width)))
+        width, height = max(20, self.app.size.width), self.app.size.height
+        lines = status_lines(message, style, hint, command, width=width)
+        if len(lines) > 1 and height <= SHORT_HEIGHT and self.screen.query("#traffic"):
+            lines = status_lines(message, style, hint, "", width=width)
+        self.show(*lines)
 
 
 def status_lines(message: str, style: str, hint: str, command: str, *, width: int) -> list[Text]:

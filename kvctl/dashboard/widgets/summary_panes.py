@@ -29,7 +29,12 @@ from kvctl.dashboard.model.overview_layout import SUMMARY_BOX_MAX
 from kvctl.dashboard.model.repairs import current_repairs, list_repairs
 from kvctl.dashboard.model.sibling_clocks import last_written_ms, newest_conflicts
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.convergence_text import convergence_lines, describe_silence
+from kvctl.dashboard.widgets.convergence_text import (
+    convergence_lines,
+    describe_silence,
+    repair_remedy,
+    with_remedy,
+)
 from kvctl.dashboard.widgets.glyphs import ARROW, BAD, DIM, OK, THICK_LINE, WARN
 from kvctl.dashboard.widgets.node_rows import format_count, format_onset, name_color
 from kvctl.dashboard.widgets.repair_bar import (
@@ -306,27 +311,30 @@ class RepairSummary(SummaryPane):
 
     def summary_line(self, context: RenderContext, width: int) -> Text | None:
         repairs, sync = current_repairs(context.view), context.convergence
-        parts = convergence_lines(context, self.selected_node)
+        parts = convergence_lines(context)
         if repairs and repairs[0].is_active:
             count = pluralize(sync.ranges, "range differs", "ranges differ")
             parts = [Text(count, WARN)] if sync.ranges else []
         if repairs and (repairs[0].is_active or sync.state is not SyncState.DIVERGED):
             parts.append(repair_line(repairs[0], context.now_ms, width))
             parts[-1].append(f"  +{len(repairs) - 1} more" * (len(repairs) > 1), DIM)
-        return Text("; ").join(parts)
+        return with_remedy(parts, repair_remedy(context, self.selected_node), width)
 
     def box_lines(self, context: RenderContext, width: int, height: int) -> list[Text]:
         repairs = list_repairs(context.view)
         active = [repair for repair in repairs if repair.is_active]
-        lines = convergence_lines(context, self.selected_node)
-        del lines[max(1, height - REPAIR_HEIGHT * bool(active)) :]
+        lines = convergence_lines(context)
+        has_news = len(lines) > 1 or lines[0].style != OK
+        remedy = repair_remedy(context, self.selected_node)
+        advice = list(remedy.wrap(self.app.console, max(1, width))) if remedy else []
+        lines[max(1, height - len(advice) - REPAIR_HEIGHT * bool(active)) :] = advice
         for index, repair in enumerate(active):
             block, room = _repair_lines(repair, width), height - len(lines)
             if index and len(block) + (index + 1 < len(active)) > room:
                 return [*lines[: height - 1], Text(f"and {len(active) - index} more", DIM)]
             lines += block[:room]
         past = [past_repair_text(repair, context.now_ms) for repair in repairs[len(active) :]]
-        for text in past if repairs else [self.ABOUT]:
+        for text in past if repairs or has_news else [self.ABOUT]:
             block = _wrapped([text], width)
             if len(lines) + len(block) > height:
                 break

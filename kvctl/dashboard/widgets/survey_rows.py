@@ -13,6 +13,7 @@ from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, UNKNOWN, Cell, Colum
 from kvctl.dashboard.widgets.glyphs import (
     DIM,
     WARN,
+    alarm_style,
     condition_style,
     condition_symbol,
     liveness_condition,
@@ -185,7 +186,7 @@ def gossip_table(
             if peer.counted_heartbeat is not None and len(detailed) <= column_width:
                 text = detailed
             cells.append(
-                Cell(text if len(text) <= column_width else text[0], condition_style(condition))
+                Cell(text if len(text) <= column_width else text[0], alarm_style(condition))
             )
         rows.append(_row(context, observer, "", *cells))
     return columns, rows

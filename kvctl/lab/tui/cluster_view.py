@@ -136,7 +136,10 @@ def cluster_observation(cluster: SteppedCluster) -> ClusterObservation:
     )
     quorum = (config.n, config.r, config.w, config.mode)
     document = cluster.ring.to_document()
-    return ClusterObservation(cluster.wall_ms, NAME, nodes, document, *quorum, cluster_id=NAME)
+    prefixes = cluster.config.linearizable
+    return ClusterObservation(
+        cluster.wall_ms, NAME, nodes, document, *quorum, cluster_id=NAME, linearizable=prefixes
+    )
 
 
 def node_observations(cluster: SteppedCluster) -> Iterator[Observation]:

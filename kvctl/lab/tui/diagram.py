@@ -14,7 +14,7 @@ during a partition.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from rich.text import Text
@@ -91,8 +91,14 @@ def diagram_rows(run: Run) -> Iterator[DiagramRow]:
 class Lanes:
     """The lanes of a diagram, laid out for a given width."""
 
-    def __init__(self, clients: Iterable[str], nodes: Sequence[str], width: int) -> None:
-        self._nodes = nodes
+    def __init__(
+        self,
+        clients: Iterable[str],
+        nodes: Sequence[str],
+        width: int,
+        side_letters: Mapping[str, str],
+    ) -> None:
+        self._nodes, self._side_letters = nodes, side_letters
         self._lanes = [*(Lane(name, is_client=True) for name in clients), *map(Lane, nodes)]
         count = len(self._lanes)
         preferred = min(max(LANE_WIDTH, (width - LABEL_WIDTH) // count), LANE_WIDTH_MAX)
@@ -156,7 +162,7 @@ class Lanes:
 
     def _sides(self, outages: Outages) -> dict[Lane, str]:
         groups = connected_groups(self._nodes, outages.cut_links) if outages.cut_links else ()
-        return {Lane(name): side for name, side in name_sides(groups).items()}
+        return {Lane(name): side for name, side in name_sides(groups, self._side_letters).items()}
 
 
 def _clients(rows: Iterable[DiagramRow]) -> list[str]:
@@ -184,6 +190,8 @@ class SequenceDiagram(TextPane):
         self._run = run
         self._rows: list[DiagramRow] = []
         self._selected: InFlightMessage | None = None
+        self.side_letters: Mapping[str, str] = {}
+        """The letters that the partition dialog gave to the nodes' sides."""
         self._inputs: tuple[object, ...] = ()
         self._end = 0
         """The index after the last visible row."""
@@ -193,7 +201,7 @@ class SequenceDiagram(TextPane):
     def paint(self, selected: InFlightMessage | None) -> None:
         """Show the latest rows and `selected`, unless neither has changed since the last paint."""
         cluster = self._run.cluster
-        inputs = (cluster, cluster.steps, selected, self.size)
+        inputs = (cluster, cluster.steps, selected, self.size, self.side_letters)
         if inputs == self._inputs:
             return
         self._inputs, self._selected = inputs, selected
@@ -227,7 +235,7 @@ class SequenceDiagram(TextPane):
         clients = _clients(rows)
         if len(clients) > CLIENT_LANES_MAX:
             clients = _clients(rows[max(0, end - height) : max(end, height)])
-        lanes = Lanes(clients, list(self._run.cluster.hosts), self.size.width)
+        lanes = Lanes(clients, list(self._run.cluster.hosts), self.size.width, self.side_letters)
         before = rows[max(0, end - height) : end]
         lines = [(row, line) for row in before for line in self._lines(lanes, row)][-height:]
         while end < len(rows) and len(lines) < height:

@@ -251,7 +251,9 @@ class LabPage(Page):
     def paint(self, context: RenderContext) -> None:
         self._paint_messages(context)
         self._paint_records(context)
-        self.query_one(SequenceDiagram).paint(self.flight)
+        diagram = self.query_one(SequenceDiagram)
+        diagram.side_letters = context.view.side_letters
+        diagram.paint(self.flight)
         history = self.query_one("#lab-told", WrappedText)
         before = history.plain
         history.show(*self._history_lines())

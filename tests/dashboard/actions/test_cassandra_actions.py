@@ -150,7 +150,7 @@ def test_keys_can_be_written_read_and_deleted(cluster: FakeCassandra, is_local: 
 def test_a_cluster_given_by_url_refuses_node_control(cluster: FakeCassandra) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         assert "K kill" not in dashboard.text
-        assert " RO " not in dashboard.header
+        assert "READ-ONLY" not in dashboard.header
         for keys, usage in (
             ("A", "`kvctl node add`"),
             ("D", "`kvctl node rm`"),
@@ -191,7 +191,7 @@ def test_a_long_action_does_not_block_other_actions(cluster: FakeCassandra, name
         await start(dashboard, keys, progress)
         await dashboard.play(
             (":kill n3", ("kill", "n3"), "killed n3"),
-            ("U", ("start", "n3"), "started n3"),
+            ("U", ("start", "n3"), "starting n3"),
             ("H", ("heal", ""), "healed 1 fault"),
         )
         assert progress in dashboard.text

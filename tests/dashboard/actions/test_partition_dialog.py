@@ -70,7 +70,7 @@ def test_the_dialog_predicts_the_confirmation_and_the_letters_and_colors_of_the_
         assert re.search(r"Side A +│ Side B", dashboard.text) and "sender" not in dashboard.text
         assert "○ n3 " in dashboard.text
         await dashboard.click("● n4")  # Now n1, n2 and n4 are the larger side.
-        assert re.search(r"Side B +│ Side A", dashboard.text)
+        assert re.search(r"Side A +│ Side B", dashboard.text)
         colors = [dashboard.style_of(f"Side {letter}").color for letter in "AB"]
         preview = str(dashboard.app.screen.query_one("#preview", Static).render())
         await dashboard.click("enter apply")
@@ -83,7 +83,7 @@ def test_the_dialog_predicts_the_confirmation_and_the_letters_and_colors_of_the_
         fault = cut_fault(*links, *(link[::-1] for link in links))
         up = (name for name in NAMES if name != "n3")
         await dashboard.observe(*(node_response(n, BEGAN_MS + 2950, faults=[fault]) for n in up))
-        assert [dashboard.style_of(text).color for text in ("n4 A", "n5 B")] == colors
+        assert [dashboard.style_of(text).color for text in ("n5 A", "n4 B")] == colors
 
     run_dashboard(scenario, *busy_cluster(), no_response("n3", BEGAN_MS + 2900))
 

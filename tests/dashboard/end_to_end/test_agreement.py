@@ -23,6 +23,7 @@ from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.ring_pane import RingPane
 from kvctl.dashboard.widgets.sibling_panes import EXCEPT_NOTE
 from kvctl.dashboard.widgets.summary_panes import ConflictSummary, HintSummary, RepairSummary
+from kvctl.text.node_names import split_list
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfig
 from tests.cli.cli_run import Command, CommandResult
 from tests.dashboard.end_to_end.test_predictions import TIMING
@@ -97,7 +98,7 @@ def read_screen(app: KvctlApp) -> dict[str, Any]:
         "ring": (ring.arcs, ring.health, ring.offline, ring.sides),
         "nodes": {
             name: [state, owns, *([keys, hints] if name not in ring.offline else [])]
-            for name, (_, _, state, owns, _, _, keys, hints, *_) in table(app, "#nodes").items()
+            for name, (_, _, state, owns, _, keys, hints, *_) in table(app, "#nodes").items()
         },
         "gossip": {
             name: [cell.split()[0].replace("●", "up") for cell in cells[1:]]
@@ -138,7 +139,10 @@ class Session:
         print(step)
         for line in step.split("; "):
             self.reset_ms = wall_clock_ms() if "--purge" in line else self.reset_ms
-            await self.cli(line)
+            if line.startswith("lose "):
+                next(self.cluster.home.rglob(f"{line.split()[1]}/data.sqlite")).unlink()
+            else:
+                await self.cli(line)
         await eventually(self.check_against_cli)
         fresh = open_dashboard(self.cluster)
         async with fresh.run_test(size=SIZE):
@@ -159,15 +163,19 @@ class Session:
         up = [node["id"] for node in status["nodes"] if node["state"] == "up"]
         assert list(screen["nodes"]) == [node["id"] for node in status["nodes"]]
         assert screen["ring"][2] == screen["nodes"].keys() - up
-        assert f"{quorum['mode']} " in screen["header"]
+        assert quorum["mode"] in screen["header"]
         if level := self.cluster.config.level.removeprefix("quorum"):
             assert f"R=2 W={'2+2' if level == 'each' else 2} {level}" in screen["header"]
         else:
             assert "N={n} R={r} W={w}".format(**quorum) in screen["header"]
-        assert {line.split()[0] for line in screen["faults"]} == {
-            *status["faults"],
-            *screen["ring"][2],
-        }
+        pane = self.app.query_one("#faults")
+        listed = str(pane.render()) if pane.display else ""
+        warnings = {node["id"]: node["reason"] for node in status["nodes"] if "reason" in node}
+        assert all(text in " ".join(listed.split()) for text in warnings.values())
+        subjects = re.findall(r"^\S+", listed, re.MULTILINE)
+        assert set(split_list(subjects)) == {*status["faults"], *screen["ring"][2], *warnings}
+        assert not warnings or "converged" not in screen["repair"]
+        assert ("nodes are up" in screen["header"]) == (len(up) > 1 and not listed)
         for node in status["nodes"]:
             if node["id"] in up:
                 counts = [f"{node['share']:.1%}", str(node["keys"]), str(node["hints"])]
@@ -184,8 +192,8 @@ class Session:
             states = ["self" if peer == name else views[name][peer]["state"] for peer in names]
             assert screen["gossip"][name] == states
         hints = (await self.cli("hints --timeout 0.3")).document["total"]
-        shown = f"{hints}+" if hints and is_partial else "?" if is_partial else hints
-        assert screen["header"].endswith(f"hints {shown}")
+        shown = [f"{hints}{'+' * is_partial}"] if hints else []
+        assert re.findall(r"hints (\S+)", screen["header"]) == shown
         assert ("no pending hints" in screen["hints"]) == (not hints and not is_partial)
         if is_partial or has_faults:
             assert not is_partial or "no keys have siblings" not in screen["conflicts"]
@@ -193,7 +201,7 @@ class Session:
             return
         conflicts = (await self.cli("conflicts -o jsonl")).lines
         siblings = sum(len(conflict["siblings"]) for conflict in conflicts)
-        assert f"conflicts {len(conflicts)} " in screen["header"]
+        assert (f"conflicts {len(conflicts)} " in f"{screen['header']} ") == bool(conflicts)
         assert len(screen["conflicts"]) == (siblings or 1), screen["conflicts"]
         checks = [await self.cli(f"merkle {a} {b} --check") for a, b in combinations(up, 2)]
         differing = sum(check.code == 1 for check in checks)
@@ -211,7 +219,7 @@ def run_steps(
     config = ClusterConfig(
         nodes=tuple(NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate(dcs, 1)),
         replicas=replicas,
-        quorum=QuorumConfig(6, 4, 4) if replicas else QuorumConfig(),
+        quorum={1: QuorumConfig(1, 1, 1), 6: QuorumConfig(6, 4, 4)}.get(len(dcs), QuorumConfig()),
         partitions=16,
         timing=TIMING,
         repair=RepairConfig(compare_interval_ms=0),  # Differences last until a command ends them.
@@ -236,6 +244,11 @@ def run_steps(
 def test_a_node_that_missed_a_conflict(monkeypatch: pytest.MonkeyPatch) -> None:
     step = "hints hold; kill n3; put a 1 --via n1; put a 2 --blind --via n2; start n3"
     run_steps(monkeypatch, lambda _: [step], ("",) * 3)
+
+
+@pytest.mark.slow
+def test_a_node_that_lost_its_data(monkeypatch: pytest.MonkeyPatch) -> None:
+    run_steps(monkeypatch, lambda _: ["put a 1; flush; stop n1; lose n1; start n1"], ("",))
 
 
 @pytest.mark.long

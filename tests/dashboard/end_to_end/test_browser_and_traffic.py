@@ -218,9 +218,9 @@ def test_traffic_counts_failures_and_deletes_only_its_own_keys(
 
     async def scenario(dashboard: Dashboard) -> None:
         await press_until(dashboard, "t", "T stop")
-        await dashboard.until(lambda: len(keys()) > 1 and "traffic  0 ok" not in dashboard.text)
+        await dashboard.until(lambda: len(keys()) > 1 and "traffic: 0 ok" not in dashboard.text)
         cluster.kill("n2", "n3")
-        await dashboard.until(lambda: " 0 failed" not in dashboard.text)
+        await dashboard.until(lambda: " failed " in dashboard.text)
         await press_until(dashboard, "T", "waiting for replicas")
         assert dashboard.app.traffic.leftover_prefix is not None
         cluster.start("n2", "n3")

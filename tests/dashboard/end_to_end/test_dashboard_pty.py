@@ -49,8 +49,8 @@ def states(cluster: Cluster) -> dict[str, str]:
 
 
 def shows_all_up(text: str) -> bool:
-    """Return True if the table shows three nodes up and the header shows all ranges healthy."""
-    return text.count("● up") == 3 and "1024 ok" in text
+    """Return True if the table shows three nodes up and the header reports no problem."""
+    return text.count("● up") == 3 and "nodes are up" in text
 
 
 def test_node_and_link_actions_are_displayed_and_undone(cluster: Cluster) -> None:
@@ -59,7 +59,7 @@ def test_node_and_link_actions_are_displayed_and_undone(cluster: Cluster) -> Non
         terminal.press("\x1b[B")  # Down arrow.
         terminal.press("K")
         terminal.until(lambda text: "killed n2" in text and "○ down" in text)
-        terminal.until(lambda text: "1024 degr" in text)
+        terminal.until(lambda text: "n2 is down" in text)
         assert states(cluster)["n2"] == DEAD
         terminal.press("U")
         terminal.until(lambda text: "started n2" in text and shows_all_up(text))

@@ -24,7 +24,7 @@ def play_story(terminal: Terminal, cluster: Cluster, look: Callable[[str], None]
         see("menu", item)
         terminal.click(item)
 
-    see("start", "1024 ok")
+    see("start", "nodes are up")
     choose("C    create a conflict")
     terminal.click("press 3 to see the siblings")
     terminal.click("eggs  ")
@@ -38,9 +38,9 @@ def play_story(terminal: Terminal, cluster: Cluster, look: Callable[[str], None]
 
     terminal.click("1 overview")
     choose("K    kill n2")
-    see("killed", "process exited")
+    see("killed", "n2 is down", "was killed")
     terminal.click("R start")
-    see("started", "started n2", "1024 ok")
+    see("started", "started n2", "nodes are up")
 
     terminal.click("X partition")
     see("partition-dialog", "Side A", "Side B")
@@ -53,9 +53,9 @@ def play_story(terminal: Terminal, cluster: Cluster, look: Callable[[str], None]
     terminal.until(lambda screen: "y confirm" in screen or "partitioned the network" in screen)
     if "y confirm" in terminal.text:
         terminal.click("Confirm")
-    see("partitioned", "side A", "partition  A: ")
+    see("partitioned", "side B", "partition  A: ")
     terminal.click("H heal")
-    see("healed", "healed 1 fault", "1024 ok")
+    see("healed", "healed 1 fault", "nodes are up")
 
     choose("F    repair n2")
     see("repaired", "[kvctl repair n2]", "converged")

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from itertools import count, product
@@ -67,6 +66,13 @@ FAULTS = (
 FAULTS_PER_SEED = 3
 SEEDS = range(-(-len(FAULTS) // FAULTS_PER_SEED))
 """Enough seeds to use every fault. Any other seed deals the faults differently."""
+
+
+def shown_share(header: str, letter: str, verb: str) -> int:
+    """Return the percentage of keys that the header says a side can `read` or `write`."""
+    clause = re.search(rf"(?:side \w|clients) can [a-z ]*{verb}[^;│]*", header)
+    share = clause and re.search(rf"{letter and f'side {letter} '}\D*(\d+)%", clause[0])
+    return int(share[1]) if share else 100
 
 
 def random_commands(seed: int, names: Sequence[str]) -> list[str]:
@@ -188,22 +194,11 @@ class Experiment:
             self.app.paint()
             no_writes, no_reads = self.failing("put", side), self.failing("get", side)
             header = str(self.app.query_one("#header").render())
-            if letter := context.side_names.get(min(side)):
-                reads, writes = (1 - len(lost) / len(RANGES) for lost in (no_reads, no_writes))
-                assert f"side {letter}: read {reads:.0%} write {writes:.0%}" in header
-            else:
-                self.check_counts(header, no_writes, no_reads)
+            for verb, lost in (("read", no_reads), ("write", no_writes)):
+                assert shown_share(header, context.side_name(min(side)), verb) == round(
+                    100 * (1 - len(lost) / len(RANGES))
+                ), header
             self.check_rim(no_writes | no_reads)
-
-    def check_counts(self, header: str, no_writes: set[int], no_reads: set[int]) -> None:
-        counts = re.findall(r"(\d+) (no write quorum|no read quorum|unavailable)", header)
-        assert Counter({state: int(number) for number, state in counts}) == Counter(
-            {
-                "no write quorum": len(no_writes - no_reads),
-                "no read quorum": len(no_reads - no_writes),
-                "unavailable": len(no_writes & no_reads),
-            }
-        )
 
     def check_rim(self, broken: set[int]) -> None:
         for partition, health in enumerate(self.app.query_one(RingPane).picture.health):
@@ -218,14 +213,20 @@ class Experiment:
         await self.dashboard.until(lambda: self.app.traffic.leftover_prefix)
         prefix, ring = self.app.traffic.leftover_prefix, self.app.view.ring
         for letter, side in zip("AB", self.app.painter.render_context.sides, strict=True):
-            strips = rf"side {letter} .* get (\S{{20}})  put (\S{{20}})"
+            strips = rf"{letter}: [^│]* get (\S{{20}}) put (\S{{20}})"
             await self.dashboard.until(lambda strips=strips: re.search(strips, self.dashboard.text))
             gets, puts = re.search(strips, self.dashboard.text).groups()
             for op, strip, stem in (("get", gets, prefix), ("put", puts, prefix + letter)):
                 ranges = [ring.partition_of(f"{stem}{number}".encode()) for number in range(20)]
                 assert strip.count("✗") == sum(map(self.failing(op, side).__contains__, ranges))
+        await self.dashboard.pilot.resize_terminal(80, 24)
+        self.app.status.show("partitioned the network", "", "press U to undo", ["partition"] * 5)
+        await self.dashboard.until(
+            lambda: len(re.findall(r"(?m)^n\d [AB] ", self.dashboard.text)) == 5
+        )
+        assert all(f"{number} n{number} " in self.dashboard.text for number in range(1, 6))
         await asyncio.to_thread(self.cluster.heal)
-        await self.dashboard.until(lambda: "traffic  " in self.dashboard.text)
+        await self.dashboard.until(lambda: "traffic: " in self.dashboard.text)
         await self.dashboard.play(("T", None, "deleted its keys"))
         with self.cluster.client() as client:
             assert not list(client.scan(prefix))
@@ -251,7 +252,7 @@ def run_commands(
         config = replace(config, replicas=replicas, quorum=quorum, level=level)
 
     async def scenario(dashboard: Dashboard) -> None:
-        await dashboard.until(lambda: f"ranges {len(RANGES)} ok" in dashboard.header)
+        await dashboard.until(lambda: "nodes are up" in dashboard.header)
         experiment = Experiment(dashboard, cluster, Command(monkeypatch))
         for command in commands:
             await (experiment.check_traffic() if command == "T" else experiment.check(command))
@@ -259,7 +260,7 @@ def run_commands(
     with kvctl.Cluster(config=config) as cluster:
         monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
         monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
-        run_app(scenario, open_dashboard(cluster), size=(200, 30))
+        run_app(scenario, open_dashboard(cluster), size=(240, 30))
 
 
 @pytest.mark.slow

@@ -76,17 +76,16 @@ def test_ring_shows_ownership_in_node_colors_and_dead_nodes_in_gray(size: tuple[
 
 @pytest.mark.parametrize("width", [80, 120])
 @pytest.mark.parametrize(("mode", "w"), [("sloppy", 2), ("strict", 2), ("strict", 3)])
-def test_range_counts_add_up_to_the_size_of_the_ring(mode: str, w: int, width: int) -> None:
+def test_the_header_says_in_words_which_requests_fail(mode: str, w: int, width: int) -> None:
     quorum = {"n": 3, "r": 2, "w": w, "mode": mode}
     up = [node_response(name, NOW_MS, quorum=quorum) for name in NAMES]
     for count in range(len(NAMES)):
         down = (no_response(name, NOW_MS + 1) for name in NAMES[:count])
         context = context_after(cluster_observation(w=w, mode=mode), *up, *down)
         header = header_text(context, width).plain
-        counts = re.findall(r"(\d+) (?:ok|degr|no[ -]|unavailable)", header)
-        assert sum(map(int, counts)) == 64, header
+        assert ("are up" in header, " down" in header) == (not count, bool(count)), header
+        assert ("all keys are available" in header) == (count == 1 and w == 2), header
         assert "…" not in header, "the header must not be truncated"
-        assert width < 120 or not re.search(r"degr\b|no-|confl\b|N3", header), header
 
 
 def test_twenty_nodes_have_distinct_colors_that_contrast_with_their_neighbors() -> None:
@@ -105,6 +104,6 @@ def test_the_heartbeat_pulses_until_a_node_dies_and_is_flat_afterward() -> None:
         observations += [no_response("n2", at_ms)]
     observations.insert(6, no_response("n1", NOW_MS))
     rows = node_rows(context_after(*observations))
-    dead, alive = (row.cells[5].text for row in rows[1:3])
+    dead, alive = (row.cells[4].text for row in rows[1:3])
     assert alive in "___/\\" * 3 and len(alive) == 10
-    assert "/\\" in dead[:6] and dead[6:] == "____"
+    assert dead == "─" * 10

@@ -16,7 +16,7 @@ from kvctl.analysis.cluster_view.observation import (
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.model.sibling_clocks import scan_fingerprint
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.convergence_text import convergence_lines
+from kvctl.dashboard.widgets.convergence_text import convergence_lines, repair_remedy
 from kvctl.dashboard.widgets.header import header_text
 from kvctl.dashboard.widgets.repair_bar import repair_line
 from kvctl.dashboard.widgets.status_bar import StatusBar
@@ -62,7 +62,7 @@ def test_the_header_marks_totals_that_omit_silent_nodes() -> None:
     holders = [node_response(name, NOW_MS, hints=[{"target": "n2", "count": 4}]) for name in NAMES]
     outage = [no_response(name, NOW_MS + 1) for name in NAMES[:3]]
     header = header_text(context_after(*all_up(), *holders, *outage), 200)
-    assert header.plain.endswith("conflicts ? │ hints 8+")
+    assert header.plain.endswith("hints 8+")
 
 
 def test_a_third_sibling_is_scanned_at_once() -> None:
@@ -161,9 +161,9 @@ def test_sides_keep_their_letters_when_nodes_drop_out(groups: str, down: str) ->
 @pytest.mark.parametrize(
     ("waiting", "selected", "advice"),
     [
-        ("it cannot reach n5", "n3", "n3 is behind; press F to repair"),
-        ("it cannot reach n5", "n1", "n3 is behind; select it and press F"),
-        ("", "n3", "n3 is behind"),
+        ("it cannot reach n5", "n3", "press F to repair"),
+        ("it cannot reach n5", "n1", "select n3 and press F"),
+        ("", "n3", ""),
     ],
 )
 def test_a_difference_has_a_remedy_unless_a_repair_is_running(
@@ -172,5 +172,6 @@ def test_a_difference_has_a_remedy_unless_a_repair_is_running(
     streaming = {"partitions": 4, "partitions_left": 3, "waiting": waiting}
     behind = node_response("n3", NOW_MS, roots={"n4": "other"}, streaming=streaming)
     report = DivergenceReport(NOW_MS, NAMES, (PairDifference(("n3", "n4"), (7, 9), ("n3",)),))
-    lines = convergence_lines(context_after(*all_up(), behind, report), selected)
-    assert [line.plain for line in lines] == ["1 pair differs in 2 ranges", advice]
+    context = context_after(*all_up(), behind, report)
+    lines = [line.plain for line in (*convergence_lines(context), repair_remedy(context, selected))]
+    assert lines == ["1 pair differs in 2 ranges", "n3 is behind", advice]

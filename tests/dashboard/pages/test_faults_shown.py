@@ -43,14 +43,14 @@ def test_partitioned_nodes_are_up_and_marked_with_their_side(size: tuple[int, in
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.settle()
         assert column(dashboard, "#nodes", 2) == ["● up side B"] * 2 + ["● up side A"] * 3
-        assert column(dashboard, "#nodes", 4) == ["0.2"] * 5
+        assert column(dashboard, "#nodes", 7) == ["0.2"] * 5
         assert on_screen(dashboard, "f1 45s partition A: n3,n4,n5 | B: n1,n2 H heal")
         assert on_screen(dashboard, "n5 A down"), "the whole gossip matrix still fits"
         # A scan through the larger side lacks a read quorum where both n1 and n2 are replicas.
         unreadable = sum({"n1", "n2"} <= set(owners) for owners in make_ring().owners)
         shares = [f"{count / 64:.0%}" for count in (64 - unreadable, unreadable)]
-        assert re.findall(r"[AB]: (?:read |R)(\S+) (?:write |W)100%", dashboard.header) == shares
-        assert "sloppy" in dashboard.header and "…" not in dashboard.header
+        assert re.findall(r"\d+%", dashboard.header) == shares and "can read" in dashboard.header
+        assert "…" not in dashboard.header
         for key, side, broken in (("home", "B", 64 - unreadable), ("end", "A", unreadable)):
             await dashboard.press(key)
             health = dashboard.app.query_one(RingPane).picture.health
@@ -62,7 +62,7 @@ def test_partitioned_nodes_are_up_and_marked_with_their_side(size: tuple[int, in
 def test_partition_that_no_fault_explains_is_shown_from_gossip() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         assert on_screen(dashboard, "no heartbeats A: n3,n4,n5 | B: n1,n2")
-        assert "B: read 27%" in dashboard.header
+        assert "B 27%" in dashboard.header
 
     responses = (replace(item, faults=()) for item in PARTITION if isinstance(item, NodeResponse))
     run_dashboard(scenario, *all_up(), *responses)
@@ -75,7 +75,7 @@ def test_slow_links_and_outages_are_listed_with_their_remedies(size: tuple[int, 
     lossy = LinkFault(id="f2", kind="link", links=(("n3", "n4"),), loss=0.1)
 
     async def scenario(dashboard: Dashboard) -> None:
-        assert "faults and outages" not in dashboard.text
+        assert not dashboard.app.query_one("#faults").display
         await dashboard.observe(replace(node_response("n5", NOW_MS - 1500), faults=(slow,)))
         await dashboard.settle()
         assert column(dashboard, "#nodes", 2) == ["● up"] * 4 + ["● up slow"]
@@ -121,7 +121,7 @@ def test_failed_feed_shows_nothing_as_up_until_it_recovers() -> None:
         dashboard.app.monitor.problem = "cluster 'demo' does not exist"
         await dashboard.settle()
         assert column(dashboard, "#nodes", 2) == ["· unknown"] * 5
-        assert " up" not in dashboard.text and "ranges unknown" in dashboard.header
+        assert " up" not in dashboard.text and "does not exist" in dashboard.header
         await dashboard.observe(node_response("n1", NOW_MS))
         assert column(dashboard, "#nodes", 2)[0] == "● up"
 

@@ -112,7 +112,7 @@ def test_partition_dialog_opens_with_the_selected_node_visible() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("end", "X")
         await dashboard.until(lambda: "● n12" in dashboard.text)
-        assert "Side B" in dashboard.text and "enter apply" in dashboard.text
+        assert "Side C" in dashboard.text and "enter apply" in dashboard.text
 
     run_dashboard(scenario, *cluster_observations(THIRTY[:12]), size=(80, 24))
 

@@ -52,12 +52,12 @@ def test_hints_page_pushes_holds_and_releases_and_estimates_drain_time() -> None
 def test_table_sorts_by_the_o_key_and_by_heading_clicks() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         table = dashboard.app.query_one("#nodes", SortedTable)
-        x = sum(width + 1 for width in table.widths[:6]) + 2
+        x = sum(width + 1 for width in table.widths[:5]) + 2
         await dashboard.pilot.click("#nodes", offset=(x, 1))
         for keys, heading, order in (
             ((), " KEYS▼ ", "n4 n1 n2 n3 n5"),  # Descending first.
             (("O",), " KEYS▲ ", "n1 n2 n3 n5 n4"),
-            (("o", "o", "o"), " KEYS ", "n1 n2 n3 n4 n5"),
+            (("o", "o"), " KEYS ", "n1 n2 n3 n4 n5"),
             (("o",), " NODE▲ ", "n1 n2 n3 n4 n5"),
         ):
             await dashboard.press(*keys)

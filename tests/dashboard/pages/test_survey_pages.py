@@ -108,7 +108,7 @@ def test_pages_show_known_values_and_a_dash_for_unknown_ones() -> None:
 
     async def scenario(dashboard: Dashboard) -> None:
         assert re.search(r"n2 +● up 102 +● up 102 +○ down 77", dashboard.text)
-        assert "3 degr" in dashboard.lines[0]
+        assert "all ranges are available" in dashboard.lines[0]
         assert not re.search("confl|hints", dashboard.lines[0])
         for key, patterns in expected.items():
             await dashboard.press(key)
@@ -152,7 +152,7 @@ def test_the_keyspace_is_named_and_so_is_any_other_that_is_unavailable() -> None
     async def scenario(dashboard: Dashboard) -> None:
         dashboard.app.monitor.replace(view_of(latest._replace(status=status)))
         await dashboard.press("1")
-        assert re.search("ks kvctl .* app unavailable", dashboard.lines[0])
+        assert re.search("keyspace kvctl .*app is unavailable", dashboard.lines[0])
         assert "no replica for 30% of keys" in dashboard.text
 
     run(scenario, is_local=True)

@@ -211,4 +211,13 @@ def test_isolated_dc_availability_depends_on_the_consistency_level(
 def test_a_fault_on_all_nodes_or_links(effect: dict[str, Any], state: str) -> None:
     fault = LinkFault(id="f1", kind="link", **{"links": tuple(permutations(NAMES, 2)), **effect})
     model = RequestModel(make_ring(), QuorumConfig(), Impairments(NAMES, faults=(fault,)))
-    assert {entry.state.value for entry in ring_availability(model)} == {state}
+    names = {
+        (RangeHealth.FULL, True): "ok",
+        (RangeHealth.DEGRADED, True): "degraded",
+        (RangeHealth.BROKEN, True): "no write quorum",
+        (RangeHealth.BROKEN, False): "unavailable",
+    }
+    outcomes = {
+        (item.writes, item.reads is ReadAvailability.ALL) for item in ring_availability(model)
+    }
+    assert {names.get(outcome, "no read quorum") for outcome in outcomes} == {state}

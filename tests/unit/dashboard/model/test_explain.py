@@ -53,7 +53,7 @@ def test_outage_explanation_names_observers_time_and_process_status() -> None:
     assert explanation.startswith("Why is n3 down? n1,n2,n4,n5 lost contact with n3 at ")
     assert "(30s ago): gone quiet." in explanation
     assert "The last heartbeat from n3 was seen at" in explanation and "(31s ago)." in explanation
-    assert "The n3 process has exited." in explanation
+    assert "The n3 process is dead." in explanation
     assert "Fallback nodes accept writes on its behalf" in explanation
 
 

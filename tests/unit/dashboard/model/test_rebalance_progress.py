@@ -50,7 +50,7 @@ def test_streaming_progress_is_shown_until_the_rebalance_completes() -> None:
 
     context = RenderContext(view, now_ms=NOW_MS, kind=FeedKind.LIVE)
     assert "moving 20 keys, 1s left" in header_text(context, 160).plain
-    assert "moving 1s" in header_text(context, 50).plain
+    assert "1s left" in header_text(context, 80).plain
     for arrived, expected in ((19, "moving 1 key, 1s left"), (20, "moving 2 ranges")):
         response = changes_response(
             "n5", gained=30, gaining=2, lacking=(7, 9), arrived=arrived, since_ms=2000
