@@ -24,7 +24,7 @@ from kvctl.cli.render.faults import format_effect, format_expiry, format_links
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Injected, disk_effect
 from kvctl.engine.link_selectors import LinkSelector, partition_links
-from kvctl.engine.node_selectors import expand_selectors, nodes_by_dc
+from kvctl.engine.node_selectors import expand_selectors, node_groups
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import split_list, summarize_list
@@ -69,8 +69,8 @@ def partition(
       kvctl partition @a @b                   separate two data centers
     """
     config = run.engine.config
-    dcs = nodes_by_dc(config)
-    sides = [expand_selectors(dcs, split_list(group)) for group in groups]
+    named = node_groups(config)
+    sides = [expand_selectors(named, split_list(group)) for group in groups]
     links, bridges = partition_links(config.names, sides)
     if dry_run:
         show_dry_run(run, links)
@@ -107,7 +107,7 @@ def isolate(
     selector = isolation_selector(nodes, inward=inward, outward=outward)
     if dry_run:
         config = run.engine.config
-        show_dry_run(run, selector.resolve(config.names, nodes_by_dc(config)))
+        show_dry_run(run, selector.resolve(config.names, node_groups(config)))
         return
     _show_injected(run, run.engine.inject_fault(selector, FaultOptions(drop=True, for_s=for_)))
 

@@ -137,11 +137,11 @@ def _node_names(view: ClusterView) -> Iterable[str]:
 
 
 def _expand_nodes(view: ClusterView, args: Sequence[str]) -> list[str]:
-    """Expand comma-separated names and data centers such as `@b` into node names.
+    """Expand comma-separated names and selectors such as `@b` into node names.
 
     Raise `InvalidRequestError` if a name is unknown.
     """
-    names = expand_selectors(view.data_centers, split_list(args))
+    names = expand_selectors(view.node_groups, split_list(args))
     check_names(tuple(view.nodes), names)
     return names
 

@@ -20,7 +20,7 @@ def test_a_data_center_takes_precedence_over_a_zone() -> None:
 @pytest.mark.parametrize(
     ("line", "code"),
     [
-        *((line, 0) for line in ("kill @b", "isolate @b")),
+        *((line, 0) for line in ("kill @b", "isolate @b", "partition @a @b,@c")),
         *((line, 0) for line in ("link @a>@b --drop", "where k --without @b")),
         *((line, 2) for line in ("kill @d", "kill @", "put k v --dc a")),
     ],
