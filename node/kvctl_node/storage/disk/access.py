@@ -28,7 +28,9 @@ def check_access(directory: Path) -> None:
 def _denied_paths(directory: Path) -> Iterator[Path]:
     tables = directory / TABLES_DIRECTORY
     for folder in (directory.parent, directory, tables):
-        if folder.is_dir() and _is_denied(folder, os.R_OK | os.W_OK | os.X_OK):
+        # The parent is written only to create the directory.
+        is_written = folder != directory.parent or not os.path.lexists(directory)
+        if folder.is_dir() and _is_denied(folder, os.R_OK | os.X_OK | (is_written * os.W_OK)):
             yield folder
             return
     written = (directory / name for name in _WRITTEN_FILES)
