@@ -8,6 +8,7 @@ from typing import Annotated
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import Explain, Keyspace, known_nodes
 from kvctl.cli.parameters import Names
+from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cli.render.explain import explain_placement, explain_ring
 from kvctl.client.arguments import check_key
 from kvctl.engine.base import STATUS_TIMEOUT_S
@@ -54,7 +55,7 @@ def ring(run: Invocation, *, keyspace: Keyspace = None, explain: Explain = False
     run.out.result(document, Table.from_items(document.owners, columns, title), document.owners)
     _warn_of_unavailable_keyspaces(run)
     if explain:
-        run.out.explain(explain_ring(document, n))
+        run.out.explain(explain_ring(document, n, list(describe_capacity_limits(config))))
 
 
 @command("where", needs=Capability.RING)
