@@ -12,7 +12,7 @@ COURSE = (
     *("grow", "replace", "capacity", "autoscale"),
     *("quorums", "strict-vs-sloppy"),
     *("clocks", "partition", "data-centers", "truncation"),
-    *("handoff", "merkle", "deletes", "two-observers"),
+    *("handoff", "merkle", "deletes", "two-observers", "storage"),
     *("cart", "counting"),
     *("race", "fencing", "bad-hosts"),
 )
