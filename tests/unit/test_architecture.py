@@ -43,8 +43,10 @@ PURE_FOR_KVCTL = (
     "kvctl_node.is_later",
     "kvctl_node.membership.failure_detector.window_ms",
     "kvctl_node.membership.rebuild_reason",
+    "kvctl_node.replication.anti_entropy.merkle_pair.MerkleLevel",
     "kvctl_node.replication.anti_entropy.merkle_pair.hash_children",
     "kvctl_node.replication.replica.gc_marks.newest_stamp_ms",
+    "kvctl_node.replication.replica.merkle_tree.HASH_BYTES",
     "kvctl_node.replication.replica.merkle_tree.hash_leaf",
     "kvctl_node.ring",
     "kvctl_node.topology",
@@ -68,7 +70,6 @@ IMPURE_FOR_KVCTL = (
     "kvctl_node.storage.damaged_store",  # reads the files in lost+found
     "kvctl_node.storage.disk.access",  # checks the permissions of a node's files
     "kvctl_node.storage.disk.directory_lock",  # names the lock that reveals a running node
-    "kvctl_node.storage.load_format",  # encodes the records in lost+found
     "kvctl_node.storage.lost_found",  # holds what recovery discards, from any process
     "kvctl_node.storage.migrations",  # upgrades the data format of stopped nodes
     "kvctl_node.storage.offline_identity",  # reads a stopped node's identity from disk

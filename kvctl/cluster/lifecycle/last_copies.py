@@ -20,16 +20,15 @@ from kvctl.cluster.state.locked_state import LockedState
 from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY, read_exit_record
 from kvctl_node.config.write_quorums import WriteQuorums
 from kvctl_node.protocol.admin_messages import MERKLE_HASHES, PARENTS_MAX, HashesRequest
-from kvctl_node.replication.replica.merkle_tree import hash_leaf
+from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
+from kvctl_node.replication.replica.merkle_tree import HASH_BYTES, hash_leaf
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS
 from kvctl_node.storage.damaged_store import DamagedStore
 from kvctl_node.storage.offline_identity import needs_rebuild
 
 RangeHashes = set[tuple[int, str]]
 """The number and the Merkle hash of each token range in which a node has records."""
-_RANGE_LEVEL = 2
-"""The level of the Merkle tree that has one hash per token range."""
-_HASH = re.compile(".{32}")
+_HASH = re.compile(".." * HASH_BYTES)
 
 
 def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
@@ -42,6 +41,7 @@ def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
         return False
     if not remaining or state.config.quorum.n == 1 or not all(map(stores.can_open, erased)):
         return True
+    remaining.sort(key=stores.responds)  # Reading the files of a node takes longer than asking it.
     try:
         unmatched = {hashed for name in erased for hashed in stores.range_hashes(name)}
         while unmatched and remaining:
@@ -76,8 +76,11 @@ class _Stores:
         """Return False if a node that has a database is known to lack data."""
         if snapshot := self._snapshots.get(name):
             return not (snapshot.rebuilding or snapshot.storage.corrupt_sstables)
-        # A process that is paused or busy has its database locked.
-        return name in self._processes or not needs_rebuild(self._state.directory.node(name))
+        is_locked = name in self._processes  # The process is paused or busy.
+        return not needs_rebuild(self._state.directory.node(name), is_locked=is_locked)
+
+    def responds(self, name: str) -> bool:
+        return name in self._snapshots
 
     def range_hashes(self, name: str) -> RangeHashes:
         """Return a node's hashes. Raises `OSError`.
@@ -97,7 +100,7 @@ class _Stores:
         with AdminClient(self._state.directory, config) as nodes:
             for first in groups[::PARENTS_MAX]:
                 parents = tuple(groups[first : first + PARENTS_MAX])
-                request = HashesRequest(peer=name, level=_RANGE_LEVEL, parents=parents)
+                request = HashesRequest(peer=name, level=MerkleLevel.PARTITION, parents=parents)
                 response = nodes.query({name: request}, MERKLE_HASHES, may_refuse=True).get(name)
                 if response is None or not response.ready:
                     return None

@@ -15,6 +15,7 @@ import msgspec
 
 from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.membership.identity import REBUILDING
+from kvctl_node.storage.damaged_store import DamagedStore
 
 
 class OfflineIdentity(msgspec.Struct, frozen=True):
@@ -36,9 +37,15 @@ def read_offline_identity(home: Path) -> OfflineIdentity | None:
     return OfflineIdentity(**numbers)
 
 
-def needs_rebuild(home: Path) -> bool:
-    """Return True if a stopped node has not finished a rebuild, or its database is unreadable."""
+def needs_rebuild(home: Path, *, is_locked: bool) -> bool:
+    """Return True if a node has not finished a rebuild, or its database is unreadable.
+
+    Pass `is_locked` if the node's process has the database open, so that a copy is read instead.
+    """
     try:
+        if is_locked:
+            with DamagedStore(home) as store:
+                return bool(store.metadata.get(REBUILDING))
         return bool(read_metadata(home).get(REBUILDING))
     except (sqlite3.Error, OSError):
         return True

@@ -40,13 +40,14 @@ def test_wiping_stopped_nodes_in_turn_warns_only_of_the_last_copy(
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("command", ["stop", "pause"])
 def test_a_node_that_stopped_during_its_rebuild_is_not_intact(
-    monkeypatch: pytest.MonkeyPatch,
+    command: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with kvctl.Cluster(nodes=3) as cluster:
         warns = commands(cluster, monkeypatch)
-        assert not warns("stop n3", "put k v", "stop n2", "wipe n1", "stop n1")
-        assert warns("wipe n2")
+        assert not warns("stop n3", "put k v", "stop n2", "wipe n1", f"{command} n1")
+        assert warns("wipe n2 --no-wait")
 
 
 @pytest.mark.long
