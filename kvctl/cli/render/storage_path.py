@@ -97,6 +97,10 @@ class WriteReport(NamedTuple):
         coordinator, rejections = result.coordinator if result else "", {}
         primaries: list[str] = []
         contacted: set[str] = set()
+        root, attempts = spans[0], spans[0].attributes["kvctl.attempts"]
+        assert isinstance(attempts, int)  # It omits the attempts that were rejected.
+        attempts = max(attempts, sum(span.parent == root.id for span in spans))
+        spans = _last_attempt(spans, coordinator)
         for span in spans:  # If the write took several rounds, the last one counts.
             path = WritePath.from_attributes(span.attributes)
             if span.name.startswith("coordinate"):
@@ -113,8 +117,6 @@ class WriteReport(NamedTuple):
                 paths[span.process] = path if path and path.sequence else earlier or path
         silent = sorted(contacted - {span.process for span in spans} - {*paths})
         partition = partition_of(key, partitions)
-        attempts = spans[0].attributes["kvctl.attempts"]
-        assert isinstance(attempts, int)
         return cls(
             partition,
             primaries,
@@ -135,6 +137,16 @@ class WriteReport(NamedTuple):
             "silent": self.silent,
             "attempts": self.attempts,
         }
+
+
+def _last_attempt(spans: Sequence[Span], coordinator: str) -> list[Span]:
+    """Return the latest span of `coordinator`, or else of any coordinator, and its descendants."""
+    attempts = [span for span in spans if span.name.startswith("coordinate")]
+    attempts = [span for span in attempts if span.process == coordinator or not coordinator]
+    kept = sorted(attempts, key=lambda span: span.began_ns)[-1:]
+    for parent in kept:  # The list grows during iteration.
+        kept += [span for span in spans if span.parent == parent.id]
+    return kept
 
 
 def explain_write(report: WriteReport, result: PutResult | None) -> Iterator[str]:
