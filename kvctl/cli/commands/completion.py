@@ -33,9 +33,10 @@ ShellArgument = Annotated[Shell | None, "SHELL", "Shell name: bash, zsh or fish 
 _BASH = r"""_kvctl_completion() {
     # Split the line only at blanks, because bash also splits --cluster=shop at the equals sign.
     local IFS=$'\n' line=${COMP_LINE:0:COMP_POINT} program=$1 reply
-    local word=${line##*[[:space:]]} before=''
-    if alias -- "$1" > /dev/null 2>&1 && [[ ${BASH_ALIASES[$1]-} ]]; then
-        line=${BASH_ALIASES[$1]}${line#*"$1"}
+    local word=${line##*[[:space:]]} before='' expansion index
+    if expansion=$(alias -- "$1" 2> /dev/null); then
+        eval "expansion=${expansion#*=}"  # `alias` quotes the value. bash 3 lacks BASH_ALIASES.
+        line=$expansion${line#*"$1"}
         program=${line%%[[:space:]]*}
     fi
     program=$(type -P -- "${program/#\~/$HOME}") || program=kvctl
@@ -48,7 +49,9 @@ _BASH = r"""_kvctl_completion() {
     fi
     if [[ $word == *=* && $COMP_WORDBREAKS == *=* ]]; then
         before=${word%"${word##*=}"}  # bash replaces only the text after the equals sign.
-        COMPREPLY=( "${COMPREPLY[@]#"$before"}" )
+        for (( index = 0; index < ${#COMPREPLY[@]}; index++ )); do
+            COMPREPLY[index]=${COMPREPLY[index]#"$before"}  # bash 3 would join "${array[@]#...}".
+        done
     fi
 }
 

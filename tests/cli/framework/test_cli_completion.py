@@ -155,6 +155,20 @@ def test_install_prints_the_line_that_it_cannot_add(
     assert "add `source ~/.bash_completions/kvctl.sh`" in outcome.stderr
 
 
+def test_bash_expands_an_alias_without_bash_aliases(kvctl: Command, tmp_path: Path) -> None:
+    """macOS has bash 3.2, which lacks that array."""
+    program = tmp_path / "echo-line"
+    program.write_text('#!/bin/sh\nprintf %s "$KVCTL_TYPED"\n')
+    program.chmod(0o700)
+    expansion = f"{program} --cluster='$(shop)'"
+    script = kvctl("completion", "show", "bash").text + (
+        'unset BASH_ALIASES; alias k="$1"\n'
+        "COMP_LINE='k sh' COMP_POINT=4; _kvctl_completion k; printf %s \"${COMPREPLY[0]}\""
+    )
+    line = subprocess.check_output(["bash", "-c", script, "bash", expansion], text=True)
+    assert line == f"{expansion} sh"
+
+
 STARTUP_FILES = {
     "bash": {".bashrc": "PS1='% '; alias k='kvctl config'; complete -F _kvctl_completion k"},
     "zsh": {
@@ -192,12 +206,15 @@ def test_tab_completes_in_the_real_shell(
         "import fcntl, os, sys, termios\n"
         "fcntl.ioctl(0, termios.TIOCSCTTY); os.execvp(sys.argv[1], sys.argv[1:])"
     )
+    # Without `compopt`, bash 3 cannot turn off its fallback to file names.
+    compopt = subprocess.run(["bash", "-c", "type compopt"], capture_output=True, check=False)
+    offers_files = shell == "bash" and compopt.returncode != 0
     with Terminal([shell, "-i"], program=[sys.executable, "-c", login], folder=home) as terminal:
         terminal.until(lambda text: text.rstrip().endswith("%"))
         for typed, completed in {
             "kvctl dashb": "kvctl dashboard ",  # the very first Tab
             "k sh": "k show ",
-            "kvctl get use": "kvctl get use",
+            "kvctl get use": "kvctl get users.csv " if offers_files else "kvctl get use",
             "kvctl get k > use": "kvctl get k > users.csv ",
         }.items():
             terminal.press(f"{typed}\t=END")
