@@ -236,11 +236,14 @@ def _toml_table(config: pytest.Config) -> dict[str, Any]:
     import tomllib  # noqa: PLC0415 - only for projects with a TOML file
 
     document = tomllib.loads(path.read_text(encoding="utf-8"))
-    if path.name in ("pytest.toml", ".pytest.toml"):
-        settings = document.get("pytest", {})
-    else:
+    settings = document.get("pytest", {})
+    if path.name not in ("pytest.toml", ".pytest.toml"):
         table = document.get("tool", {}).get("pytest", {})
-        settings = table.get("ini_options", table)
+        standard = table.get("ini_options", table)
+        # pytest ignores `[pytest]` in this file, but releases up to 0.8.0 read it.
+        if any(key.startswith("kvctl_") for key in standard) or not isinstance(settings, dict):
+            settings = standard
+        settings = settings.get("ini_options", settings)
     overridden = {item.partition("=")[0] for item in config.getoption("override_ini") or ()}
     return {key: value for key, value in settings.items() if key not in overridden}
 

@@ -86,3 +86,8 @@ def test_a_table_that_pytest_ignores_has_no_effect(load) -> None:
     text = "[pytest]\nkvctl_nodes = 7\nkvctl_r = 1\n[tool.pytest.ini_options]\nkvctl_nodes = 3"
     values = load("pyproject.toml", text)
     assert (values["nodes"], values.get("r")) == (3, None)
+
+
+def test_a_misplaced_table_applies_if_it_has_the_only_settings(load) -> None:
+    text = "[pytest]\nkvctl_nodes = 7\n[tool.pytest.ini_options]\nxfail_strict = true"
+    assert load("pyproject.toml", text)["nodes"] == 7
