@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from kvctl.errors import SimulationError
 from kvctl.sim.explore.expiries import WAIT_S_MAX
 from kvctl.sim.explore.faults import Kind
+from kvctl.sim.explore.locations import is_application, is_user_code
 from kvctl.sim.explore.run import Actor, Run
 from kvctl.sim.explore.schedule import Schedule
 
@@ -26,7 +27,7 @@ def has_outage(schedule: Schedule) -> bool:
 
 
 def has_crashed(run: Run) -> bool:
-    """Return whether a function raised something other than an assertion or a connection error."""
+    """Return whether a function raised an error that does not simply report an outage."""
     failure = run.failure
     return bool(
         failure and failure.actor.process.number and _is_crash(failure.error, failure.actor)
@@ -39,7 +40,18 @@ def _is_crash(error: BaseException, actor: Actor) -> bool:
     # `pytest.fail` and `sys.exit` raise no `Exception`.
     if isinstance(error, AssertionError | SimulationError) or not isinstance(error, Exception):
         return False
-    return not _wraps_connection_error(error, actor)
+    return not (_is_own_error(error) or _wraps_connection_error(error, actor))
+
+
+def _is_own_error(error: BaseException) -> bool:
+    """Return whether the user's code raised its own kind of error, as when it stops retrying."""
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return (
+        bool(frames)
+        and is_user_code(frames[-1])
+        and is_application(type(error).__module__)
+        and _is_from_raise_statement(error)
+    )
 
 
 def _wraps_connection_error(error: BaseException, actor: Actor) -> bool:

@@ -51,19 +51,20 @@ def read(handle):
 
 def read_and_raise_later():
     if error := read(lambda error: error):
-        raise UnavailableError(error)
+        raise RuntimeError(error)
 
 
 def raise_in_handler(error):
-    raise UnavailableError
+    raise RuntimeError
 
 
 def raise_from(error):
-    raise UnavailableError from error
+    raise RuntimeError from error
 
 
-def fail_assertion(error):
-    raise AssertionError
+def read_or_raise(error_type):
+    if read(lambda error: True):
+        raise error_type
 
 
 def no_crash_means_success(sim):
@@ -93,10 +94,11 @@ def test_a_failure_that_needs_an_unlisted_outage_is_one_note(search):
         lambda: read(raise_in_handler),
         read_and_raise_later,
         lambda: read(lambda error: sys.exit(1)),
-        lambda: read(lambda error: True) and fail_assertion(None),
+        lambda: read_or_raise(UnavailableError),
+        lambda: read_or_raise(AssertionError),
         lambda: read(lambda error: True) and pytest.fail("unavailable"),
     ],
-    ids=["cause", "context", "argument", "exit", "assertion", "pytest.fail"],
+    ids=["cause", "context", "argument", "exit", "own class", "assertion", "pytest.fail"],
 )
 def test_an_assertion_or_a_wrapped_connection_error_is_a_note(search, function):
     assert ":outage:" in search(lambda sim: sim.run(function))
@@ -113,6 +115,11 @@ def test_an_error_in_the_tests_own_checks_is_a_note(search):
 def test_a_crash_inside_an_error_handler_fails_the_test(search):
     with pytest.raises(AttributeError, match="outage"):
         search(lambda sim: sim.run(lambda: read(lambda error: error.message)))
+
+
+def test_a_built_in_error_that_wraps_nothing_fails_the_test(search):
+    with pytest.raises(ValueError, match="outage"):
+        search(lambda sim: sim.run(lambda: read_or_raise(ValueError)))
 
 
 def test_the_search_goes_on_after_a_note(search, capsys):
