@@ -176,7 +176,11 @@ def _json_objects() -> dict[type, JsonObject]:
 
 
 def _json_text(struct: type) -> str:
-    return describe(_json_objects()[struct], list(_json_objects().values()))
+    text = describe(_json_objects()[struct], list(_json_objects().values()))
+    for name in _TUNING_SECTIONS:  # These are described on the settings page.
+        base = f"fields of `{name.capitalize()}Config`"
+        text = text.replace(base, f"fields of `[{name}]` in `kvctl help settings`")
+    return text
 
 
 def _simplify_annotation(kind: str) -> str:

@@ -42,5 +42,7 @@ def test_every_json_field_is_listed_in_its_section_or_the_one_that_it_extends() 
         text = section_text(f"json {name}") or section_text(setting)
         for base in re.findall(r"It has the fields of `(\w+)`", text):
             text += section_text(f"json {base}")
+        for base in re.findall(r"It has the fields of `(\[\w+\])`", text):
+            text += section_text(f"settings {base}")
         fields = [field.encode_name for field in msgspec.structs.fields(struct)]
         assert [field for field in fields if f"`{field}`" not in text] == [], name
