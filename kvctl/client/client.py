@@ -129,7 +129,7 @@ class BaseClient:
         Raises:
             `ConfigError`: The client key is missing, corrupt or accessible to other users.
             `InvalidRequestError`: An argument is invalid.
-            `OpenFilesError`: The limit on open files is too low to connect to every node.
+            `OpenFilesError`: The limit on open files is too low for another connection.
         """
         self.cluster = config.name
         """The cluster's name."""

@@ -112,7 +112,7 @@ def connect(
             is ambiguous.
         `ConfigError`: The cluster's name, configuration or client key is invalid or unreadable.
         `InvalidRequestError`: An argument is invalid.
-        `OpenFilesError`: The limit on open files is too low to connect to every node.
+        `OpenFilesError`: The limit on open files is too low for another connection.
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
     home = check_selection(cluster, home)
