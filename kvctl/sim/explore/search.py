@@ -55,6 +55,10 @@ overrides: ContextVar[Mapping[str, int]] = ContextVar("overrides")
 WARM_UPS_MAX = 3
 _NO_PAUSES_HINT = 'to disable pauses, list the `faults` without "app-pause"'
 _PID_HINT = "hint: the functions share `os.getpid()`; if they must not, pass `separate_pids=True`"
+_CLEANUP_NOTE = (
+    "\n  The search stopped here, because that run left state behind; reset it at the start of the "
+    "test."
+)
 _SQLITE_BUSY = "database is locked"
 _SQLITE_HINT = (
     "hint: SQLite waits for a lock in real time, while no other function can run and commit; make "
@@ -220,6 +224,7 @@ class Search:
     _warm_ups: WarmUps = field(default_factory=WarmUps, init=False)
     _cold_failure: BaseException | None = field(default=None, init=False)
     """A failure during a warm-up. It does not replay, so any other failure is preferred."""
+    _last_passed: Schedule | None = field(default=None, init=False)
     _returned: set[str] = field(default_factory=set, init=False)
     _errors: dict[str, BaseException] = field(default_factory=dict, init=False)
     """The errors of functions in runs without faults."""
@@ -252,21 +257,30 @@ class Search:
             self._replay(pinned)
         plan = SearchPlan(seed, kinds, self.config.names if self.config else (), pause_s_max)
         for number in range(1, runs + 1):
-            self._try(plan, number, runs)
+            if not self._try(plan, number, runs):
+                break
         if self._cold_failure:
             raise self._cold_failure
         self._warm_ups.check()
         self._check_coverage(runs)
 
-    def _try(self, plan: SearchPlan, number: int, runs: int) -> None:
-        """Execute one random schedule, and raise the exception of a failure."""
+    def _try(self, plan: SearchPlan, number: int, runs: int) -> bool:
+        """Execute one random schedule, and raise the exception of a failure.
+
+        Return False if the search cannot go on.
+        """
         schedule = RandomSchedule(plan, number)
         run = first = self._execute(schedule)
+        if run.failure and self._may_excuse_outage(run) and self._has_skipped_cleanup():
+            self._note(run, plan, f"{number} of {runs}", has_expiry=False)
+            self._notes[_symptom(run), False] += _CLEANUP_NOTE
+            return False
         if run.failure or number == 1:
             run = self._check_replay(run)
         if run.failure:
             self._judge(run, plan, f"{number} of {runs}")
-            return
+            return True
+        self._last_passed = run.schedule
         if first.failure and self._may_excuse_outage(first):
             self._note(first, plan, f"{number} of {runs}", has_expiry=False)
         elif first.failure:
@@ -280,6 +294,12 @@ class Search:
                 self._returned.add(task.name)
             elif not schedule.faults:
                 self._errors[task.name] = task.error
+        return True
+
+    def _has_skipped_cleanup(self) -> bool:
+        """Return whether a failed run has left state behind that fails a schedule that passed."""
+        passed = self._last_passed
+        return bool(passed and self._execute(passed.with_faults(passed.faults)).failure)
 
     def _judge(self, run: Run, plan: SearchPlan, number: str) -> None:
         """Shrink a failed run, and raise its exception unless the failure is only a note."""

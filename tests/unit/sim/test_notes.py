@@ -169,3 +169,14 @@ def test_pytest_lists_the_notes_and_shows_the_output_of_one_run(workers, tmp_pat
     assert "1 failed, 1 passed" in result.stdout
     assert re.search(r"notes =+\ntest_project.py::test_noted\n.*\n.*AssertionError", result.stdout)
     assert result.stdout.count("banner\n") == result.stdout.count("started\n") == 20
+
+
+def test_an_outage_that_skips_the_cleanup_of_a_test_ends_the_search(search):
+    results = []
+
+    def test(sim):
+        sim.run(lambda: results.append(read(lambda error: "failed open")))
+        assert results in ([], [None])
+        results.clear()
+
+    assert "search stopped" in search(test, runs=60)
