@@ -64,7 +64,7 @@ def test_node_and_link_actions_are_displayed_and_undone(cluster: Cluster) -> Non
         terminal.press("U")
         terminal.until(lambda text: "started n2" in text and shows_all_up(text))
         terminal.press(":isolate n1\r")
-        terminal.until(lambda text: "up isolated" in text and "faults" in text)
+        terminal.until(lambda text: "up isolated" in text and "network partition" in text)
         terminal.press(":heal\r")
         terminal.until(lambda text: "healed 1 fault" in text and shows_all_up(text))
         terminal.press("q")
