@@ -30,7 +30,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from itertools import count, cycle, takewhile
 from random import Random
-from typing import Protocol, runtime_checkable
+from typing import Protocol, cast, runtime_checkable
 
 import msgspec
 
@@ -38,7 +38,6 @@ from kvctl.bench.histogram import LatencyHistogram
 from kvctl.client.batch import Batch
 from kvctl.client.batch_protocols import KeyRecord, OnRequest, ReadWriteBatch, TimedRequest
 from kvctl.client.client import Client
-from kvctl.stores.client_adapter import StoreBatch
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError, ProtocolError
 from kvctl_node.protocol.client_messages import GetDone, PutDone
@@ -293,13 +292,13 @@ class WorkloadClient:
 
     def _schedule(self, batch: ReadWriteBatch) -> Iterator[float]:
         """Yield each request's scheduled time once it has come, handling responses meanwhile."""
-        assert isinstance(batch, Batch | StoreBatch)
+        wait = cast("Batch", batch).wait  # The batch of an external store takes a timeout too.
         interval_s = 1 / self._options.rate
         first_s = self._clock() + self._rng.random() * interval_s  # Keeps clients out of step.
         for due_s in count(first_s, interval_s):
             wake_s = min(due_s, self._measure_until)
             if (left_s := wake_s - self._clock()) > 0:
-                batch.wait(left_s)
+                wait(left_s)
                 time.sleep(max(0.0, wake_s - self._clock()))
             if not self._has_time(due_s):
                 return

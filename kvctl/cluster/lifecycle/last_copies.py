@@ -24,7 +24,7 @@ from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES, hash_leaf
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS
 from kvctl_node.storage.damaged_store import DamagedStore
-from kvctl_node.storage.offline_identity import needs_rebuild
+from kvctl_node.storage.outdated_disks import needs_rebuild
 
 RangeHashes = set[tuple[int, str]]
 """The number and the Merkle hash of each token range in which a node has records."""

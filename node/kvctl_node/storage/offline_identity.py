@@ -14,8 +14,6 @@ from pathlib import Path
 import msgspec
 
 from kvctl_node.config.node_layout import DATABASE_FILE
-from kvctl_node.membership.identity import REBUILDING
-from kvctl_node.storage.damaged_store import DamagedStore
 
 
 class OfflineIdentity(msgspec.Struct, frozen=True):
@@ -35,20 +33,6 @@ def read_offline_identity(home: Path) -> OfflineIdentity | None:
     except (sqlite3.Error, OSError, ValueError, TypeError):
         return None
     return OfflineIdentity(**numbers)
-
-
-def needs_rebuild(home: Path, *, is_locked: bool) -> bool:
-    """Return True if a node has not finished a rebuild, or its database is unreadable.
-
-    Pass `is_locked` if the node's process has the database open, so that a copy is read instead.
-    """
-    try:
-        if is_locked:
-            with DamagedStore(home) as store:
-                return bool(store.metadata.get(REBUILDING))
-        return bool(read_metadata(home).get(REBUILDING))
-    except (sqlite3.Error, OSError):
-        return True
 
 
 def read_metadata(home: Path) -> dict[str, bytes]:
