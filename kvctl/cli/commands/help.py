@@ -10,7 +10,6 @@ from typing import Annotated
 from kvctl.cli.app import find_command
 from kvctl.cli.context import Command, Invocation, all_commands, command
 from kvctl.cli.help_text import group_help, help_text
-from kvctl.cli.parameters import Names
 from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.manual.catalog import (
     SECTION_ALIASES,
@@ -53,11 +52,11 @@ def complete_topics(_: str | None) -> Iterable[str]:
 def show_help(
     run: Invocation,
     topic: Annotated[
-        Names,
+        list[str],
         "TOPIC",
         "Manual page, glossary term, Python name, exit code or command.",
         complete_topics,
-    ] = (),
+    ] = [],  # noqa: B006 - never modified
     *,
     write: Annotated[
         Path | None, "DIR", "Directory to write the manual to, as Markdown and man pages."
@@ -91,7 +90,7 @@ def show_help(
             "hint: run `kvctl help TOPIC` to read a page, or `kvctl --help` for commands"
         )
     else:
-        _show_topic(run, topic)
+        _show_topic(run, tuple(" ".join(topic).split()) or ("",))
 
 
 def _show_topic(run: Invocation, words: tuple[str, ...]) -> None:

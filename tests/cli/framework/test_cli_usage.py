@@ -295,6 +295,7 @@ def test_help_resolves_topics_commands_and_glossary_terms(kvctl: Command) -> Non
         "json status": "The output of `kvctl status`",
         "Cluster.kill": "SIGKILL",
         "merkle tree": "$ kvctl ",
+        "failures Disk failures": "### Disk failures",
         "Tombstones": "$ kvctl ",
         "exit code 3": "code 3**: Unavailable: the request failed",
         "3": "code 3**: Unavailable: the request failed",
