@@ -87,6 +87,8 @@ class WriteReport(NamedTuple):
     """The nodes that were sent the write, but reported nothing."""
     attempts: int
     """The number of times that the client sent the write. The report covers the last."""
+    forwarder: str
+    """The node that forwarded the write to the coordinator, or ""."""
 
     @classmethod
     def from_spans(
@@ -100,6 +102,7 @@ class WriteReport(NamedTuple):
         root, attempts = spans[0], spans[0].attributes["kvctl.attempts"]
         assert isinstance(attempts, int)  # It omits the attempts that were rejected.
         attempts = max(attempts, sum(span.parent == root.id for span in spans))
+        forwarders = {span.id: span.process for span in spans if span.name.startswith("forward")}
         spans = _last_attempt(spans, coordinator)
         for span in spans:  # If the write took several rounds, the last one counts.
             path = WritePath.from_attributes(span.attributes)
@@ -125,6 +128,7 @@ class WriteReport(NamedTuple):
             rejections,
             silent,
             attempts,
+            forwarders.get(spans[0].parent, "") if spans else "",
         )
 
     def to_json(self) -> dict[str, Any]:
@@ -155,6 +159,8 @@ def explain_write(report: WriteReport, result: PutResult | None) -> Iterator[str
     yield f"The key is in token range {report.partition}{replicated}."
     if report.attempts > 1:
         yield f"The client made {report.attempts} attempts, and only the last is described here."
+    if report.forwarder:
+        yield f"{report.forwarder} forwarded the write to a replica that could coordinate it."
     if result is not None:
         yield (
             f"{report.coordinator} coordinated the write, and responded once "

@@ -36,7 +36,7 @@ def lost_found_diagnoses(state: LockedState, *, is_running: bool, fix: bool) -> 
                 "lost_found",
                 name,
                 "lost+found holds records",
-                "compare them with the cluster's, without writing any key",
+                "check which of them the cluster lacks",
                 partial(_compare, state, entries),
                 informational=True,
             )
