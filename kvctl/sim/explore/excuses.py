@@ -89,7 +89,7 @@ def describe(run: Run, title: str, *, unlisted: Sequence[Kind], has_expiry: bool
     error, place = run.failure.error, run.failure.location
     text = traceback.format_exception_only(error)[0].splitlines()[0][:_MESSAGE_CHARS_MAX]
     return (
-        f"  {title} fails if {' and '.join(causes)}, which is allowed by default:\n"
+        f"  {title} fails if {' and '.join(causes)}; by default, that is only a note:\n"
         f"    {place}{': ' if place else ''}{text}\n"
         f'  To replay it, add to @kvctl.simulate: replay="{run.schedule}"\n'
         f"  To make it fail the test, add: {', '.join(options)}"
