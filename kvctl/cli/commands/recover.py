@@ -24,8 +24,9 @@ from kvctl_node.storage.lost_found import LostFound
 _COLUMNS: Columns = {"KEY": lambda row: escape_line(row.key.encode()), "OUTCOME": "outcome"}
 _SKIPPED = {
     "conflict": (
-        "that cannot be combined with other writes",
-        "add `--export FILE` to save them, and merge them by hand",
+        "with other writes",
+        "merge their saved records by hand with `put`, `incr` or `set add`, because `load` would "
+        "overwrite those writes",
     ),
     "unverified": (
         "that may have been deleted since",
@@ -44,7 +45,7 @@ def recover(
         bool, "Also restore absent keys that may have been deleted and garbage-collected."
     ] = False,
     export: Annotated[
-        Path | None, "FILE", "New file for the skipped records, in the format of `kvctl load`."
+        Path | None, "FILE", "New JSON Lines file for the saved records of the skipped keys."
     ] = None,
 ) -> ExitCode:
     """Restore the records in lost+found that the cluster lacks.
@@ -57,6 +58,8 @@ def recover(
       kvctl recover --dry-run
       kvctl recover --export skipped.jsonl
     """
+    if "-" in run.raw_values("export"):
+        raise InvalidRequestError("--export needs a file", hint="specify a new file, not `-`")
     state = LockedState(*run.builtin().open(), run.builtin().options.caller)
     counts, rows = Counter[str | None](), []
     lost_found = LostFound(state.directory.path)
@@ -91,6 +94,10 @@ def recover(
     )
     run.out.result(document, Table.from_items(rows, _COLUMNS), rows)
     code = _summarize(run, document, recovery.errors)
+    if export:
+        run.out.note(f"wrote the skipped records to {export}")
+    elif counts["conflict"]:
+        run.out.note("hint: add `--export FILE` to see the saved records")
     for entry in entries if code is ExitCode.DONE and not dry_run else ():
         if entry.note.state != "redundant":
             hint = next_step(entry, "kvctl", is_running=True)

@@ -61,8 +61,9 @@ def next_step(entry: Entry, tool: str, *, is_running: bool) -> str:
     note, dismiss = entry.note, f"run `rm -r {shell_quote(str(entry.path))}`"
     check = note.check or Check(unchecked=_has_records(entry))
     if note.state == "redundant":
-        confirm = f"run `{tool} recover` to confirm this, or " * (is_running and check.unchecked)
-        return f"{confirm}let the entry expire"
+        if check.unchecked:  # A rebuild cannot tell whether a write had a smaller quorum.
+            return f"run `{tool} recover` to check its records before the entry expires"
+        return "let the entry expire"
     if not is_running and (note.awaits_rebuild or check.missing or check.unchecked):
         return f"run `{tool} up`"
     if note.awaits_rebuild and not check.missing:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import time
+from binascii import hexlify
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -27,6 +29,8 @@ from kvctl_node.storage.load_format import encode_line
 from kvctl_node.storage.lost_found import Check, Entry, LostFound, saved_bytes, write_check
 
 _BATCH_KEYS = 512
+_RESTORED_FILE = "restored-keys"
+"""The linearizable keys that were restored from an entry, in hex. No revision shows that."""
 
 
 class Result(NamedTuple):
@@ -57,6 +61,7 @@ class Recovery:
         self._state, self._client = state, client
         self._write, self._include_unverified = write, include_unverified
         self._lost_found = LostFound(state.directory.path)
+        self._restored: dict[Path, set[bytes]] = {}
         self._entries = self._lost_found.entries()
         notes = [note for _, note in self._entries]
         self._lost_ms = max((note.at_ms for note in notes if note.may_be_last_copy), default=0)
@@ -74,15 +79,27 @@ class Recovery:
         sizes = {path: saved_bytes(path) for path in counts}
         lock, wait_s = self._lost_found.path / ".lock", self._state.caller.lock_wait_s
         with hold_lock(lock, wait_s=wait_s, subject="lost+found"):  # Two writers create siblings.
+            for path in counts:
+                with suppress(OSError):  # Without the file, such a key is listed as a conflict.
+                    self._restored[path] = set((path / _RESTORED_FILE).read_bytes().split())
             keys = read_copies(self._entries, self._state.config, self.errors)
             for group in bounded_groups(keys, _BATCH_KEYS, _size_bytes):
                 combined = [saved for copies in group for saved in combine(copies, self._now_ms)]
-                for result in self._handle(combined):
+                results = self._handle(combined)
+                self._remember_restored(results)
+                for result in results:
                     on_result(result)
                     for path in {copy.entry.path for copy in result.saved.copies}:
                         counts[path]["unavailable" if result.error else result.outcome] += 1
             for entry in self._entries:
                 self._record(entry, counts[entry.path], sizes[entry.path])
+
+    def _remember_restored(self, results: Sequence[Result]) -> None:
+        for saved, outcome, _ in results:
+            if outcome == "restored" and self._client.is_linearizable(saved.key):
+                for path in {copy.entry.path for copy in saved.copies}:
+                    with (path / _RESTORED_FILE).open("ab") as file:
+                        file.write(hexlify(saved.key) + b"\n")
 
     def _record(self, entry: Entry, counts: Counter[str | None], size_bytes: int) -> None:
         check = Check(
@@ -139,6 +156,10 @@ class Recovery:
             check and check.is_clean and check.at_ms > self._lost_ms for check in checks
         ):
             outcome = None  # The cluster had the record, so a client has replaced it since.
+        elif outcome == "conflict" and all(
+            hexlify(saved.key) in self._restored.get(copy.entry.path, ()) for copy in saved.copies
+        ):
+            outcome = None
         if outcome != "missing":
             return Result(saved, outcome)
         if any(isinstance(error, OSError) for error in self.errors.values()):

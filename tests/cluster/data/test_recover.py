@@ -132,12 +132,13 @@ def test_keys_that_were_deleted_and_written_again_stay(sh: Shell, eventually: Ca
 
 def test_late_advice_overwrites_nothing(sh: Shell) -> None:
     sh("up -n 1 --linearizable lock")
-    sh("put lost old; put k old; put lock alice; put lock2 alice; incr n 10; flush")
+    sh("put lost old; put k old; put lock alice; put lock2 alice; incr n 10; put lock3 a; flush")
     assert sh.lose_databases().startswith("warning: data may be missing")
     advice = sh.advice()
     sh("put k new; put lock bob; put lock2 bob; del lock2; incr n")
     sh.follow(advice)
-    assert sh.values() == {"lost": "old", "k": "new", "lock": "bob", "n": 1}
+    assert sh.values() == {"lost": "old", "k": "new", "lock": "bob", "lock3": "a", "n": 1}
+    sh("put lock3 b")
     conflicts = dict.fromkeys(("k", "lock", "lock2", "n"), "conflict")
     assert sh.recover("--export", "skipped.jsonl") == conflicts
     exported = Path("skipped.jsonl").read_text()
