@@ -473,9 +473,11 @@ class Batch(ReadWriteBatch):
             while self.outstanding:
                 self._loop.turn()
             return
+        if not isinstance(timeout_s, int | float):
+            raise wrong_type_error(timeout_s, "timeout must be a number of seconds")
         deadline_s = self._loop.monotonic() + timeout_s
         while self.outstanding and (left_s := deadline_s - self._loop.monotonic()) > 0:
-            self._loop.turn_for(left_s)
+            self._loop.turn_for(min(left_s, 60))
 
     def completed(self) -> Iterator[Pending]:
         """Yield each request as it succeeds or fails, blocking until none is outstanding.
