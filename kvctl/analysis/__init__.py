@@ -4,6 +4,8 @@
 * `availability`: which ranges can still be read and written. `impairments` interprets the faults,
   and `request_model` predicts the requests for one range.
 * `quorum_health`: whether every range has its quorums, for a health check.
+* `quorum_summary`: the quorum sizes at a consistency level.
+* `verdict`: one sentence about what is wrong with a cluster.
 * `key_history`: the writes that led to the current state of a key. `write_clock` says which
   writes one of them had seen.
 * `typed_values`: how the parts of a counter or a set combine.

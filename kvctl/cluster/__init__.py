@@ -35,6 +35,7 @@ The remaining modules:
 * `membership`: bootstraps and decommissions nodes.
 * `faults`: injects network faults.
 * `monitoring`: health checks and wait conditions.
+* `warning_check`: repeats the checks of `status` for the dashboard.
 * `repair` and `repair_sessions`: hinted handoff and anti-entropy repair.
 * `hint_states`: why a hint queue is or is not draining.
 * `flush_compact`: on-demand flushes and compactions.

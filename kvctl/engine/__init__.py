@@ -27,6 +27,8 @@ Its arguments and results:
 * `change_request`, `loss_estimate` and `execute_change`: a membership change, what it could lose,
   and the steps that run it.
 * `reports`: the results of `status`, `up`, `repair`, `ls` and `doctor`.
+* `status_warnings`: the warnings that `status` and the dashboard show.
+* `startup`: whether nodes that were started without waiting came up.
 * `repair_progress`: the keys done, the total and the time left of a rebuild, join or repair.
 * `node_survey`: what the dashboard displays about an engine that it polls.
 

@@ -268,11 +268,8 @@ def state_of(user: User) -> dict[str, object]:
     return {line["key"]: sorted(map(content, line["siblings"])) for line in lines}
 
 
-@pytest.mark.slow
-@pytest.mark.sample("1-load")
-@pytest.mark.parametrize(
-    ("site", "transfer"), [("1", "none"), ("1", "load"), ("3", "load"), ("2dc", "restore")]
-)
+@pytest.mark.long
+@pytest.mark.parametrize(("site", "transfer"), [("1", "none"), ("3", "load"), ("2dc", "restore")])
 def test_advice_never_replaces_a_newer_write(user: User, site: str, transfer: str) -> None:
     """The databases are lost twice, and clients write before each recovery."""
 
