@@ -100,7 +100,7 @@ def recover(
         run.out.note("hint: add `--export FILE` to see the saved records")
     for entry in entries if code is ExitCode.DONE and not dry_run else ():
         if entry.note.state != "redundant":
-            hint = next_step(entry, "kvctl", is_running=True)
+            hint = next_step(entry, entries, "kvctl", is_running=True)
             run.out.warn(f"{entry.note.summary} ({entry.note.reason})", hint=hint)
     return code
 

@@ -13,6 +13,8 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from kvctl.client import connect
 from kvctl.cluster.lost_found.recover import Recovery, Result
 from kvctl.cluster.state.locked_state import LockedState
@@ -40,7 +42,7 @@ def lost_found_diagnoses(state: LockedState, *, is_running: bool, fix: bool) -> 
                 partial(_compare, state, entries),
                 informational=True,
             )
-        for entry in lost_found.entries():
+        for entry in (entries := lost_found.entries()):
             path, note = entry
             when = time.strftime(" on %Y-%m-%d at %H:%M", time.localtime(note.at_ms / 1000))
             incident = f"{note.node}{when}: " if note.node else ""
@@ -48,7 +50,7 @@ def lost_found_diagnoses(state: LockedState, *, is_running: bool, fix: bool) -> 
                 "lost_found",
                 note.node or name,
                 f"{note.summary} ({incident}{note.reason}; {path})",
-                next_step(entry, f"kvctl -c {name}", is_running=is_running),
+                next_step(entry, entries, f"kvctl -c {name}", is_running=is_running),
                 informational=note.state == "redundant",
             )
     except OSError as error:
@@ -56,10 +58,13 @@ def lost_found_diagnoses(state: LockedState, *, is_running: bool, fix: bool) -> 
         yield Diagnosis("inaccessible", name, denied.message, denied.hint)
 
 
-def next_step(entry: Entry, tool: str, *, is_running: bool) -> str:
-    """Return the one thing that the user should do about an entry."""
+def next_step(entry: Entry, entries: Sequence[Entry], tool: str, *, is_running: bool) -> str:
+    """Return the one thing that the user should do about one of `entries`."""
     note, dismiss = entry.note, f"run `rm -r {shell_quote(str(entry.path))}`"
     check = note.check or Check(unchecked=_has_records(entry))
+    lost_ms = max((other.at_ms for _, other in entries if other.is_loss), default=0)
+    if any(_has_records(old) and (old.note.check or Check()).at_ms < lost_ms for old in entries):
+        check = replace(check, unchecked=1)  # Any entry may hold what was lost since its check.
     if note.state == "redundant":
         if check.unchecked:  # A rebuild cannot tell whether a write had a smaller quorum.
             return f"run `{tool} recover` to check its records before the entry expires"

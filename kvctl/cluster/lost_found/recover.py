@@ -81,7 +81,8 @@ class Recovery:
         with hold_lock(lock, wait_s=wait_s, subject="lost+found"):  # Two writers create siblings.
             for path in counts:
                 with suppress(OSError):  # Without the file, such a key is listed as a conflict.
-                    self._restored[path] = set((path / _RESTORED_FILE).read_bytes().split())
+                    if (file := path / _RESTORED_FILE).stat().st_mtime * 1000 > self._lost_ms:
+                        self._restored[path] = set(file.read_bytes().split())
             keys = read_copies(self._entries, self._state.config, self.errors)
             for group in bounded_groups(keys, _BATCH_KEYS, _size_bytes):
                 combined = [saved for copies in group for saved in combine(copies, self._now_ms)]

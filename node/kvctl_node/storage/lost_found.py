@@ -28,6 +28,7 @@ import tempfile
 import time
 from collections.abc import Iterable
 from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -63,7 +64,7 @@ class Check(msgspec.Struct, frozen=True):
     """Whether the entry's records are all that the node lost in this incident."""
     at_ms: int = 0
     saved_bytes: int = 0
-    """The size of `saved.jsonl`. The check does not cover records that were added later."""
+    """The size of the entry's records. A clean check does not cover those that were added later."""
 
     @property
     def is_clean(self) -> bool:
@@ -146,7 +147,8 @@ class LostFound:
         self, node: str, reason: str, *, may_be_last_copy: bool, awaits_rebuild: bool = False
     ) -> Path:
         """Create an entry that holds only its note, and return its directory."""
-        self.expire()
+        if not may_be_last_copy:  # A loss may need the earlier entries.
+            self.expire()
         durable_file.make_directory(self.path)
         now = time.time()
         prefix = f"{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(now))}-{node}-"
@@ -210,11 +212,13 @@ class LostFound:
     def expire(self) -> None:
         """Delete the entries beyond the age and size limits, if they are redundant.
 
-        The newest entry is exempt from the size limit, so that it can be inspected.
+        The newest entry is exempt from the size limit, so that it can be inspected. An entry stays
+        while a later one is not redundant, because it may hold what was lost then.
         """
-        spare = [entry for entry in self.entries() if entry.note.state == "redundant"]
+        newest_first = reversed(self.entries())
+        spare = takewhile(lambda entry: entry.note.state == "redundant", newest_first)
         cutoff_ms, total_bytes = time.time() * 1000 - AGE_MAX_MS, 0
-        for position, entry in enumerate(reversed(spare)):
+        for position, entry in enumerate(spare):
             total_bytes += entry.size_bytes
             if entry.note.at_ms < cutoff_ms or (position and total_bytes > BYTES_MAX):
                 shutil.rmtree(entry.path, ignore_errors=True)  # Another node may be faster.
@@ -233,9 +237,10 @@ def write_check(entry: Entry, check: Check) -> None:
 
 
 def saved_bytes(entry: Path) -> int:
-    """Return the size of an entry's `saved.jsonl`, or 0 if it has none that is accessible."""
+    """Return the size of the files that hold an entry's records, or 0 if that is unknown."""
     try:
-        return (entry / SAVED_FILE).stat().st_size
+        files = (*entry.glob(SAVED_FILE), *entry.rglob("*.sqlite*"))
+        return sum(path.stat().st_size for path in files)
     except OSError:
         return 0
 
@@ -287,7 +292,7 @@ def _read_note(entry: Path) -> Note | None:
 def _read_check(entry: Path) -> Check | None:
     try:
         check = msgspec.json.decode((entry / CHECK_FILE).read_bytes(), type=Check)
-        return check if check.saved_bytes == saved_bytes(entry) else None
+        return None if check.is_clean and check.saved_bytes != saved_bytes(entry) else check
     except FileNotFoundError:
         return None
     except (OSError, *DECODE_ERRORS):

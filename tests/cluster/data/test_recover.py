@@ -197,3 +197,15 @@ def test_an_old_record_needs_consent(sh: Shell, monkeypatch: pytest.MonkeyPatch)
         assert sh.recover("--include-unverified") == {}
     with kvctl.connect() as client:
         assert client.get("k").value == b"v"
+
+
+def test_a_later_loss_is_recovered_from_an_earlier_entry(sh: Shell) -> None:
+    sh("up -n 1; put k v; flush")
+    sh.lose_databases()
+    sh("recover; down")
+    shutil.rmtree(sh.cluster / "nodes/n1")
+    sh("up")
+    findings = sh.run("doctor", "-o", "json").document["findings"]
+    assert all("recover`" in finding["fix"] for finding in findings)
+    sh("recover")
+    assert sh.values() == {"k": "v"}

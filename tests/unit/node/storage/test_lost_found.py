@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import shutil
 from pathlib import Path
 
 import pytest
@@ -129,13 +130,14 @@ def test_entries_expire_by_age_and_size_unless_they_may_be_the_last_copy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     found = LostFound(tmp_path)
-    names = ("old", "old last copy", "bad note", "too much", "large last copy", "newest")
+    names = ("old last copy", "old", "bad note", "too much", "large last copy", "newest")
     paths = {name: found.add("n1", name, may_be_last_copy="last" in name) for name in names}
     for path, note in found.entries():
         age_ms = lost_found.AGE_MAX_MS + 1 if "old" in note.reason else 0
         write_note(path, replace(note, at_ms=note.at_ms - age_ms + names.index(note.reason) - 9))
         (path / "file").write_bytes(bytes(1000))
     (paths["bad note"] / NOTE_FILE).write_text("{")
+    write_note(paths["large last copy"], lost_found.Note("n1", "", True, at_ms=1))
     found.expire()
     assert [name for name in names if not paths[name].exists()] == ["old"]
     monkeypatch.setattr(lost_found, "BYTES_MAX", 500)
@@ -148,3 +150,27 @@ def test_a_stray_file_is_not_an_entry(tmp_path: Path) -> None:
     entry = found.add("n1", "why", may_be_last_copy=False)
     (found.path / ".DS_Store").write_text("x")
     assert [path for path, _ in found.entries()] == [entry]
+
+
+def test_an_entry_does_not_expire_while_a_later_loss_may_need_it(tmp_path: Path) -> None:
+    found = LostFound(tmp_path)
+    old = found.add("n3", "why", may_be_last_copy=False)
+    write_note(old, replace(found.entries()[0].note, at_ms=1))
+    loss = found.add_loss("n1", "why")
+    found.expire()
+    assert old.exists()
+    shutil.rmtree(loss)
+    found.expire()
+    assert not old.exists()
+
+
+@pytest.mark.parametrize(("missing", "is_kept"), [(0, False), (1, True)])
+def test_a_clean_check_does_not_cover_later_files(
+    tmp_path: Path, missing: int, is_kept: bool
+) -> None:
+    found = LostFound(tmp_path)
+    path = found.add_loss("n1", "why")
+    lost_found.write_check(found.entries()[0], lost_found.Check(missing=missing))
+    assert found.entries()[0].note.check
+    (path / "00000001.sqlite").write_text("records")
+    assert bool(found.entries()[0].note.check) is is_kept
