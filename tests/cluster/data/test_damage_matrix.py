@@ -109,10 +109,11 @@ class User:
         assert {path for path in files - known if "lost+found" not in path.parts} == set()
 
     def follow(self, advice: str) -> None:
+        """Run each command in the advice once, although several findings may name it."""
         if "restore cluster.json" in advice or "fix the file" in advice:
             (self.cluster / "cluster.json").write_bytes(self.config_backup)
             (self.cluster / "cluster.json").chmod(0o600)
-        for program, *arguments in map(shlex.split, re.findall("`(.*?)`", advice)):
+        for program, *arguments in map(shlex.split, dict.fromkeys(re.findall("`(.*?)`", advice))):
             assert "wipe" not in arguments, self.transcript
             if program == "chmod":
                 subprocess.run([program, *arguments], check=True)
@@ -137,8 +138,7 @@ class User:
             if up.code == ExitCode.DONE and not advice:
                 return unfixed
             followed |= advice
-            for text in sorted(advice):
-                self.follow(text)
+            self.follow("\n".join(sorted(advice)))
         pytest.fail(f"the advice leads to a dead end:\n{self.transcript}")
 
     def settle(self) -> None:

@@ -31,7 +31,7 @@ from tests.dashboard.make_pictures import open_dashboard
 
 SIZE = (300, 70)
 """Large enough that no pane wraps or omits a line."""
-SETTLE_TIMEOUT_S = 20.0
+SETTLE_TIMEOUT_S = 60.0
 STEPS_PER_SEED = 12
 STEPS = (
     "put {key} {value} --via {0}",

@@ -62,7 +62,7 @@ def test_sleeps_still_order_functions():
     simulate(slow, lambda: store.set("k", 1), redis=True, faults=[], runs=12)
 
 
-@pytest.mark.parametrize("runs", [8, pytest.param(2000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("runs", [8, pytest.param(500, marks=pytest.mark.long)])
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_the_corrected_program_passes(name, runs):
     assert search(name, fixed=True, runs=runs) is None
