@@ -135,7 +135,7 @@ class FixedTable(ScrollView, can_focus=True):
         self._pending_key = ""
         """The key of a row to select as soon as it appears."""
         self._empty_message = ""
-        self._height = 0
+        self._heights = (0, 0)
 
     # ------------------------------------------------------------ content
 
@@ -171,8 +171,9 @@ class FixedTable(ScrollView, can_focus=True):
     def on_resize(self) -> None:
         """Recompute the column widths, and keep the selected row visible at a new height."""
         self._lay_out()
-        if self.size.height != self._height:
-            self._height = self.size.height
+        # A border can go and the height shrink by as much, with a taller layout in between.
+        if (heights := (self.outer_size.height, self.size.height)) != self._heights:
+            self._heights = heights
             self.call_after_refresh(self._scroll_to_cursor)
 
     def _lay_out(self) -> None:
