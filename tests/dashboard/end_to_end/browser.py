@@ -25,7 +25,8 @@ import aiohttp
 
 from tests.dashboard.end_to_end.terminal import Screen
 
-DEADLINE_S = 60.0
+DEADLINE_S = 180.0
+"""The lab needs several seconds of CPU time to start, and competes with other tests' nodes."""
 BROWSER_NAMES = ("google-chrome", "google-chrome-stable", "chromium", "chromium-browser")
 """Chrome comes first, because Chromium has no usable sandbox on GitHub's Ubuntu runners."""
 BROWSER_VARIABLE = "KVCTL_TEST_BROWSER"
@@ -137,7 +138,9 @@ class Browser:
         async for message in self._socket:
             payload = message.json()
             if "id" in payload:
-                self._pending.pop(payload["id"]).set_result(payload)
+                future = self._pending.pop(payload["id"])
+                if not future.cancelled():  # A late response must not fail the later tests.
+                    future.set_result(payload)
             else:
                 self._on_event(payload["method"], payload["params"])
 
