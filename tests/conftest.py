@@ -32,6 +32,7 @@ import pytest
 from hypothesis import settings
 
 import kvctl
+from kvctl.processes import ports
 from tests.support.leaked_processes import FailOnLeakedProcesses
 from tests.support.long_tests import LeaveOutLongTests, mark_unsampled_cases
 
@@ -48,6 +49,7 @@ settings.register_profile("long", settings())
 settings.register_profile("quick", settings(), max_examples=10, stateful_step_count=10)
 gc.disable()  # re-enabled after collection
 
+PORT_RANGES = 4
 QUICK = "quick"
 TESTS = Path(__file__).parent
 QUICK_FOLDERS = tuple(TESTS / name for name in ("contracts", "scenarios", "unit"))
@@ -140,6 +142,19 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
 def frozen_to_the_end() -> Iterator[None]:
     """Stop in-process nodes from calling `gc.unfreeze()`, which would undo the freeze above."""
     with mock.patch("gc.unfreeze"):
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def own_port_range(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Make each worker choose ports from its own range. Its subprocesses still use all ranges.
+
+    kvctl cannot see stopped clusters in other homes, so it could take a restarting node's port.
+    """
+    worker = getattr(request.config, "workerinput", {"workerid": "gw0"})["workerid"]
+    width = (ports._LAST_PORT + 1 - ports._FIRST_PORT) // PORT_RANGES
+    first = ports._FIRST_PORT + width * (int(worker.removeprefix("gw")) % PORT_RANGES)
+    with mock.patch.multiple(ports, _FIRST_PORT=first, _LAST_PORT=first + width - 1):
         yield
 
 
