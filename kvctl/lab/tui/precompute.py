@@ -18,6 +18,11 @@ REDRAW_DELAY_S = 0.1
 BETWEEN_KEYS_S = 0.5
 """The longest expected gap between keys when the user takes several steps in a row."""
 COLLECT_AFTER_S = 3.0
+SLOW_STEP_S = 0.01
+"""A replayed step that takes longer than this is followed by a pause of the same length.
+
+Handling a key takes dozens of event loop iterations, and each would otherwise wait for a step.
+"""
 
 
 class UndoPrecomputer:
@@ -46,14 +51,16 @@ class UndoPrecomputer:
     async def run(self) -> None:
         """Prepare undo states and collect garbage whenever the user is idle, until canceled."""
         while True:
-            idle_s = time.monotonic() - self._stepped_s
-            has_prepared = idle_s > self._pause_s and self._run.prepare_undo()
-            if has_prepared:
+            started_s, sleep_s = time.monotonic(), REDRAW_DELAY_S
+            idle_s = started_s - self._stepped_s
+            if idle_s > self._pause_s and self._run.prepare_undo():
                 gc.freeze()
                 self._has_frozen_garbage = True
+                took_s = time.monotonic() - started_s
+                sleep_s = took_s if took_s > SLOW_STEP_S else 0
             elif idle_s > COLLECT_AFTER_S and self._has_frozen_garbage:
                 gc.unfreeze()
                 gc.collect()
                 gc.freeze()
                 self._has_frozen_garbage = False
-            await asyncio.sleep(0 if has_prepared else REDRAW_DELAY_S)
+            await asyncio.sleep(sleep_s)
