@@ -43,6 +43,19 @@ def test_demo_passes_in_the_lab(name: str) -> None:
     assert result.verdict is Verdict.HOLDS, result.reason
 
 
+@pytest.mark.slow
+def test_the_lease_in_the_fencing_demo_outlasts_a_slow_reader() -> None:
+    scenario = load_bundled_scenario("fencing")
+    run = create_lab_run(scenario)
+
+    class SlowReader(ScenarioReporter):
+        def on_step(self, number: int, total: int, narration: str) -> None:
+            run.take("settle 6s")
+
+    result = create_lab_runner(run, scenario, SlowReader()).run()
+    assert result.verdict is Verdict.HOLDS, result.reason
+
+
 @pytest.mark.parametrize(
     ("lines", "refusal"),
     [
