@@ -16,18 +16,34 @@ def watch_to_the_end(home: Path, *arguments: str) -> None:
     """Page through a scenario, quit at its verdict, and assert that it passed."""
     environment = {"KVCTL_HOME": str(home), "TMPDIR": str(home)}
     with Terminal(arguments, columns=80, rows=24, environment=environment) as terminal:
-        seen, last_page = set(), ""
-
-        def has_ended(text: str) -> bool:
-            nonlocal last_page
-            if (page := _COMPLETE_PAGE.search(text)) and page[1] not in seen:
-                seen.add(page[1])
-                last_page = text
-                terminal.press("n")
-            return "(verdict: " in text or terminal.process.poll() is not None
-
-        terminal.until(has_ended, within_s=DEMO_TIMEOUT_S)
+        last_page = page_to_the_verdict(terminal)
         verdict = terminal.text
         terminal.press("q")
         assert terminal.wait_for_exit() == 0, f"{last_page}\n{verdict}"
         assert "(verdict: holds)" in verdict
+
+
+def page_to_the_verdict(terminal: Terminal) -> str:
+    """Continue from each page until the verdict appears or the process exits. Return the last page.
+
+    The deadline applies to each page, because the total time depends on the host's load. A partly
+    drawn frame can pair the next step's number with the previous page's hint. The key is then
+    ignored, so it is pressed again when that step completes.
+    """
+
+    def has_ended() -> bool:
+        return "(verdict: " in terminal.text or terminal.process.poll() is not None
+
+    def complete_step() -> str | None:
+        page = _COMPLETE_PAGE.search(terminal.text)
+        return page[1] if page else None
+
+    last_page = ""
+    while not has_ended():
+        if step := complete_step():
+            last_page = terminal.text
+            terminal.press("n")
+        terminal.until(
+            lambda _, step=step: has_ended() or complete_step() != step, within_s=DEMO_TIMEOUT_S
+        )
+    return last_page
