@@ -195,7 +195,7 @@ def search_steps(
     """
     assertion = parse_assertion(claim)
     given = [*settings, *([f"seed={seed}"] if seed else [])]
-    with Progress("search", enabled=not run.out.quiet, unit="steps") as progress:
+    with Progress("search", enabled=not run.out.quiet, unit="step") as progress:
         result = find(assertion, parse_settings(given), runs, progress.advance)
     script = None if result.run is None else f"{result.run.text}expect {assertion.text}\n"
     if run.out.is_json:
@@ -436,7 +436,7 @@ def grade_command(
         run.out.warn(f"skipped {escape_unprintable(str(other))}: no .lab file")
     grades = []
     with Progress(
-        "grade", total=len(submissions), enabled=not run.out.quiet, unit="files", threaded=False
+        "grade", total=len(submissions), enabled=not run.out.quiet, unit="file", threaded=False
     ) as bar:
         for grade in grade_all(puzzle, submissions, run.options.timeout or CPU_S_DEFAULT):
             grades.append(grade)

@@ -11,6 +11,7 @@ from typing import Any
 
 from kvctl.terminal.output import load_renderer
 from kvctl.terminal.streams import show_status_line, wrap_for_stream, write_stderr
+from kvctl.text.plural import pluralize
 
 REDRAW_INTERVAL_S = 0.1
 
@@ -24,17 +25,18 @@ class Progress:
         *,
         total: float | None = None,
         enabled: bool,
-        unit: str = "records",
+        unit: str = "record",
         threaded: bool = True,
     ) -> None:
-        """Create an indicator. `unit` is the plural noun for the items being counted.
+        """Create an indicator. `unit` is the singular noun for the items being counted.
 
         A thread keeps the elapsed time current. Pass `threaded=False` if the process forks, because
         a child would inherit any lock that the thread holds.
         """
         self._threaded = threaded
         self.records = 0
-        self._template = f"{label}: {{:,}} {unit}"
+        self._label = label
+        self._unit = unit
         self._done = 0.0
         self._total = total
         self._is_visible = enabled and sys.stderr.isatty()
@@ -55,7 +57,7 @@ class Progress:
         self.records += 1
         self._done += size
         if self.is_due(REDRAW_INTERVAL_S):
-            self.show(self._template.format(self.records), self._done)
+            self.show(f"{self._label}: {pluralize(self.records, self._unit)}", self._done)
 
     def is_due(self, interval_s: float) -> bool:
         """Return True at most once per `interval_s` seconds, and never if the bar is hidden."""

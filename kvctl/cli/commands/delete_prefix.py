@@ -88,7 +88,7 @@ def delete_prefix(
     scan = kvctl_command("scan", fsdecode(prefix), options=["--keys-only"])
     hint = f"run `{scan}` to list the remaining keys, or repeat this command to delete them"
     try:
-        with Progress("deleted", enabled=not run.out.quiet, unit="keys") as progress:
+        with Progress("deleted", enabled=not run.out.quiet, unit="key") as progress:
             deletion.run(client.scan(prefix, keys_only=True, via=options["via"]), progress)
     except KeyboardInterrupt:
         run.out.warn(f"interrupted: {deletion.summary()}", hint=hint)
