@@ -137,4 +137,4 @@ def test_search_shows_progress_on_a_terminal(
 ) -> None:
     monkeypatch.setattr("tests.cli.cli_run._Stream.isatty", lambda _: True)
     found = kvctl("lab", "find", "clients(cart) > 9", "--runs", "2")
-    assert re.search(r"search: .*[1-9]\d* steps", found.stderr)
+    assert re.search(r"search: .*[1-9]\d* steps?\b", found.stderr)
