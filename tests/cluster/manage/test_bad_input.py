@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 
 import pytest
 import zmq
@@ -62,6 +63,12 @@ def dealer() -> Iterator[Callable[[str, CurveKey | None, CurveKey | None], zmq.S
     context.destroy(linger=0)
 
 
+def try_send(sock: zmq.Socket[bytes], message: bytes) -> None:
+    """Send a message without blocking, because a refused socket may never become writable."""
+    with suppress(zmq.Again):
+        sock.send(message, zmq.NOBLOCK)
+
+
 def unknown_key() -> CurveKey:
     public, secret = zmq.curve_keypair()
     return CurveKey(public.decode(), secret.decode())
@@ -92,10 +99,10 @@ def test_node_survives_and_counts_malformed_input(
             except OSError:
                 pass  # The node closed the connection early, as it should.
     for endpoint in (spec.client_endpoint, spec.peer_endpoint):
-        dealer(endpoint).send(b"no key at all")
-        dealer(endpoint, server, unknown_key()).send(b"a stranger's key")
+        try_send(dealer(endpoint), b"no key at all")
+        try_send(dealer(endpoint, server, unknown_key()), b"a stranger's key")
     # Peers authenticate with their own keys, so the client key is valid only on the client port.
-    dealer(spec.peer_endpoint, server, client_key).send(b"not a peer")
+    try_send(dealer(spec.peer_endpoint, server, client_key), b"not a peer")
     eventually(lambda: transport().handshakes_refused >= before.handshakes_refused + 3)
 
     authenticated = dealer(spec.client_endpoint, server, client_key)
