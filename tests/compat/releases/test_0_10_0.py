@@ -15,10 +15,10 @@ def test_recover_restores_lost_records_and_keeps_a_newer_write(shell):
         rm "$KVCTL_HOME"/clusters/default/nodes/n1/data.sqlite*
         kvctl up
         kvctl put size large
-        exits 1 kvctl recover --dry-run -o json >plan.json
-        prints 1 json '["restored"]' <plan.json
+        exits 1 kvctl recover --dry-run
         exits 1 kvctl get color
-        exits 1 kvctl recover --export skipped.jsonl
+        exits 1 kvctl recover --export skipped.jsonl -o json >report.json
+        prints 1 json '["restored"]' <report.json
         prints red kvctl get color
         prints large kvctl get size
         prints size json '["key"]' <skipped.jsonl
