@@ -11,4 +11,5 @@
 * `plural`: formats a count with its noun, such as `2 keys`.
 * `json_stream`: splits a stream into JSON objects, regardless of layout.
 * `problem_summary`: groups the problems in an input file by cause.
+* `write_waits`: says which replicas each kind of write waits for.
 """
