@@ -33,8 +33,8 @@ from tests.cluster.check.external_stores import (
     processes_in,
     redis_cluster,
     redis_server,
-    wait_until,
 )
+from tests.support.waiting import wait_until
 
 NODES = 3
 REQUEST_TIMEOUT_S = 30.0

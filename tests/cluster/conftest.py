@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -12,7 +11,6 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.cluster import doctor
 
-DEADLINE_S = 60.0
 STACK_FRAMES = 20
 
 
@@ -33,25 +31,6 @@ def hide_orphans_of_other_homes(monkeypatch: pytest.MonkeyPatch) -> None:
         return diagnose(home, own)
 
     monkeypatch.setattr(doctor, "_orphan_diagnoses", diagnose_own)
-
-
-@pytest.fixture
-def eventually() -> Callable[[Callable[[], object]], None]:
-    """A function that polls until a condition holds: `eventually(lambda: state() == "up")`.
-
-    Scanning all processes is slow, so it sleeps three times as long as each poll took. That leaves
-    most of the CPU to the processes under test.
-    """
-
-    def wait(condition: Callable[[], object]) -> None:
-        deadline_s = time.monotonic() + DEADLINE_S
-        poll_started_s = time.monotonic()
-        while not condition():
-            assert time.monotonic() < deadline_s, "the condition was not met in time"
-            time.sleep(max(0.02, 3 * (time.monotonic() - poll_started_s)))
-            poll_started_s = time.monotonic()
-
-    return wait
 
 
 @pytest.fixture(scope="module")

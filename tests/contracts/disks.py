@@ -80,7 +80,7 @@ class SqliteDisk:
         self.engine.freeze_memtable()
 
     def wait_until_idle(self) -> None:
-        assert wait_until_idle(self.engine, 30), self.engine.stats()
+        wait_until_idle(self.engine)
 
     def corrupt(self, partition: int, key: bytes) -> None:
         """Corrupt the first byte of the key's content in every SSTable that contains it."""

@@ -19,9 +19,9 @@ import redis
 
 import kvctl
 from kvctl.gateway.redis.resp_encoder import encode
-from kvctl.processes.polling import poll
 from tests.support.ports import free_ports
 from tests.support.redis_programs import PORT
+from tests.support.waiting import attempts
 from tests.unit.gateway.redis.memory_batch import MemoryGateway
 
 pytestmark = [
@@ -111,7 +111,7 @@ def real_redis(tmp_path: Path) -> Iterator[Callable[[Commands], bytes]]:
 
     with subprocess.Popen(["redis-server", *options], stdout=subprocess.DEVNULL) as server:
         try:
-            for _ in poll(30, every_s=0.02):
+            for _ in attempts("Redis to listen"):
                 with socket.socket() as probe:
                     if not probe.connect_ex(("127.0.0.1", port)):
                         break

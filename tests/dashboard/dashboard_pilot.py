@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
@@ -43,6 +42,7 @@ from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
 from tests.dashboard.scripted_feed import ScriptedFeed
+from tests.support.waiting import DEADLINE_S, async_attempts
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     NAMES,
@@ -53,7 +53,6 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
 
 SNAPSHOTS = Path(__file__).parent / "snapshots"
 NOW_MS = BEGAN_MS + 3000
-DEADLINE_S = 10.0
 
 
 class FakeCluster:
@@ -256,9 +255,11 @@ class Dashboard:
 
     async def until(self, condition: Callable[[], object], what: str = "") -> None:
         """Repaint until the condition holds. Use this for work that runs in another thread."""
-        deadline_s = time.monotonic() + DEADLINE_S
-        while not condition():
-            assert time.monotonic() < deadline_s, f"{what}: {self.notice}\n{self.text}"
+        async for _ in async_attempts(
+            lambda: f"{what or 'the screen'}: {self.notice}\n{self.text}"
+        ):
+            if condition():
+                break
             self.app.paint()
             await self.pilot.pause(0.01)
         await self.settle()

@@ -11,7 +11,6 @@ import pytest
 
 from kvctl.demos.library import load_bundled_scenario, scenario_names
 
-DEMO_TIMEOUT_S = 180
 DEMOS = [name for name in scenario_names() if not load_bundled_scenario(name).other_engines]
 """The demos that need no Cassandra."""
 NOT_IN_THE_LAB = ("autoscale", "bad-hosts", "storage")

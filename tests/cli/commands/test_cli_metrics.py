@@ -31,6 +31,7 @@ from kvctl_node.runtime.fd_limits import reserve_connection_fds
 from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster
 from tests.support.node_statuses import node_status
+from tests.support.waiting import DEADLINE_S
 
 IDLE_CONNECTIONS = 300
 Serve = Callable[[Collect], ScrapeServer]
@@ -147,7 +148,9 @@ def serve() -> Iterator[Serve]:
 
 
 def fetch(server: ScrapeServer, path: str = "/metrics", **headers: str) -> tuple[HTTPResponse, str]:
-    with closing(HTTPConnection("127.0.0.1", server.server_address[1], timeout=10)) as connection:
+    with closing(
+        HTTPConnection("127.0.0.1", server.server_address[1], timeout=DEADLINE_S)
+    ) as connection:
         connection.request("GET", path, headers=headers)
         response = connection.getresponse()
         return response, response.read().decode()
@@ -174,7 +177,9 @@ def test_collection_timeout_is_shorter_than_the_scrape_timeout(
 
 def test_head_request_returns_headers_without_a_body(serve: Serve) -> None:
     server = serve(lambda *_: "the figures")
-    with closing(HTTPConnection("127.0.0.1", server.server_address[1], timeout=10)) as connection:
+    with closing(
+        HTTPConnection("127.0.0.1", server.server_address[1], timeout=DEADLINE_S)
+    ) as connection:
         for method, text in (("HEAD", b""), ("GET", b"the figures")):  # On the same connection.
             connection.request(method, "/metrics")
             response = connection.getresponse()

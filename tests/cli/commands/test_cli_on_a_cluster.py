@@ -20,8 +20,8 @@ from kvctl.bench import runner
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 from tests.support.full_disk import FULL_DEVICE, needs_full_device
+from tests.support.waiting import DEADLINE_S, wait_until
 
-DEADLINE_S = 30.0
 KVCTL = (sys.executable, "-m", "kvctl")
 
 
@@ -180,9 +180,7 @@ def test_benchmark_removes_its_keys_and_reports_partial_results_when_interrupted
     process = subprocess.Popen(
         [*KVCTL, *measure, "1m"], stdout=subprocess.PIPE, stderr=subprocess.PIPE
     )
-    deadline_s = time.monotonic() + DEADLINE_S
-    while not kvctl("scan", "bench/", "--keys-only", "--limit", "1").text:
-        assert time.monotonic() < deadline_s
+    wait_until(lambda: kvctl("scan", "bench/", "--keys-only", "--limit", "1").text)
     process.send_signal(signal.SIGINT)
     out, err = process.communicate(timeout=DEADLINE_S)
     assert process.returncode == 130

@@ -27,6 +27,7 @@ from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object
 from tests.cli.stopped_cluster import make_cluster
 from tests.support.unprivileged import file_permissions_enforced
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.usefixtures("shop")
 
@@ -104,18 +105,17 @@ def test_down_and_stop_all_end_the_foreground_command(
     line: str, kvctl: Command, shop: ClusterDirectory
 ) -> None:
     from kvctl.processes.foreground_marker import create_marker, is_attached, wait_for_removal
-    from kvctl.processes.polling import poll
 
     create_marker(shop)
     with ThreadPoolExecutor() as pool:
         foreground = pool.submit(wait_for_removal, shop)
         try:
-            assert any(is_attached(shop) for _ in poll(30, every_s=0.01))
+            wait_until(lambda: is_attached(shop))
             for other in ("stop n1,n2,n3,n4,n5", "stop --all --for 1h"):
                 assert kvctl(*other.split()).code == 0
             assert is_attached(shop)
             assert kvctl(*line.split()).code == 0
-            foreground.result(30)
+            foreground.result(DEADLINE_S)
         finally:
             shop.foreground_path.unlink(missing_ok=True)
 

@@ -16,7 +16,8 @@ from kvctl.cassandra.local.jvm import FAST_START, Jvm
 from kvctl.cassandra.local.node_config import LOGBACK
 from kvctl.cassandra.local.requirements import find_java
 from kvctl.errors import NodeStartError
-from tests.cluster.check.external_stores import free_ports, is_listening, run_servers, wait_until
+from tests.cluster.check.external_stores import free_ports, is_listening, run_servers
+from tests.support.waiting import wait_until
 
 
 @cache
@@ -72,7 +73,7 @@ def cassandra_cluster(
         return all(is_listening(host, port) for host in hosts)
 
     with run_servers(directory, commands) as servers:
-        wait_until(are_up, START_TIMEOUT_S)
+        wait_until(are_up, "Cassandra to start", deadline_s=START_TIMEOUT_S)
         yield f"cassandra://{','.join(hosts)}:{port}"
 
 

@@ -5,16 +5,14 @@ from __future__ import annotations
 import shutil
 import socket
 import subprocess
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 import psutil
 
 from tests.support.ports import free_ports
-
-START_TIMEOUT_S = 30.0
+from tests.support.waiting import wait_until
 
 
 @contextmanager
@@ -49,14 +47,6 @@ def processes_in(directory: Path) -> Iterator[psutil.Process]:
     for process in psutil.process_iter(["cwd"]):
         if (process.info["cwd"] or "").startswith(str(directory)):
             yield process
-
-
-def wait_until(condition: Callable[[], bool], timeout_s: float = START_TIMEOUT_S) -> None:
-    """Poll a condition until it holds, and fail on timeout."""
-    deadline_s = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline_s, "the servers did not come up"
-        time.sleep(0.05)
 
 
 def is_listening(host: str, port: int) -> bool:

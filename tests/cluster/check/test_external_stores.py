@@ -23,7 +23,8 @@ from kvctl.stores.fault_schedule import FaultKind
 from kvctl.stores.registry import open_target
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
-from tests.cluster.check.external_stores import etcd_cluster, free_ports, redis_server, wait_until
+from tests.cluster.check.external_stores import etcd_cluster, free_ports, redis_server
+from tests.support.waiting import wait_until
 
 ETCD = pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed")
 REDIS = pytest.mark.skipif(not shutil.which("redis-server"), reason="Redis is not installed")

@@ -5,7 +5,7 @@ The tests share a cluster, and must leave it healed with every node up.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -18,8 +18,8 @@ from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfi
 from kvctl_node.config.node_layout import FAULTS_FILE
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command, CommandResult
+from tests.support.waiting import wait_until
 
-Eventually = Callable[[Callable[[], object]], None]
 FAST_TIMING = TimingConfig(
     gossip_interval_ms=150,
     link_dead_after_ms=450,
@@ -91,10 +91,10 @@ def documents(outcome: CommandResult) -> list[Any]:
 
 @pytest.mark.long
 def test_fault_survives_a_restart_and_does_not_block_startup(
-    cluster: Cluster, client: Client, eventually: Eventually
+    cluster: Cluster, client: Client
 ) -> None:
     cluster.isolate("n3")
-    eventually(lambda: are_partitioned(client, ("n3",), ("n1", "n2")))
+    wait_until(lambda: are_partitioned(client, ("n3",), ("n1", "n2")))
     cluster.kill("n3")
     assert [fault.kind for fault in cluster.faults()] == ["isolate"]
     cluster.start("n3")
@@ -103,13 +103,13 @@ def test_fault_survives_a_restart_and_does_not_block_startup(
 
 
 def test_timed_fault_expires_without_a_kvctl_process(
-    cluster: Cluster, client: Client, eventually: Eventually, kvctl: Command
+    cluster: Cluster, client: Client, kvctl: Command
 ) -> None:
     outcome = kvctl("isolate", "n2", "--out", "--for", "800ms", "-o", "json")
     (fault,) = documents(outcome)
     assert {receiver for _, receiver in fault["links"]} == {"n1", "n3"}
     assert {sender for sender, _ in fault["links"]} == {"n2"}
-    eventually(
+    wait_until(
         lambda: all(transport_field(cluster, node, "faults") == () for node in cluster.nodes)
     )
     assert not (cluster.directory.node("n2") / FAULTS_FILE).exists()
@@ -119,7 +119,7 @@ def test_timed_fault_expires_without_a_kvctl_process(
 
 
 def test_faults_are_applied_and_healed_on_dead_and_paused_nodes(
-    cluster: Cluster, client: Client, eventually: Eventually
+    cluster: Cluster, client: Client
 ) -> None:
     cluster.kill("n2")
     cluster.pause("n3")
@@ -127,13 +127,13 @@ def test_faults_are_applied_and_healed_on_dead_and_paused_nodes(
     assert (injected.told, set(injected.later)) == ((), {"n2", "n3"})
     assert [fault.links for fault in cluster.faults()] == [(("n2", "n3"),)]
     cluster.resume("n3")
-    eventually(lambda: transport_field(cluster, "n3", "cut_peers") == ("n2",))
+    wait_until(lambda: transport_field(cluster, "n3", "cut_peers") == ("n2",))
     cluster.start("n2")
     assert transport_field(cluster, "n2", "cut_peers") == ("n3",)
     cluster.pause("n3")
     assert [fault.id for fault in cluster.heal(injected)] == [injected]
     cluster.resume("n3")
-    eventually(lambda: transport_field(cluster, "n3", "faults") == ())
+    wait_until(lambda: transport_field(cluster, "n3", "faults") == ())
     assert transport_field(cluster, "n2", "faults") == ()
 
 

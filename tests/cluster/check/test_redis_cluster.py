@@ -14,7 +14,8 @@ from kvctl.harness.options import Plan
 from kvctl.harness.runner import run_check
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl.stores.process_faults import ExternalTarget
-from tests.cluster.check.external_stores import redis_cluster, wait_until
+from tests.cluster.check.external_stores import redis_cluster
+from tests.support.waiting import wait_until
 
 STALE_FAILOVER_SEED = 38356
 """With this seed, the replicas are stopped while writes continue. The first master is killed just

@@ -6,14 +6,12 @@ Versioning and quorum guarantees are covered by the scenario, unit and simulatio
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 
 import pytest
 
 from kvctl.api import Cluster
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
-
-Eventually = Callable[[Callable[[], object]], None]
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.sample(every=2)
@@ -51,7 +49,7 @@ def test_client_with_a_frozen_clock_works_and_still_times_out(
 
 
 def test_strict_put_without_quorum_fails_definitely_once_failures_are_detected(
-    three_nodes: Cluster, eventually: Eventually
+    three_nodes: Cluster,
 ) -> None:
     client = three_nodes.client()
     client.put("ledger", "balanced")
@@ -60,7 +58,7 @@ def test_strict_put_without_quorum_fails_definitely_once_failures_are_detected(
         # A closed connection is detected quickly. Until then, a put may be indeterminate.
         with pytest.raises((IndeterminateError, UnavailableError)):
             client.put("ledger", "early", mode="strict", via="n1", timeout_s=1.0)
-        eventually(lambda: not any(peer.reachable for peer in client.status("n1").peers.values()))
+        wait_until(lambda: not any(peer.reachable for peer in client.status("n1").peers.values()))
         for number in range(20):
             with pytest.raises(UnavailableError):
                 client.put("ledger", f"refused {number}", mode="strict", via="n1")

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from kvctl import Cluster, ConditionFailedError, IndeterminateError, UnavailableError
 from kvctl.engine.up_options import UpOptions
 from tests.cluster.fast_timing import fast_config
+from tests.support.waiting import wait_until
 
 CLIENTS = 4
 KEY = "counter"
@@ -53,27 +54,25 @@ class Incrementers:
                     continue
 
 
-def test_increments_survive_the_loss_of_their_proposer(
-    eventually: Callable[[Callable[[], object]], None],
-) -> None:
+def test_increments_survive_the_loss_of_their_proposer() -> None:
     with Cluster(config=fast_config(UpOptions(nodes=3, linearizable=[KEY]))) as cluster:
         clients, reader = Incrementers(cluster), cluster.client()
         with clients.running(timeout_s=30):
-            eventually(clients.progress())
+            wait_until(clients.progress())
         assert not clients.unknown
         assert reader.get(KEY).total == len(clients.acknowledged)
 
         proposer = reader.get(KEY).coordinator
         with clients.running(timeout_s=1):
-            eventually(clients.progress())
+            wait_until(clients.progress())
             cluster.kill(proposer)
-            eventually(clients.progress())
+            wait_until(clients.progress())
             cluster.start(proposer)
-            eventually(clients.progress())
+            wait_until(clients.progress())
             cluster.partition(proposer, sorted({"n1", "n2", "n3"} - {proposer}))
-            eventually(clients.progress())
+            wait_until(clients.progress())
             cluster.heal()
-            eventually(clients.progress())
+            wait_until(clients.progress())
         count = len(clients.acknowledged)
         assert len(set(clients.acknowledged)) == count
         assert count <= reader.get(KEY).total <= count + len(clients.unknown)

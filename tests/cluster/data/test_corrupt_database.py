@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -14,8 +13,7 @@ from kvctl.api import Cluster
 from kvctl.cluster.home import Home
 from kvctl.errors import NodeStartError
 from tests.cli.cli_run import Command
-
-Eventually = Callable[[Callable[[], object]], None]
+from tests.support.waiting import wait_until
 
 
 def flip_bit(path: Path, offset: int) -> None:
@@ -25,7 +23,7 @@ def flip_bit(path: Path, offset: int) -> None:
 
 
 def test_corrupt_database_is_reported_everywhere_and_salvage_recovers_it(
-    two_nodes: Cluster, eventually: Eventually, monkeypatch: pytest.MonkeyPatch
+    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     expected = {f"k{number}": f"{number}" * 500 for number in range(200)}
     client = two_nodes.client()
@@ -48,7 +46,7 @@ def test_corrupt_database_is_reported_everywhere_and_salvage_recovers_it(
     assert not any(" up`" in finding.fix for finding in findings)
     monkeypatch.setenv("KVCTL_HOME", str(two_nodes.home))
     assert Command(monkeypatch)(*recovery.split()[1:]).code == 0
-    eventually(lambda: not client.status("n1").rebuilding)
+    wait_until(lambda: not client.status("n1").rebuilding)
     [finding] = Home(two_nodes.home).doctor()
     assert (finding.kind, finding.informational) == ("lost_found", True), "n2 had the data"
     two_nodes.kill("n2")

@@ -12,7 +12,7 @@ from kvctl import Cluster
 from kvctl.cluster.home import Home
 from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
-from kvctl.processes.polling import poll
+from tests.support.waiting import attempts, wait_until
 
 redis = pytest.importorskip("redis")
 pytest.importorskip("aiohttp")
@@ -31,12 +31,10 @@ class RedisApplication:
         self._client = redis.Redis(
             "127.0.0.1", cluster.gateway().port, socket_timeout=timeout_s, retry=no_retries
         )
-        for _ in poll(LONG_S, every_s=0):
+        for _ in attempts("the Redis gateway to respond"):
             with suppress(redis.TimeoutError):  # On a busy machine, the handshake exceeds SHORT_S.
                 self._client.ping()
                 break
-        else:
-            pytest.fail("the Redis gateway did not respond")
         self.put, self.get, self.close = self._client.set, self._client.get, self._client.close
 
 
@@ -106,7 +104,7 @@ def test_a_request_is_affected_once(cluster, application):
 
 @pytest.mark.sample(every=3)
 @pytest.mark.parametrize("effect", ["drop", "reset"])
-def test_a_write_whose_reply_is_lost_was_applied(cluster, application, effect, eventually):
+def test_a_write_whose_reply_is_lost_was_applied(cluster, application, effect):
     key = f"{effect}-{application.__name__}"
     error, timeout_s = {
         "drop": (application.timeout, SHORT_S),
@@ -115,7 +113,7 @@ def test_a_write_whose_reply_is_lost_was_applied(cluster, application, effect, e
     app = application(cluster, timeout_s)
     with closing(app), cluster.link("*>client", **{effect: True}), pytest.raises(error):
         app.put(key, b"v")
-    eventually(lambda: cluster.client().get(key).value == b"v")
+    wait_until(lambda: cluster.client().get(key).value == b"v")
 
 
 def test_a_reset_of_both_directions_applies_nothing(cluster, application):
@@ -189,7 +187,7 @@ def test_a_half_closed_http_connection_gets_its_delayed_response(cluster):
 
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize("held_by", ["a delay", "paused nodes"])
-def test_an_unfinished_write_does_not_outlive_a_cluster_reset(cluster, held_by, eventually):
+def test_an_unfinished_write_does_not_outlive_a_cluster_reset(cluster, held_by):
     with ExitStack() as stack:
         idle = [kind(cluster, LONG_S) for kind in (RedisApplication, HttpApplication)]
         for app in idle:
@@ -200,7 +198,7 @@ def test_an_unfinished_write_does_not_outlive_a_cluster_reset(cluster, held_by, 
         sockets = [stack.enter_context(send_write(cluster, gateway)) for gateway in WRITES]
         if held_by == "paused nodes":
             cluster.kill(*cluster.nodes)  # The gateways now retry until the nodes are back.
-        eventually(lambda: cluster.faults()[0].hits == len(WRITES))  # Both writes have arrived.
+        wait_until(lambda: cluster.faults()[0].hits == len(WRITES))  # Both writes have arrived.
         cluster.reset()
         for sock in sockets:
             with suppress(ConnectionResetError):
@@ -220,17 +218,15 @@ def test_port_0_keeps_a_running_gateway(cluster):
 @pytest.mark.sample(every=5)
 @pytest.mark.parametrize("effect", ["drop", "reset"])
 @pytest.mark.parametrize("link", ["*>client", "client>*"])
-def test_first_skips_the_handshake_and_spares_the_retry(
-    cluster, application, link, effect, eventually
-):
+def test_first_skips_the_handshake_and_spares_the_retry(cluster, application, link, effect):
     key, client = f"first-{link[0]}-{effect}-{application.__name__}", cluster.client()
     cluster.link(link, first=1, **{effect: True})
     error = application.timeout if effect == "drop" else application.reset
     app = application(cluster, SHORT_S if effect == "drop" else LONG_S)
     with closing(app), pytest.raises(error):
         app.put(key, b"lost")
-    eventually(lambda: cluster.faults()[0].hits == 1)
-    eventually(lambda: client.get(key, r=3).found == (link == "*>client"))
+    wait_until(lambda: cluster.faults()[0].hits == 1)
+    wait_until(lambda: client.get(key, r=3).found == (link == "*>client"))
     for other in (RedisApplication, HttpApplication):
         with closing(other(cluster, LONG_S)) as app:
             app.put(key, b"retried")

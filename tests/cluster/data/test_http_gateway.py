@@ -30,6 +30,7 @@ from kvctl.gateway.settings import HOST, GatewaySettings
 from kvctl_node.errors import ConfigError
 from tests.cli.cli_run import Command
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 from tests.unit.gateway.redis.memory_batch import MemoryGateway
 
 TOKEN = "s3cret"
@@ -97,9 +98,9 @@ def test_a_context_replaces_only_the_versions_that_it_covers(port: int) -> None:
     assert call(port, "GET", "/kv/seat").body == b"pink"
 
 
-def test_a_value_with_a_ttl_expires(port: int, eventually: Any) -> None:
+def test_a_value_with_a_ttl_expires(port: int) -> None:
     assert call(port, "PUT", "/kv/brief?ttl=100ms", b"x").status == 200
-    eventually(lambda: call(port, "GET", "/kv/brief").status == 404)
+    wait_until(lambda: call(port, "GET", "/kv/brief").status == 404)
     assert call(port, "GET", "/kv?prefix=brief").json()["keys"] == []
 
 

@@ -12,10 +12,11 @@ import kvctl
 from kvctl.gateway.settings import HOST
 from tests.cluster.data.test_http_gateway import call
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.long
-def test_idle_clients_and_gateways_find_the_nodes_that_replaced_all_others(eventually) -> None:
+def test_idle_clients_and_gateways_find_the_nodes_that_replaced_all_others() -> None:
     with kvctl.Cluster(nodes=1) as cluster:
         redis_port, http_port = free_ports(2)
         cluster.set_gateway(kvctl.GatewaySettings(port=redis_port))
@@ -42,7 +43,7 @@ def test_idle_clients_and_gateways_find_the_nodes_that_replaced_all_others(event
         assert asyncio.run(asynchronous.get("k")).value == b"v"
         asynchronous.close()
         assert call(http_port, "GET", "/kv/k").body == b"v"
-        eventually(lambda: call(http_port, "GET", "/health").json().get("status") == "ok")
+        wait_until(lambda: call(http_port, "GET", "/health").json().get("status") == "ok")
         with socket.create_connection((HOST, redis_port), timeout=30) as connection:
             connection.sendall(b"GET k\r\n")
             assert connection.recv(1024) == b"$1\r\nv\r\n"

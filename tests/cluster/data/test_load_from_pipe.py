@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 
@@ -13,8 +13,7 @@ from kvctl.api import Cluster
 from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, LoadedRecord
 from tests.cluster.command_process import start_kvctl
-
-Eventually = Callable[[Callable[[], object]], None]
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 @pytest.mark.sample(every=2)
@@ -23,16 +22,16 @@ Eventually = Callable[[Callable[[], object]], None]
     [("json:", "", '{"key":"json:%d","value":"x"}\n'), ("csv:", "key,value\n", "csv:%d,x\n")],
 )
 def test_records_are_stored_while_the_pipe_stays_open(
-    prefix: str, header: str, row: str, two_nodes: Cluster, eventually: Eventually
+    prefix: str, header: str, row: str, two_nodes: Cluster
 ) -> None:
     client = two_nodes.client()
     with start_kvctl(two_nodes.home, "load", "-o", "json", stdin=subprocess.PIPE) as load:
         assert load.stdin is not None and load.stdout is not None
         load.stdin.write(header + "".join(row % number for number in range(50)))
         load.stdin.flush()
-        eventually(lambda: len(list(client.scan(prefix))) == 50)
+        wait_until(lambda: len(list(client.scan(prefix))) == 50)
         load.send_signal(signal.SIGINT)
-        assert load.wait(timeout=30) == 130
+        assert load.wait(timeout=DEADLINE_S) == 130
         assert json.loads(load.stdout.read())["loaded"] == 50
 
 

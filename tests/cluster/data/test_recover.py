@@ -7,7 +7,7 @@ import re
 import shlex
 import shutil
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -19,6 +19,7 @@ from kvctl.errors import ExitCode
 from kvctl_node.storage import lost_found
 from kvctl_node.storage.lost_found import LostFound, write_note
 from tests.cli.cli_run import Command
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 QUICK_GC = """
@@ -106,7 +107,7 @@ def test_a_delete_that_only_lost_found_has_is_applied(sh: Shell) -> None:
 
 
 @pytest.mark.long
-def test_keys_that_were_deleted_and_written_again_stay(sh: Shell, eventually: Callable) -> None:
+def test_keys_that_were_deleted_and_written_again_stay(sh: Shell) -> None:
     Path("gc.toml").write_text(QUICK_GC)
     sh("up --linearizable lock --config gc.toml")
     sh("put k old -w 3; put lock alice -w 3; put gone old -w 3; stop n3")
@@ -117,7 +118,7 @@ def test_keys_that_were_deleted_and_written_again_stay(sh: Shell, eventually: Ca
         events = sh.run("events", "--kind", "tombstone_reaped", "-o", "jsonl").lines
         return sum(event["count"] for event in events)
 
-    eventually(lambda: reaped() >= 3)
+    wait_until(lambda: reaped() >= 3)
     with kvctl.connect() as client:
         assert client.status("n1").reap_watermark_ms
     sh("put k new; put lock bob; stop n3")

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
@@ -30,12 +30,12 @@ from kvctl.engine.registry import open_engine
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ExitCode
 from tests.cli.cli_run import Command, CommandResult
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.usefixtures("no_open_driver_clusters")
 
 TIMEOUT_S = 180.0
 PATIENCE = ("--timeout", f"{TIMEOUT_S:g}s")
-Eventually = Callable[[Callable[[], object]], None]
 
 
 class Running(NamedTuple):
@@ -172,13 +172,11 @@ def test_conditions_work_on_any_cassandra_key(cluster: Subject, key: str) -> Non
 
 
 @pytest.mark.parametrize("cluster", [LOCAL_CASSANDRA], indirect=True)
-def test_a_conditional_write_with_a_ttl_expires_the_entire_row(
-    cluster: Subject, key: str, eventually: Eventually
-) -> None:
+def test_a_conditional_write_with_a_ttl_expires_the_entire_row(cluster: Subject, key: str) -> None:
     with kvctl.connect(cluster.selector, timeout_s=TIMEOUT_S) as client:
         client.put(key, "permanent", if_absent=True)
         client.put(key, "temporary", if_value="permanent", ttl_s=1)
-        eventually(lambda: not client.get(key).found)
+        wait_until(lambda: not client.get(key).found)
         assert not list(client.scan(key, keys_only=True))
         client.put(key, "next", if_absent=True)
 
@@ -258,9 +256,7 @@ def test_a_healthy_cluster_is_reported_as_healthy(cluster: Subject, key: str) ->
     assert timed_out.code == ExitCode.TIMED_OUT
 
 
-def test_a_partition_produces_hints_and_heals(
-    cluster: Subject, key: str, eventually: Eventually
-) -> None:
+def test_a_partition_produces_hints_and_heals(cluster: Subject, key: str) -> None:
     n1, n2, n3 = cluster.nodes
 
     def queues(subject: Subject) -> set[tuple[str, str]]:
@@ -275,9 +271,9 @@ def test_a_partition_produces_hints_and_heals(
         assert cluster("put", key, "lost", "--via", n3, *briefly).code == ExitCode.UNAVAILABLE
         assert cluster("get", key, "-r", "all", *briefly).code == ExitCode.UNAVAILABLE
         cluster.ok("put", key, "kept", "--via", n1, "-w", "quorum")
-        eventually(lambda: queues(cluster) & {(n1, n3), (n2, n3)})
+        wait_until(lambda: queues(cluster) & {(n1, n3), (n2, n3)})
         # By URL, Cassandra may not list the hints yet. The manager of the nodes can see them.
-        eventually(lambda: queues(cluster.by_name) & {("n1", "n3"), ("n2", "n3")})
+        wait_until(lambda: queues(cluster.by_name) & {("n1", "n3"), ("n2", "n3")})
         assert cluster("wait", "hints=0", "--timeout", "1ms").code == ExitCode.TIMED_OUT
     cluster.ok("wait", "hints=0")
     assert cluster.document("hints")["total"] == 0
@@ -479,9 +475,7 @@ def test_siblings_are_rejected_rather_than_dropped(cluster: Subject, key: str) -
 
 
 @pytest.mark.long
-def test_a_cassandra_driver_sees_a_delay_a_lost_reply_and_a_reset(
-    cassandra: Running, eventually: Eventually
-) -> None:
+def test_a_cassandra_driver_sees_a_delay_a_lost_reply_and_a_reset(cassandra: Running) -> None:
     from cassandra import OperationTimedOut
     from cassandra.cluster import Cluster as Driver
     from cassandra.cluster import NoHostAvailable
@@ -520,11 +514,11 @@ def test_a_cassandra_driver_sees_a_delay_a_lost_reply_and_a_reset(
         session.execute(insert, ["reset"], timeout=TIMEOUT_S)
     with connect() as session:
         for key in ("delayed", "reset", *(f"lost {host}" for host in hosts)):
-            eventually(lambda key=key: session.execute(select, [key]).one())
+            wait_until(lambda key=key: session.execute(select, [key]).one())
         session.execute("DROP TABLE kvctl.client_faults", timeout=TIMEOUT_S)
     with cluster.client(timeout_s=TIMEOUT_S) as client:
         client.put("client-faults", b"before")
         with cluster.link("*>client", reset=True), pytest.raises(kvctl.IndeterminateError):
             client.put("client-faults", b"after")
     with cluster.client(timeout_s=TIMEOUT_S) as client:
-        eventually(lambda: client.get("client-faults").value == b"after")
+        wait_until(lambda: client.get("client-faults").value == b"after")

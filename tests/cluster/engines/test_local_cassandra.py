@@ -35,10 +35,10 @@ from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import kill_processes, running_nodes
 from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
+from tests.support.waiting import wait_until
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-Eventually = Callable[[Callable[[], object]], None]
 UP = ("up", "--engine", "cassandra", "-n", "2")
 HANG = f'exec {shlex.quote(sys.executable)} "-X${{1#-D}}" "-X${{2#-D}}" -c "import time; time.sleep(300)" "$1"'  # noqa: E501
 """A node that never serves. It keeps the tags by which kvctl finds its processes."""
@@ -244,16 +244,14 @@ def test_a_silent_node_times_out(
     assert find_processes(directory) == []
 
 
-def test_killing_up_leaves_no_process(
-    directory: CassandraDirectory, tmp_path: Path, eventually: Eventually
-) -> None:
+def test_killing_up_leaves_no_process(directory: CassandraDirectory, tmp_path: Path) -> None:
     install_java(tmp_path, HANG)
     with subprocess.Popen([sys.executable, "-m", "kvctl", *UP, "--timeout", "5m"]) as up:
         try:
-            eventually(lambda: len(node_processes(directory)) == 2)
+            wait_until(lambda: len(node_processes(directory)) == 2)
         finally:
             up.kill()
-    eventually(lambda: not find_processes(directory))
+    wait_until(lambda: not find_processes(directory))
 
 
 def test_a_stopped_cluster_is_listed_and_belongs_to_its_engine(
@@ -293,7 +291,7 @@ def test_a_cluster_with_corrupt_files_can_be_purged(
 
 
 def test_doctor_stops_the_nodes_of_a_deleted_cluster(
-    run: Command, directory: CassandraDirectory, tmp_path: Path, eventually: Eventually
+    run: Command, directory: CassandraDirectory, tmp_path: Path
 ) -> None:
     run(*UP)
     install_java(tmp_path, HANG)
@@ -301,7 +299,7 @@ def test_doctor_stops_the_nodes_of_a_deleted_cluster(
         directory.state_path.read_text().replace('"has_schema":false', '"has_schema":true')
     )
     assert run("start", "n1", "--no-wait").code == ExitCode.DONE
-    eventually(lambda: node_processes(directory))
+    wait_until(lambda: node_processes(directory))
     shutil.rmtree(directory.path)
     findings = run("doctor", "--fix", "-o", "json").document["findings"]
     assert any("Cassandra node n1" in finding["message"] for finding in findings)
@@ -324,7 +322,6 @@ def cluster(
     run: Command,
     directory: CassandraDirectory,
     tmp_path: Path,
-    eventually: Eventually,
     monkeypatch: pytest.MonkeyPatch,
 ) -> LocalCluster:
     """Return a cluster of two processes that never serve, and whose nodetool never returns."""
@@ -334,7 +331,7 @@ def cluster(
     created.state.has_schema = True
     created.save()
     assert run("start", "--all", "--no-wait").code == ExitCode.DONE
-    eventually(lambda: len(node_processes(directory)) == 2)
+    wait_until(lambda: len(node_processes(directory)) == 2)
     monkeypatch.setattr(repair, "serving_nodes", lambda cluster: ["n1", "n2"])
     return LocalCluster(directory)
 
@@ -412,13 +409,12 @@ def test_a_failed_restart_is_reported_with_its_cause(
     cluster: LocalCluster,
     run: Command,
     tmp_path: Path,
-    eventually: Eventually,
     version: str,
     cause: str,
 ) -> None:
     install_java(tmp_path, CRASH, version)
     run("kill", "n1", "--for", "1ms")
-    eventually(lambda: not with_role(cluster.directory, TIMER))
+    wait_until(lambda: not with_role(cluster.directory, TIMER))
     assert cause in failed_timers(run)["default/n1"]
     assert cause in reason(run, "n1")
 

@@ -34,12 +34,12 @@ from kvctl.cluster.home import Home
 from tests.cluster.examples.masking import output_matches
 from tests.dashboard.end_to_end.terminal import Terminal
 from tests.support.ports import free_ports
+from tests.support.waiting import DEADLINE_S
 
 COLUMNS, ROWS = 96, 120
 """Narrow enough that output, indented by four columns on its page, fits in the 100 columns of
 `kvctl help`. Tall enough that nothing is paged or scrolls off.
 """
-DEADLINE_S = 120.0
 _PROMPT = "$ "
 _CODE = "    "
 _PORTS = ("6380", "8080")
@@ -164,7 +164,7 @@ class Reader:
                 terminal.press("q")
             else:
                 is_interrupted = False
-            code = terminal.wait_for_exit(within_s=DEADLINE_S)
+            code = terminal.wait_for_exit()
             return self._normalize_screen(
                 terminal.text
             ), 0 if is_interrupted and code == _INTERRUPTED_EXIT_CODE else code

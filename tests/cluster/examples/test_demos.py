@@ -22,13 +22,14 @@ from kvctl.demos.library import load_bundled_scenario
 from kvctl.engine.reports import UP
 from kvctl.errors import NodeStartError
 from tests.cluster.command_process import start_kvctl
-from tests.support.demos import DEMO_TIMEOUT_S, DEMOS, in_batches, leftovers_in, play_concurrently
+from tests.support.demos import DEMOS, in_batches, leftovers_in, play_concurrently
+from tests.support.waiting import DEADLINE_S
 
 
 def run_demo(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
     """Run a demo, check that it cleaned up, and return its result and exit code."""
     process = start_kvctl(home, *arguments, "-o", "json")
-    out, err = process.communicate(timeout=DEMO_TIMEOUT_S)
+    out, err = process.communicate(timeout=DEADLINE_S)
     assert out, err
     assert leftovers_in(home) == []
     return json.loads(out), process.returncode
@@ -44,7 +45,7 @@ def step_through(home: Path, *arguments: str) -> None:
     """Run a demo to its end, with Enter already pressed for every step and question."""
     process = start_kvctl(home, "demo", *arguments, "--step", stdin=subprocess.PIPE)
     try:
-        out, err = process.communicate("\n" * 100, timeout=DEMO_TIMEOUT_S)
+        out, err = process.communicate("\n" * 100, timeout=DEADLINE_S)
     finally:
         process.kill()
     assert process.returncode == 0, out + err
@@ -100,6 +101,6 @@ def test_an_interrupted_demo_leaves_nothing_behind(tmp_path: Path) -> None:
             break
     assert len(leftovers_in(tmp_path)) > 4, "the cluster should be running at this point"
     process.send_signal(signal.SIGINT)
-    _, err = process.communicate(timeout=DEMO_TIMEOUT_S)
+    _, err = process.communicate(timeout=DEADLINE_S)
     assert (process.returncode, err) == (130, "")
     assert leftovers_in(tmp_path) == []

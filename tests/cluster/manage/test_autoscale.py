@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
@@ -20,8 +20,7 @@ from kvctl.engine.change_request import bootstrap_request
 from kvctl.engine.up_options import UpOptions
 from kvctl.paths.lock import hold_lock
 from tests.cluster.fast_timing import fast_config
-
-Eventually = Callable[[Callable[[], object]], None]
+from tests.support.waiting import wait_until
 
 
 @contextmanager
@@ -59,9 +58,7 @@ def load(cluster: kvctl.Cluster) -> Iterator[None]:
         thread.join()
 
 
-def test_node_is_added_under_load_and_removed_when_idle(
-    monkeypatch: pytest.MonkeyPatch, eventually: Eventually
-) -> None:
+def test_node_is_added_under_load_and_removed_when_idle(monkeypatch: pytest.MonkeyPatch) -> None:
     with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         settings = {"autoscale.ops_per_s": "30", "autoscale.max": "4"}
         cluster.change_settings(
@@ -69,12 +66,12 @@ def test_node_is_added_under_load_and_removed_when_idle(
         )
         _simulate_interrupted_scale_out(cluster)
         with autoscaling(cluster, monkeypatch):
-            eventually(lambda: cluster.nodes == ("n1", "n2", "n3"))
+            wait_until(lambda: cluster.nodes == ("n1", "n2", "n3"))
             with load(cluster):
-                eventually(lambda: "n4" in cluster.nodes)
+                wait_until(lambda: "n4" in cluster.nodes)
                 cluster.wait("converged")
-            eventually(lambda: "n4" not in cluster.nodes)
-            eventually(lambda: read_state(cluster.directory).added == ())
+            wait_until(lambda: "n4" not in cluster.nodes)
+            wait_until(lambda: read_state(cluster.directory).added == ())
 
 
 def _simulate_interrupted_scale_out(cluster: kvctl.Cluster) -> None:

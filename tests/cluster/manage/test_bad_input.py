@@ -27,8 +27,8 @@ from kvctl_node.runtime.curve_keys import (
     load_public_key,
 )
 from tests.cluster.command_process import start_kvctl
+from tests.support.waiting import wait_until
 
-Eventually = Callable[[Callable[[], object]], None]
 TIMEOUT_S = 10
 
 
@@ -77,7 +77,6 @@ def unknown_key() -> CurveKey:
 def test_node_survives_and_counts_malformed_input(
     two_nodes: Cluster,
     client: Client,
-    eventually: Eventually,
     dealer: Callable[..., zmq.Socket[bytes]],
 ) -> None:
     spec = two_nodes.config.node("n1")
@@ -103,14 +102,14 @@ def test_node_survives_and_counts_malformed_input(
         try_send(dealer(endpoint, server, unknown_key()), b"a stranger's key")
     # Peers authenticate with their own keys, so the client key is valid only on the client port.
     try_send(dealer(spec.peer_endpoint, server, client_key), b"not a peer")
-    eventually(lambda: transport().handshakes_refused >= before.handshakes_refused + 3)
+    wait_until(lambda: transport().handshakes_refused >= before.handshakes_refused + 3)
 
     authenticated = dealer(spec.client_endpoint, server, client_key)
     for garbage in (b"", b"\x00", b"\x02\xc1", b"\x02" + os.urandom(300), b"\x09\x90"):
         authenticated.send(garbage)
     authenticated.send_multipart([b"several", b"parts"])
     malformed = sum(before.clients.malformed.values())
-    eventually(lambda: sum(transport().clients.malformed.values()) >= malformed + 5)
+    wait_until(lambda: sum(transport().clients.malformed.values()) >= malformed + 5)
     authenticated.send(b"\x02" * (two_nodes.config.limits.message_bytes_max + 4096))
     client.put("after the noise", "fine", via="n1")
     assert client.get("after the noise", via="n1").value == b"fine"
@@ -187,9 +186,7 @@ def test_closed_standard_streams_are_errors_instead_of_empty_streams(
 
 
 @pytest.mark.long
-def test_interrupted_load_exits_with_code_130_and_reports_progress(
-    two_nodes: Cluster, eventually: Eventually
-) -> None:
+def test_interrupted_load_exits_with_code_130_and_reports_progress(two_nodes: Cluster) -> None:
     load = start_kvctl(two_nodes.home, "load", stdin=subprocess.PIPE)
     assert load.stdin is not None
     load.stdin.write('{"key":"begun","value":"1"}\n' + '{"key":"too long","value":"')
@@ -197,7 +194,7 @@ def test_interrupted_load_exits_with_code_130_and_reports_progress(
     load.stdin.write('{"key":"begun too","value":"1"}\n' * 300)
     load.stdin.flush()
     client = two_nodes.client()
-    eventually(lambda: client.get("begun too").found)
+    wait_until(lambda: client.get("begun too").found)
     load.send_signal(signal.SIGINT)
     _, errors = load.communicate(timeout=TIMEOUT_S)
     assert load.returncode == 130

@@ -8,7 +8,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from unittest import mock
 
@@ -28,8 +28,7 @@ from kvctl.processes.supervisor import ScheduledAction
 from kvctl_node.config import NodeSpec
 from kvctl_node.runtime.curve_keys import key_path, load_key
 from kvctl_node.runtime.transport.unix_sockets import UnixSockets
-
-Eventually = Callable[[Callable[[], object]], None]
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 def process_count(directory: Path) -> int:
@@ -71,7 +70,6 @@ def test_down_stops_all_processes_and_purge_removes_all_files(shop: Cluster) -> 
 def test_deleted_socket_is_bound_again_and_purge_removes_the_sockets(
     shop: Cluster,
     monkeypatch: pytest.MonkeyPatch,
-    eventually: Callable[[Callable[[], object]], None],
 ) -> None:
     monkeypatch.delenv("KVCTL_TRANSPORT", raising=False)
     shop.up(UpOptions(nodes=1))
@@ -83,20 +81,18 @@ def test_deleted_socket_is_bound_again_and_purge_removes_the_sockets(
     assert shop.status().node("n1").transport == "unix"
     client.unlink()
     assert shop.status().healthy
-    eventually(lambda: shop.status().node("n1").transport == "unix")
+    wait_until(lambda: shop.status().node("n1").transport == "unix")
     assert peer.is_socket()
     shop.down(purge=True)
     assert not peer.exists()
 
 
-def test_ephemeral_cluster_is_removed_when_its_ttl_expires(
-    shop: Cluster, eventually: Eventually
-) -> None:
+def test_ephemeral_cluster_is_removed_when_its_ttl_expires(shop: Cluster) -> None:
     report = shop.up(UpOptions(nodes=1, ephemeral=True, ttl_s=0.2))
     assert "N=1 R=1 W=1" in report.announcements[0]
     directory = shop.directory
-    eventually(lambda: not directory.path.exists())
-    eventually(lambda: process_count(directory.path) == 0)
+    wait_until(lambda: not directory.path.exists())
+    wait_until(lambda: process_count(directory.path) == 0)
 
 
 def test_ttl_is_scheduled_even_if_startup_times_out(shop: Cluster) -> None:
@@ -170,9 +166,7 @@ with kvctl.Cluster(nodes=1) as cluster:
 """
 
 
-def test_cluster_stops_with_its_owner_process_but_not_with_forked_children(
-    eventually: Eventually,
-) -> None:
+def test_cluster_stops_with_its_owner_process_but_not_with_forked_children() -> None:
     with subprocess.Popen(
         [sys.executable, "-c", OWNER_SCRIPT],
         stdin=subprocess.PIPE,
@@ -185,7 +179,7 @@ def test_cluster_stops_with_its_owner_process_but_not_with_forked_children(
         try:
             assert (value, owner.wait()) == ("child", -signal.SIGKILL)
             assert home.name.startswith("kvctl-")
-            eventually(lambda: not home.exists())
+            wait_until(lambda: not home.exists())
             assert [process_count(home / "clusters" / name) for name in names] == [0, 0]
         finally:
             for name in names:
@@ -227,5 +221,5 @@ def test_foreground_cluster_stops_with_its_command(tmp_path: Path) -> None:
         assert command.stdout.readline() == "ready\n"
         assert process_count(tmp_path / "clusters" / "shop") == 1
         command.terminate()
-        assert command.wait(30) == 130
+        assert command.wait(DEADLINE_S) == 130
     assert process_count(tmp_path / "clusters" / "shop") == 0

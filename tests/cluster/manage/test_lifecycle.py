@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from unittest import mock
 
 import msgspec
@@ -28,9 +28,9 @@ from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, HoldHints
 from kvctl_node.protocol.status import QuorumSnapshot
 from kvctl_node.storage.disk.commit_marker import SEAL_FILE
+from tests.support.waiting import wait_until
 
 ProcessesByNode = dict[str, ProcessIdentity]
-Eventually = Callable[[Callable[[], object]], None]
 
 
 def states(cluster: Cluster) -> dict[str, str]:
@@ -127,19 +127,17 @@ def test_paused_node_stays_paused_until_resumed(three_nodes: Cluster) -> None:
     assert states(three_nodes)["n1"] == "up"
 
 
-def test_timed_pause_resumes_automatically(three_nodes: Cluster, eventually: Eventually) -> None:
+def test_timed_pause_resumes_automatically(three_nodes: Cluster) -> None:
     assert three_nodes.pause("n1", for_s=0.3) == ("n1",)
-    eventually(lambda: states(three_nodes)["n1"] == "up")
-    eventually(lambda: find_background_processes(three_nodes.directory.path) == [])
+    wait_until(lambda: states(three_nodes)["n1"] == "up")
+    wait_until(lambda: find_background_processes(three_nodes.directory.path) == [])
 
 
 @pytest.mark.long
-def test_later_command_cancels_a_scheduled_action(
-    three_nodes: Cluster, eventually: Eventually
-) -> None:
+def test_later_command_cancels_a_scheduled_action(three_nodes: Cluster) -> None:
     three_nodes.kill("n2", for_s=0.3)
     three_nodes.stop("n2")
-    eventually(lambda: find_background_processes(three_nodes.directory.path) == [])
+    wait_until(lambda: find_background_processes(three_nodes.directory.path) == [])
     assert states(three_nodes) == {"n1": "up", "n2": "stopped", "n3": "up"}
     assert three_nodes.up().started == ("n2",)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -13,8 +13,8 @@ import pytest
 import kvctl
 from kvctl.processes.discovery import terminate_processes
 from tests.cluster.manage.homes import ShopHome
+from tests.support.waiting import wait_until
 
-Eventually = Callable[[Callable[[], object]], None]
 NOT_ACKNOWLEDGED = (kvctl.IndeterminateError, kvctl.ClusterUnreachableError)
 
 
@@ -43,14 +43,14 @@ def test_up_after_home_removal_is_not_disturbed_by_the_old_nodes(home: ShopHome)
     assert {node.identity for node in home.processes()}.isdisjoint(node.identity for node in before)
 
 
-def test_nodes_exit_when_their_home_is_removed(home: ShopHome, eventually: Eventually) -> None:
+def test_nodes_exit_when_their_home_is_removed(home: ShopHome) -> None:
     shutil.rmtree(home.path)
-    eventually(lambda: home.processes() == [])
+    wait_until(lambda: home.processes() == [])
     assert not home.path.exists()
 
 
 def test_write_to_a_removed_directory_is_not_acknowledged_and_node_can_restart(
-    two_nodes: kvctl.Cluster, eventually: Eventually
+    two_nodes: kvctl.Cluster,
 ) -> None:
     def states() -> list[str]:
         return [node.state for node in two_nodes.status().nodes]
@@ -61,7 +61,7 @@ def test_write_to_a_removed_directory_is_not_acknowledged_and_node_can_restart(
         shutil.rmtree(node_dir)
         with pytest.raises(NOT_ACKNOWLEDGED):
             client.put("after", "v", via="n1", w=1, blind=True, timeout_s=1.0)
-        eventually(lambda: states() == ["dead", "up"])
+        wait_until(lambda: states() == ["dead", "up"])
         assert "data directory is missing" in two_nodes.status().node("n1").reason
         two_nodes.start("n1")
         assert states() == ["up"] * 2

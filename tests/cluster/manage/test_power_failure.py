@@ -12,6 +12,7 @@ from kvctl.api import Cluster
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import CHANGES
 from tests.cluster.manage.loop_disk import LoopDisk
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.long
 
@@ -40,7 +41,7 @@ def founders_disks(disk):
 
 
 @contextmanager
-def writes_until_power_fails(disk, eventually):
+def writes_until_power_fails(disk):
     """Yield a growing list of acknowledged keys, and cut the power at the end of the block."""
     keys = []
 
@@ -56,7 +57,7 @@ def writes_until_power_fails(disk, eventually):
         is_powered, started_s = True, time.monotonic()
         writer = pool.submit(write)
         try:
-            eventually(lambda: len(keys) >= 20 and time.monotonic() > started_s + MARKER_LAG_S)
+            wait_until(lambda: len(keys) >= 20 and time.monotonic() > started_s + MARKER_LAG_S)
             yield keys
             disk.kill_processes()
         finally:
@@ -81,10 +82,10 @@ def is_in(disk, step):
     return any(report.phase == step for report in responses.values())
 
 
-def test_recovery_with_fsync_is_an_ordinary_restart(disk, eventually):
+def test_recovery_with_fsync_is_an_ordinary_restart(disk):
     create(disk, "fsync")
     before = founders_disks(disk)
-    with writes_until_power_fails(disk, eventually) as keys:
+    with writes_until_power_fails(disk) as keys:
         pass
     disk.kvctl("start", "n1", "n2")
     assert missing(disk, keys) == []
@@ -112,17 +113,17 @@ def test_new_cluster_and_its_settings_survive(disk):
     ],
     ids=["vote", "streaming", "handoff"],
 )
-def test_membership_change_resumes(disk, eventually, durability, change, step, members):
+def test_membership_change_resumes(disk, durability, change, step, members):
     create(disk, durability)
     before = founders_disks(disk)
-    with writes_until_power_fails(disk, eventually) as keys:
+    with writes_until_power_fails(disk) as keys:
         disk.kvctl("link", "*<>*", "--delay", "250ms")
         command = disk.spawn("node", *change.split())
-        eventually(lambda: is_in(disk, step))
+        wait_until(lambda: is_in(disk, step))
     command.communicate()
     disk.kvctl("heal")
     disk.kvctl("up")
-    eventually(lambda: all(r.members.keys() == members for r in reports(disk).values()))
+    wait_until(lambda: all(r.members.keys() == members for r in reports(disk).values()))
     disk.kvctl("wait", "converged", "--timeout", "60s")
     assert founders_disks(disk).items() <= before.items()
     assert durability == "os" or missing(disk, keys) == []
@@ -131,13 +132,13 @@ def test_membership_change_resumes(disk, eventually, durability, change, step, m
 @pytest.mark.parametrize(
     ("step", "remedy"), [("vote", "up"), ("pending", "up"), ("pending", "fix")]
 )
-def test_cluster_recovers_if_all_disks_are_stale_during_a_change(disk, eventually, step, remedy):
+def test_cluster_recovers_if_all_disks_are_stale_during_a_change(disk, step, remedy):
     create(disk, "fsync")
     before = founders_disks(disk)
-    with writes_until_power_fails(disk, eventually) as keys:
+    with writes_until_power_fails(disk) as keys:
         disk.kvctl("link", "*<>*", "--delay", "250ms")
         command = disk.spawn("node", "add")
-        eventually(lambda: is_in(disk, step))
+        wait_until(lambda: is_in(disk, step))
     command.communicate()
     subprocess.run(["chmod", "-R", "u+r", disk.home], check=True)
     disk.kvctl("heal")
@@ -146,7 +147,7 @@ def test_cluster_recovers_if_all_disks_are_stale_during_a_change(disk, eventuall
     else:
         disk.kvctl("start", *FOUNDERS, "n4")
         assert "stalled_change" in disk.spawn("doctor", "--fix").communicate()[0]
-    eventually(
+    wait_until(
         lambda: all(r.members.keys() == reports(disk).keys() for r in reports(disk).values())
     )
     disk.kvctl("wait", "converged", "--timeout", "60s")

@@ -7,8 +7,8 @@ import time
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.processes.polling import poll
 from kvctl_node.protocol.host_fault import MACHINE_FAULT, MachineFault
+from tests.support.waiting import attempts
 
 pytestmark = pytest.mark.slow
 
@@ -66,7 +66,7 @@ def test_a_ttl_is_correct_as_soon_as_a_clock_fault_has_been_undone(cluster, skew
     client = cluster.client()
     cluster.clock("n1", "n2", "n3", skew=skew)
     with cluster.admin_client() as nodes:
-        for _ in poll(30, every_s=0.02):
+        for _ in attempts("the nodes to follow the skewed clocks"):
             snapshots = nodes.connections.query_status(nodes.names, timeout_s=5)
             if not any(node.clock_correction_ms for node in snapshots.values()):
                 break

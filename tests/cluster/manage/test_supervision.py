@@ -19,6 +19,7 @@ from kvctl.paths import cluster_names
 from kvctl.processes.discovery import find_nodes
 from tests.cli.cli_run import Command
 from tests.cluster.command_process import start_kvctl
+from tests.support.waiting import DEADLINE_S
 
 UNSHARE = ("unshare", "--user", "--map-current-user", "--pid", "--fork", "--mount-proc")
 IN_NAMESPACE = """
@@ -52,7 +53,7 @@ def test_foreground_cluster_outlives_its_nodes_and_dies_of_sigterm(
             assert kvctl("get", "k").text == "v"
         finally:
             foreground.terminate()
-        assert foreground.wait(60) == -signal.SIGTERM
+        assert foreground.wait(DEADLINE_S) == -signal.SIGTERM
     assert not (tmp_path / "clusters" / "default").exists()
 
 

@@ -22,9 +22,10 @@ from kvctl.engine.reports import JOINING, LEAVING, UNRESPONSIVE
 from kvctl.errors import KvctlError
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument
 from kvctl.schemas.replication import RangeComparison
-from tests.dashboard.dashboard_pilot import DEADLINE_S, NOW_MS, Dashboard, FakeCluster, run_app
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeCluster, run_app
 from tests.dashboard.pages.test_survey_pages import BY_URL, RING, survey, view_of
 from tests.dashboard.scripted_feed import ScriptedFeed
+from tests.support.waiting import DEADLINE_S
 
 LONG_ACTIONS = {
     "repair": ("F", "repairing n1  40%", "finished the repair of n1", "kvctl repair n1"),

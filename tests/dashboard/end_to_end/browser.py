@@ -24,9 +24,8 @@ from typing import Any
 import aiohttp
 
 from tests.dashboard.end_to_end.terminal import Screen
+from tests.support.waiting import DEADLINE_S, async_attempts, until
 
-DEADLINE_S = 180.0
-"""The lab needs several seconds of CPU time to start, and competes with other tests' nodes."""
 BROWSER_NAMES = ("google-chrome", "google-chrome-stable", "chromium", "chromium-browser")
 """Chrome comes first, because Chromium has no usable sandbox on GitHub's Ubuntu runners."""
 BROWSER_VARIABLE = "KVCTL_TEST_BROWSER"
@@ -109,18 +108,18 @@ class Browser:
     async def _devtools_url(self) -> str:
         """Wait for the browser to listen, and return the DevTools URL of its first page."""
         port_file = self._directory / "DevToolsActivePort"
-        async with asyncio.timeout(DEADLINE_S):
-            assert self._process is not None
-            while not (port_file.exists() and "\n" in port_file.read_text()):
-                assert self._process.poll() is None, "the browser exited"
-                await asyncio.sleep(0.05)
-            port = port_file.read_text().split()[0]
-            while True:
-                async with self._session.get(f"http://127.0.0.1:{port}/json/list") as response:
-                    pages = [target for target in await response.json() if target["type"] == "page"]
-                if pages:
-                    return str(pages[0]["webSocketDebuggerUrl"])
-                await asyncio.sleep(0.05)
+        assert self._process is not None
+        async for _ in async_attempts("the browser to listen"):
+            assert self._process.poll() is None, "the browser exited"
+            if port_file.exists() and "\n" in port_file.read_text():
+                break
+        port = port_file.read_text().split()[0]
+        async for _ in async_attempts("the browser to open a page"):
+            async with self._session.get(f"http://127.0.0.1:{port}/json/list") as response:
+                pages = [target for target in await response.json() if target["type"] == "page"]
+            if pages:
+                break
+        return str(pages[0]["webSocketDebuggerUrl"])
 
     # ------------------------------------------------------------ DevTools protocol
 
@@ -192,12 +191,10 @@ class Browser:
 
     async def until(self, condition: Callable[[str], object]) -> None:
         """Wait until the terminal's text meets the condition. On timeout, fail with that text."""
-        try:
-            async with asyncio.timeout(DEADLINE_S):
-                while not condition(self.text):
-                    await asyncio.sleep(0.05)
-        except TimeoutError as error:
-            raise AssertionError(f"the page shows\n{self.text}\n{self.console}") from error
+        await until(
+            lambda: condition(self.text),
+            lambda: f"the page, which shows\n{self.text}\n{self.console}",
+        )
 
     async def press(self, key: str) -> None:
         """Press a printable key."""
@@ -206,9 +203,9 @@ class Browser:
 
     async def until_true(self, expression: str) -> None:
         """Wait until a JavaScript expression is true."""
-        async with asyncio.timeout(DEADLINE_S):
-            while not await self.evaluate(expression):
-                await asyncio.sleep(0.05)
+        async for _ in async_attempts(expression):
+            if await self.evaluate(expression):
+                return
 
     async def evaluate(self, expression: str) -> Any:
         """Evaluate a JavaScript expression, await it, and return its value."""

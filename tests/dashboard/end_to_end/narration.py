@@ -7,7 +7,6 @@ from pathlib import Path
 
 from kvctl.dashboard.widgets.narration_pane import CONTINUE_HINT
 from tests.dashboard.end_to_end.terminal import Terminal
-from tests.support.demos import DEMO_TIMEOUT_S
 
 _COMPLETE_PAGE = re.compile(rf"step (\d+) of \d+\)\s+{CONTINUE_HINT}")
 
@@ -43,7 +42,5 @@ def page_to_the_verdict(terminal: Terminal) -> str:
         if step := complete_step():
             last_page = terminal.text
             terminal.press("n")
-        terminal.until(
-            lambda _, step=step: has_ended() or complete_step() != step, within_s=DEMO_TIMEOUT_S
-        )
+        terminal.until(lambda _, step=step: has_ended() or complete_step() != step)
     return last_page

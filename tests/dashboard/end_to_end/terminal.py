@@ -11,14 +11,14 @@ import struct
 import subprocess
 import sys
 import termios
-import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 
 import pyte
 
-DEADLINE_S = 60.0
+from tests.support.waiting import DEADLINE_S, wait_until
+
 ROOT = Path(__file__).parents[3]
 _IGNORED_VARIABLES = {"NO_COLOR", "COLUMNS", "LINES"}
 """Environment variables that describe the test runner's terminal instead of this one."""
@@ -151,19 +151,21 @@ class Terminal:
             self._screen.feed(data)
         return bool(ready)
 
-    def until(self, condition: Callable[[str], object], *, within_s: float = DEADLINE_S) -> None:
+    def until(self, condition: Callable[[str], object]) -> None:
         """Wait until the screen's text meets the condition. On timeout, fail with that text."""
-        deadline_s = time.monotonic() + within_s
-        while not condition(self.text):
-            assert time.monotonic() < deadline_s, f"the screen shows\n{self.text}"
-            self.read(0.1)
+        wait_until(
+            lambda: condition(self.text),
+            lambda: f"the screen, which shows\n{self.text}",
+            pause=self.read,
+        )
 
-    def wait_for_exit(self, *, within_s: float = DEADLINE_S) -> int:
+    def wait_for_exit(self) -> int:
         """Wait for the process to exit, and return its exit code."""
-        deadline_s = time.monotonic() + within_s
-        while self.process.poll() is None:
-            assert time.monotonic() < deadline_s, f"still running; the screen shows\n{self.text}"
-            self.read(0.02)
+        wait_until(
+            lambda: self.process.poll() is not None,
+            lambda: f"the process to exit; the screen shows\n{self.text}",
+            pause=self.read,
+        )
         while self.read(0):
             pass
         return self.process.returncode

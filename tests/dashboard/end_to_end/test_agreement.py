@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
+import traceback
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from itertools import combinations
 from random import Random
@@ -28,10 +28,10 @@ from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfi
 from tests.cli.cli_run import Command, CommandResult
 from tests.dashboard.end_to_end.test_predictions import TIMING
 from tests.dashboard.make_pictures import open_dashboard
+from tests.support.waiting import async_attempts, until
 
 SIZE = (300, 70)
 """Large enough that no pane wraps or omits a line."""
-SETTLE_TIMEOUT_S = 60.0
 STEPS_PER_SEED = 12
 STEPS = (
     "put {key} {value} --via {0}",
@@ -112,14 +112,14 @@ def read_screen(app: KvctlApp) -> dict[str, Any]:
 
 
 async def eventually(check: Callable[[], Awaitable[None]]) -> None:
-    deadline_s = time.monotonic() + SETTLE_TIMEOUT_S
-    while True:
+    """Repeat a check until its assertions hold. On timeout, fail with the last one that did not."""
+    failures = []
+    async for _ in async_attempts(lambda: f"the check to pass:\n{failures[-1]}"):
         try:
-            return await check()
+            await check()
+            break
         except AssertionError:
-            if time.monotonic() > deadline_s:
-                raise
-        await asyncio.sleep(0.1)
+            failures.append(traceback.format_exc())
 
 
 class Session:
@@ -229,8 +229,7 @@ def run_steps(
         app = open_dashboard(cluster)
         async with app.run_test(size=SIZE):
             session = Session(app, cluster, Command(monkeypatch))
-            while not app.view.events:
-                await asyncio.sleep(0.05)
+            await until(lambda: app.view.events)
             for step in steps(cluster):
                 await session.take(step)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import os
 import re
@@ -19,7 +18,8 @@ import pytest
 from kvctl.lab.examples import EXAMPLES, example_text
 from kvctl.lab.puzzles.puzzle import LIBRARY
 from kvctl.lab.steps.script import parse_script
-from tests.dashboard.end_to_end.browser import DEADLINE_S, Browse, Browser
+from tests.dashboard.end_to_end.browser import Browse, Browser
+from tests.support.waiting import async_attempts
 
 pytestmark = pytest.mark.long
 
@@ -75,14 +75,15 @@ class LabTab:
     async def shows(self, text: str, *, present: bool = True) -> None:
         """Wait until the terminal or the rest of the page shows `text`, or no longer does."""
         shown = ""
-        try:
-            async with asyncio.timeout(DEADLINE_S):
-                while not shown or (text in " ".join(shown.split())) != present:
-                    await asyncio.sleep(0.1)
-                    shown = await self.browser.evaluate("document.body.innerText") or ""
-                    assert "the lab has stopped" not in shown, (shown, self.browser.console)
-        except TimeoutError as error:
-            raise AssertionError(f"{text!r}:\n{shown}\n{self.browser.console}") from error
+
+        def describe() -> str:
+            return f"{text!r} in\n{shown}\n{self.browser.console}"
+
+        async for _ in async_attempts(describe):
+            shown = await self.browser.evaluate("document.body.innerText") or ""
+            assert "the lab has stopped" not in shown, (shown, self.browser.console)
+            if shown and (text in " ".join(shown.split())) == present:
+                return
 
     async def press(self, *keys: str) -> None:
         for key in keys:

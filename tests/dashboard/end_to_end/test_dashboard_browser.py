@@ -17,9 +17,10 @@ from aiohttp import web
 from kvctl.api import Cluster
 from kvctl.engine.reports import UP
 from tests.cluster.command_process import start_kvctl
-from tests.dashboard.end_to_end.browser import DEADLINE_S, REBOUND_HOST, Browse, Browser
+from tests.dashboard.end_to_end.browser import REBOUND_HOST, Browse, Browser
 from tests.dashboard.end_to_end.test_dashboard_pty import shows_all_up, states
 from tests.support.ports import free_ports
+from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.long
 

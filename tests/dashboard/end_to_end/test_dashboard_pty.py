@@ -22,7 +22,8 @@ from kvctl.engine.reports import DEAD, UP
 from kvctl.terminal.tty import check_terminal
 from kvctl_node.errors import InvalidRequestError
 from tests.dashboard.dashboard_pilot import busy_cluster
-from tests.dashboard.end_to_end.terminal import DEADLINE_S, Terminal
+from tests.dashboard.end_to_end.terminal import Terminal
+from tests.support.waiting import DEADLINE_S
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
 
 COLOR = re.compile(rb"\x1b\[[0-9;:]*\b(?:3[0-8]|4[0-8]|9[0-7]|10[0-7])[;:m]")

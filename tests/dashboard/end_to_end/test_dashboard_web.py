@@ -13,8 +13,7 @@ import pytest
 
 from kvctl.dashboard.web import launch, origin_policy
 from tests.support.ports import free_ports
-
-DEADLINE_S = 30.0
+from tests.support.waiting import DEADLINE_S
 
 
 @pytest.mark.parametrize(

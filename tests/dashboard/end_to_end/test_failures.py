@@ -44,7 +44,7 @@ def test_a_blocked_dashboard_does_not_say_live(tmp_path: Path) -> None:
         terminal.press("2")
         terminal.until(lambda text: "commit log" in text)
         terminal.press(" ")
-        terminal.until(lambda text: text.startswith("STALLED"), within_s=20)
+        terminal.until(lambda text: text.startswith("STALLED"))
         (tmp_path / "release").touch()
         terminal.until(lambda text: text.startswith("LIVE") and "out of date" not in text)
 

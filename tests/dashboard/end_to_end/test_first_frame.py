@@ -13,8 +13,9 @@ from kvctl.dashboard import painter
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
-from tests.dashboard.dashboard_pilot import DEADLINE_S, NOW_MS
+from tests.dashboard.dashboard_pilot import NOW_MS
 from tests.dashboard.scripted_feed import ScriptedFeed
+from tests.support.waiting import DEADLINE_S
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up, cluster_observation
 
 DEFERRED_MODULES = (

@@ -30,8 +30,7 @@ from kvctl.dashboard.feeds.polling_rate import PollSchedule
 from kvctl.dashboard.feeds.process_lookup import ProcessLookup
 from kvctl_node import VERSION
 from kvctl_node.protocol.events import NodeEvent, read_event
-
-DEADLINE_S = 60.0
+from tests.support.waiting import DEADLINE_S, until
 
 
 def wall_clock_ms() -> int:
@@ -54,9 +53,7 @@ class Watcher:
 
     async def until(self, condition: Callable[[ClusterView], object]) -> None:
         """Wait until the view meets the condition."""
-        async with asyncio.timeout(DEADLINE_S):
-            while not condition(self.view):
-                await asyncio.sleep(0.02)
+        await until(lambda: condition(self.view))
 
     def response_count(self, node: str) -> int:
         """Return the number of responses observed from a node."""

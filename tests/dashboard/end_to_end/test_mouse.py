@@ -16,7 +16,7 @@ def play_story(terminal: Terminal, cluster: Cluster, look: Callable[[str], None]
     """Click through every main action. `look` is called with a name for each notable screen."""
 
     def see(name: str, *texts: str) -> None:
-        terminal.until(lambda screen: all(text in screen for text in texts), within_s=20)
+        terminal.until(lambda screen: all(text in screen for text in texts))
         look(name)
 
     def choose(item: str) -> None:

@@ -37,6 +37,7 @@ from kvctl_node.protocol.link_fault import MESSAGE_KINDS, LinkFault
 from tests.cli.cli_run import Command
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 from tests.dashboard.make_pictures import open_dashboard
+from tests.support.waiting import until
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, all_up, view_after
 
 RANGES = range(16)
@@ -153,8 +154,7 @@ class Experiment:
 
     async def wait_for_poll(self) -> None:
         now_ms = time.time() * 1000
-        while min(node.seen_ms for node in self.app.view.nodes.values()) < now_ms:
-            await asyncio.sleep(0.05)
+        await until(lambda: min(node.seen_ms for node in self.app.view.nodes.values()) >= now_ms)
 
     async def check(self, command: str) -> None:
         print(command)

@@ -33,7 +33,7 @@ def test_an_ascii_terminal_is_readable_and_can_send_any_byte(tmp_path):
     script.write_text("put cart日 apples\n", encoding="utf-8")
     environment = {"LC_ALL": "C", "PYTHONUTF8": "0", "KVCTL_HOME": str(tmp_path)}
     with Terminal(["lab", str(script)], environment=environment) as terminal:
-        terminal.until(lambda text: "cart??" in text, within_s=30)
+        terminal.until(lambda text: "cart??" in text)
         terminal.press("\x1b[MC\udc8e*\udcff:put bag pears\r")
         terminal.until(lambda text: text.count("bag") > 1)
         terminal.press("q")

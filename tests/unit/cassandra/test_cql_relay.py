@@ -10,6 +10,7 @@ from kvctl.cassandra.local.cluster_directory import HOST
 from kvctl.cassandra.local.cql_relay import CqlRelay
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.support.ports import free_ports
+from tests.support.waiting import DEADLINE_S
 from tests.unit.cassandra.test_proxy import LISTEN_HOST, round_trip
 
 pytestmark = pytest.mark.slow
@@ -33,7 +34,7 @@ def run(scenario):
         server = await asyncio.start_server(echo, LISTEN_HOST, port)
         relay = CqlRelay(LISTEN_HOST, port)
         try:
-            async with asyncio.timeout(60):
+            async with asyncio.timeout(DEADLINE_S):
                 while not relay.is_listening:
                     await asyncio.sleep(0)
                 connection = await asyncio.open_connection(HOST, port)

@@ -13,6 +13,7 @@ from kvctl.cassandra.local.proxy import MAGIC, STREAMING_FLAG, NetworkPlan, Prox
 from kvctl.processes.ports import choose_ports, is_free
 from kvctl_node.config import NodeSpec
 from kvctl_node.protocol.link_fault import LinkFault
+from tests.support.waiting import until
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LISTEN_HOST = "::1" if is_free("::1", 0) else "127.0.0.2"
@@ -52,8 +53,7 @@ class Network:
         return reader, writer
 
     async def until_hit(self) -> None:
-        while not self.proxy.hits["f1"]:
-            await asyncio.sleep(0)
+        await until(lambda: self.proxy.hits["f1"])
 
 
 async def round_trip(connection: Connection, data: bytes) -> bytes:

@@ -19,6 +19,7 @@ from kvctl.processes.discovery import (
     start_time_s,
     wait_for_state,
 )
+from tests.support.waiting import DEADLINE_S
 
 LAUNCHER = """
 import sys, pathlib, psutil
@@ -49,7 +50,7 @@ def test_the_watchdog_kills_only_processes_that_match_their_identity(tmp_path: P
         )
         launcher.send_signal(signal.SIGKILL)
     try:
-        assert wait_for_state([watchdog, node], ProcessState.GONE, timeout_s=30) == []
+        assert wait_for_state([watchdog, node], ProcessState.GONE, timeout_s=DEADLINE_S) == []
         assert wait_for_state([other], ProcessState.RUNNING, timeout_s=0.1) == []
     finally:
         kill_processes([other, node])
@@ -64,5 +65,5 @@ def test_a_command_does_not_run_unless_the_watchdog_knows_it(tmp_path: Path) -> 
 
     with pytest.raises(NodeStartError):
         spawn(["touch", "ran"], tmp_path / "log", register=register)
-    assert wait_for_state(started, ProcessState.GONE, timeout_s=30) == []
+    assert wait_for_state(started, ProcessState.GONE, timeout_s=DEADLINE_S) == []
     assert not (tmp_path / "ran").exists()

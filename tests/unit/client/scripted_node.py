@@ -7,9 +7,9 @@ replaces `on_request` to reject requests, ignore them, or close the connection.
 from __future__ import annotations
 
 import threading
-import time
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple, TypeVar
@@ -60,21 +60,13 @@ from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.runtime.curve_keys import create_keys, key_path, load_key
 from tests.support.placing import first_ring
 from tests.support.ports import free_ports
+from tests.support.waiting import DEADLINE_S, attempts
 
 _Request = TypeVar("_Request")
 
 CLUSTER_ID = "c1"
 PARTITIONS = 64
 NAMES = ["n1", "n2", "n3"]
-DEADLINE_S = 60.0
-
-
-def wait_until(condition: Callable[[], bool], description: str) -> None:
-    """Poll until another thread makes `condition` true."""
-    deadline = time.monotonic() + DEADLINE_S
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting until {description}"
-        time.sleep(0.001)
 
 
 def is_probe(request: ClientRequest) -> bool:
@@ -245,14 +237,10 @@ class ScriptedNode:
 
     def _bind(self, socket: zmq.Socket[bytes]) -> None:
         """Bind with retries, because closing a socket does not release its port immediately."""
-        deadline = time.monotonic() + DEADLINE_S
-        while True:
-            try:
+        for _ in attempts(f"port {self.port} to be released"):
+            with suppress(zmq.ZMQError):
                 socket.bind(f"tcp://127.0.0.1:{self.port}")
                 return
-            except zmq.ZMQError:
-                assert time.monotonic() < deadline
-                time.sleep(0.001)
 
     def _handle_frame(self, socket: zmq.Socket[bytes]) -> None:
         client, data = socket.recv_multipart()

@@ -6,7 +6,7 @@ import asyncio
 import inspect
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -18,7 +18,8 @@ import kvctl
 from kvctl import AsyncClient, Client
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientSetQuorum, Description
-from tests.unit.client.scripted_node import DEADLINE_S, NAMES, ScriptedCluster
+from tests.support.waiting import DEADLINE_S, until
+from tests.unit.client.scripted_node import NAMES, ScriptedCluster
 
 
 @pytest.fixture
@@ -29,11 +30,6 @@ def client(cluster: ScriptedCluster) -> Iterator[AsyncClient]:
 
 def run(coroutine):
     return asyncio.run(asyncio.wait_for(coroutine, DEADLINE_S))
-
-
-async def until(condition: Callable[[], object]) -> None:
-    while not condition():
-        await asyncio.sleep(0.001)
 
 
 def public_names(kind: type) -> set[str]:

@@ -36,14 +36,8 @@ from kvctl_node.protocol.client_messages import (
     ScanDone,
 )
 from tests.support.ports import free_ports
-from tests.unit.client.scripted_node import (
-    DEADLINE_S,
-    NAMES,
-    ScriptedCluster,
-    ScriptedNode,
-    Silence,
-    wait_until,
-)
+from tests.support.waiting import DEADLINE_S, wait_until
+from tests.unit.client.scripted_node import NAMES, ScriptedCluster, ScriptedNode, Silence
 
 
 @pytest.fixture

@@ -28,14 +28,8 @@ from kvctl_node.protocol.client_messages import (
     PutDone,
 )
 from kvctl_node.protocol.codec import encode_frame
-from tests.unit.client.scripted_node import (
-    DEADLINE_S,
-    NAMES,
-    Hangup,
-    ScriptedCluster,
-    Silence,
-    wait_until,
-)
+from tests.support.waiting import DEADLINE_S, wait_until
+from tests.unit.client.scripted_node import NAMES, Hangup, ScriptedCluster, Silence
 
 # ---------------------------------------------------------------- rejections
 

@@ -7,7 +7,8 @@ import pytest
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.client_messages import Failed
-from tests.unit.client.scripted_node import Reset, Silence, wait_until
+from tests.support.waiting import wait_until
+from tests.unit.client.scripted_node import Reset, Silence
 
 pytestmark = pytest.mark.slow
 

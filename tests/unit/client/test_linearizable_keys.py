@@ -14,7 +14,7 @@ from kvctl_node.causality.register import Proposal
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import LINEARIZABLE_HINT, NOT_LINEARIZABLE, FailureKind
 from kvctl_node.protocol.client_messages import ClientConditionalPut, ClientGet, ClientPut, Failed
-from tests.unit.client.scripted_node import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 KEYS = [b"lock:%d" % number for number in range(8)]
 

@@ -24,7 +24,8 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.ring.node_spec import RingNode
 from tests.support.placing import first_ring
-from tests.unit.client.scripted_node import DEADLINE_S, NAMES, ScriptedCluster
+from tests.support.waiting import DEADLINE_S
+from tests.unit.client.scripted_node import NAMES, ScriptedCluster
 
 RING = first_ring([RingNode(name, 1.0, "") for name in NAMES], partitions=8, n=3)
 KEY = next(

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 import kvctl
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate, Failed
-from tests.unit.client.scripted_node import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 UPDATES = {
     "increment": lambda target, **options: target.increment("k", **options),

@@ -15,7 +15,8 @@ from kvctl.client import dispatch
 from kvctl.client.connection import COALESCE_MIN_IN_FLIGHT
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientPut, Failed
-from tests.unit.client.scripted_node import DEADLINE_S, ScriptedCluster
+from tests.support.waiting import DEADLINE_S
+from tests.unit.client.scripted_node import ScriptedCluster
 from tests.unit.client.test_async_client import run, until
 
 

@@ -24,7 +24,8 @@ from kvctl.demos.scenario import parse_scenario
 from kvctl.errors import ClusterUnreachableError
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import recording
-from tests.dashboard.dashboard_pilot import DEADLINE_S, Dashboard, busy_cluster, run_dashboard
+from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
+from tests.support.waiting import DEADLINE_S
 
 SCENARIO = parse_scenario(
     """
@@ -83,7 +84,7 @@ def test_each_explained_step_is_a_page_that_the_user_advances() -> None:
             await dashboard.until(lambda: "Now the end." in dashboard.text)
             await dashboard.until(lambda: narration.hint == CONTINUE_HINT)
             await dashboard.pilot.click("#story")
-            playing.result(10)
+            playing.result(DEADLINE_S)
             assert narration_lines(narration) == ["1 check passed", "Both are kept."]
 
     run_dashboard(scenario, *busy_cluster(), narration=narration)

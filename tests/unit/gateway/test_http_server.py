@@ -25,10 +25,10 @@ from kvctl_node.errors import (
     OverloadedError,
     UnavailableError,
 )
+from tests.support.waiting import DEADLINE_S
 
 VALUE_BYTES_MAX = 100
 PUT = "PUT /kv/a HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer secret\r\n"
-DEADLINE_S = 20
 
 
 class Reply(NamedTuple):

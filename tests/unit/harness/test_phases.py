@@ -25,7 +25,7 @@ from kvctl.stores.fault_schedule import FaultKind, PlannedFault, generate_schedu
 from kvctl.stores.target import FaultLifecycle
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
 from tests.support.full_disk import FULL_DEVICE, needs_full_device
-from tests.unit.client.scripted_node import wait_until
+from tests.support.waiting import wait_until
 from tests.unit.harness.memory_target import MemoryTarget
 
 NODES = ("n1", "n2", "n3", "n4", "n5")

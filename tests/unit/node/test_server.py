@@ -24,12 +24,12 @@ from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientStatus, StatusDone
 from kvctl_node.server import main
 from kvctl_node.storage.engine import SqliteStorageEngine
+from tests.support.waiting import DEADLINE_S
 from tests.unit.node.runtime.runtime_fixtures import (
-    DEADLINE_S,
     connect_client,
     make_config,
     make_keys,
-    wait_until,
+    turn_until,
 )
 
 NONCE = "5eed"
@@ -211,7 +211,7 @@ def test_node_process_serves_requests_and_stops_cleanly_on_sigterm(home: Home) -
     replies: list[StatusDone] = []
     try:
         client.send([ClientStatus(1)])
-        wait_until(
+        turn_until(
             lambda: bool(replies),
             lambda: client.socket.poll(20) or expect_running(process),
             lambda: replies.extend(client.replies() or []),  # type: ignore[arg-type]

@@ -20,7 +20,6 @@ from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import cluster_directory
 from kvctl.processes import ports
-from kvctl.processes.polling import poll
 from kvctl.processes.ports import (
     assigned_ports,
     check_port,
@@ -34,6 +33,7 @@ from kvctl.processes.ports import (
 )
 from kvctl_node.config import ClusterConfig, NodeSpec
 from tests.support.ports import free_ports
+from tests.support.waiting import wait_until
 
 THREE_NODES = tuple(NodeSpec(name=name) for name in ("n1", "n2", "n3"))
 EXITING_SERVER = """
@@ -119,7 +119,7 @@ def test_a_port_is_not_reported_as_taken_while_its_holder_exits(monkeypatch) -> 
     command = [sys.executable, "-c", EXITING_SERVER, str(port)]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as server:
         status = psutil.Process(server.pid).status
-        assert any(status() == psutil.STATUS_ZOMBIE for _ in poll(30, every_s=0.01))
+        wait_until(lambda: status() == psutil.STATUS_ZOMBIE)
         assert not is_free("127.0.0.1", port)
         monkeypatch.setattr(time, "sleep", lambda _: server.communicate())
         check_port("127.0.0.1", port, "gateway")

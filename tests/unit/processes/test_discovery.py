@@ -25,6 +25,7 @@ from kvctl.processes.discovery import (
     track_child,
     wait_for_state,
 )
+from tests.support.waiting import DEADLINE_S
 
 Child = tuple[subprocess.Popen[bytes], ProcessIdentity]
 READS_STDIN = "import sys; print(flush=True); sys.stdin.read()"
@@ -58,12 +59,12 @@ def test_process_state_follows_stop_continue_and_terminate(child: Child) -> None
     process, identity = child
     assert process_state(identity) is ProcessState.RUNNING
     assert send_signal(identity, signal.SIGSTOP)
-    assert wait_for_state([identity], ProcessState.PAUSED, timeout_s=5) == []
+    assert wait_for_state([identity], ProcessState.PAUSED, timeout_s=DEADLINE_S) == []
     assert send_signal(identity, signal.SIGCONT)
-    assert wait_for_state([identity], ProcessState.RUNNING, timeout_s=5) == []
+    assert wait_for_state([identity], ProcessState.RUNNING, timeout_s=DEADLINE_S) == []
     assert terminate_processes([identity], grace_s=5) == []
     assert process_state(identity) is ProcessState.GONE
-    assert process.wait(60) == -signal.SIGTERM
+    assert process.wait(DEADLINE_S) == -signal.SIGTERM
 
 
 @pytest.mark.parametrize("seems_to_run", [False, True])
@@ -79,7 +80,7 @@ def test_zombie_is_gone_once_its_last_thread_exits(
 ) -> None:
     process, identity = child
     process.kill()
-    assert wait_for_state([identity], ProcessState.GONE, timeout_s=60) == []
+    assert wait_for_state([identity], ProcessState.GONE, timeout_s=DEADLINE_S) == []
     assert psutil.Process(process.pid).status() == psutil.STATUS_ZOMBIE  # exited but not reaped
     if seems_to_run:  # it became a zombie between two checks
         monkeypatch.setattr(psutil.Process, "status", lambda process: psutil.STATUS_RUNNING)
@@ -139,13 +140,13 @@ def test_process_that_ignores_sigterm_is_killed_after_the_grace_period() -> None
     process, identity = spawn(IGNORES_SIGTERM)
     with process:
         assert terminate_processes([identity], grace_s=0.05) == [identity]
-        assert process.wait(60) == -signal.SIGKILL
+        assert process.wait(DEADLINE_S) == -signal.SIGKILL
 
 
 def test_paused_process_exits_on_sigterm_without_sigkill(child: Child) -> None:
     _, identity = child
     send_signal(identity, signal.SIGSTOP)
-    assert wait_for_state([identity], ProcessState.PAUSED, timeout_s=5) == []
+    assert wait_for_state([identity], ProcessState.PAUSED, timeout_s=DEADLINE_S) == []
     assert terminate_processes([identity], grace_s=5) == []
 
 
@@ -154,7 +155,7 @@ def test_tracked_child_leaves_no_zombie() -> None:
     track_child(process.pid)
     with process:
         process.kill()
-        assert wait_for_state([identity], ProcessState.GONE, timeout_s=5) == []
+        assert wait_for_state([identity], ProcessState.GONE, timeout_s=DEADLINE_S) == []
         assert not Path(f"/proc/{process.pid}").exists()
 
 

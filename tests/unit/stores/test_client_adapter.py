@@ -6,6 +6,7 @@ import threading
 
 from kvctl.stores.base import Store
 from kvctl.stores.client_adapter import StoreClient
+from tests.support.waiting import DEADLINE_S
 from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
 
 
@@ -14,7 +15,7 @@ class CountedTarget(MemoryTarget):
 
     def __init__(self, in_flight: int) -> None:
         super().__init__()
-        self.all_in_use = threading.Barrier(in_flight, timeout=10)
+        self.all_in_use = threading.Barrier(in_flight, timeout=DEADLINE_S)
         self.opened: list[Store] = []
         self.closed: list[Store] = []
 

@@ -32,6 +32,7 @@ from kvctl.processes.discovery import (
     start_time_s,
 )
 from kvctl.processes.supervisor import ScheduledAction
+from tests.support.waiting import DEADLINE_S
 from tests.unit.cluster.doctor.findings import CONFIG, assert_fixable, examine
 
 Spawn = Callable[..., subprocess.Popen[bytes]]
@@ -92,7 +93,7 @@ def test_orphan_process_is_stopped(
     process = spawn(directory, cluster_id, name)
     assert Cluster(name="shop", home=home).running_pids() == {}
     assert_fixable(home, "orphan_process")
-    assert process.wait(60) == -signal.SIGTERM
+    assert process.wait(DEADLINE_S) == -signal.SIGTERM
 
 
 def test_node_that_exits_during_the_diagnosis_is_not_an_orphan(
@@ -111,7 +112,7 @@ def test_orphan_is_stopped_even_if_the_home_was_deleted(home: Path, spawn: Spawn
     process = spawn(cluster_directory("gone", home))
     home.rmdir()
     assert_fixable(home, "orphan_process")
-    assert process.wait(60) == -signal.SIGTERM
+    assert process.wait(DEADLINE_S) == -signal.SIGTERM
     assert not home.exists()
 
 
@@ -145,7 +146,7 @@ def test_up_stops_orphans_of_the_previous_cluster_in_the_directory(
     directory.path.mkdir(parents=True)
     sentence = stop_orphans(directory)
     assert f"n1 (process {stray.pid})" in sentence
-    assert stray.wait(60) == -signal.SIGTERM
+    assert stray.wait(DEADLINE_S) == -signal.SIGTERM
     assert another.poll() is None
     assert stop_orphans(directory) == ""
 
@@ -155,7 +156,7 @@ def test_down_stops_paused_nodes_of_a_deleted_cluster(home: Path, spawn: Spawn) 
     process = spawn(gone.directory)
     os.kill(process.pid, signal.SIGSTOP)
     assert gone.down().stopped == ["n1"]
-    assert process.wait(60) == -signal.SIGTERM
+    assert process.wait(DEADLINE_S) == -signal.SIGTERM
     with pytest.raises(ClusterNotFoundError):
         gone.down()
 

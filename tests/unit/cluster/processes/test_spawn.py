@@ -18,6 +18,7 @@ from kvctl.errors import NodeStartError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, start_time_s, wait_for_state
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE
+from tests.support.waiting import DEADLINE_S
 
 EXIT_REPORT = b'{"code":74,"message":"The disk is full."}'
 
@@ -36,7 +37,7 @@ def test_detached_process_causes_no_resource_warning(tmp_path: Path) -> None:
         gc.collect()
     identity = ProcessIdentity(pid, start_time_s(pid), "")
     os.kill(pid, signal.SIGKILL)
-    assert wait_for_state([identity], ProcessState.GONE, timeout_s=30) == []
+    assert wait_for_state([identity], ProcessState.GONE, timeout_s=DEADLINE_S) == []
     assert [warning for warning in warned if warning.category is ResourceWarning] == []
 
 

@@ -20,6 +20,7 @@ from kvctl.errors import ClusterNotFoundError, HomeError, LockedError, exit_code
 from kvctl.paths.lock import StallDetector, hold_lock, is_held, read_holder
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.storage.disk.directory_lock import lock_directory
+from tests.support.waiting import DEADLINE_S
 
 
 def test_waiting_command_reports_the_lock_holder(tmp_path: Path) -> None:
@@ -76,12 +77,12 @@ def test_waiter_gets_the_lock_or_learns_that_the_cluster_was_purged(
     with hold_lock(path, wait_s=0):
         thread = threading.Thread(target=second)
         thread.start()
-        assert waiting.wait(10)
+        assert waiting.wait(DEADLINE_S)
         assert order == ["first"]
         if is_purged:
             path.unlink()
             directory.rmdir()
-    thread.join(10)
+    thread.join(DEADLINE_S)
     assert order == ["first", "gone" if is_purged else "second"]
 
 
@@ -111,7 +112,7 @@ def test_lock_is_released_when_its_holder_is_killed(tmp_path: Path) -> None:
         "with hold_lock(pathlib.Path(sys.argv[1]), wait_s=0, command='kvctl up'):\n"
         "    os.kill(os.getpid(), signal.SIGKILL)\n"
     )
-    subprocess.run([sys.executable, "-c", code, str(path)], check=False, timeout=20)
+    subprocess.run([sys.executable, "-c", code, str(path)], check=False, timeout=DEADLINE_S)
     assert not is_held(path)
     holder = read_holder(path)
     assert holder is not None

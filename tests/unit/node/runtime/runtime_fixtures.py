@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -25,8 +24,7 @@ from kvctl_node.protocol.peer_messages import PeerFrame
 from kvctl_node.runtime.curve_keys import CurveKey, create_keys, key_path, load_key
 from kvctl_node.runtime.transport.curve_sockets import connect
 from tests.support.ports import free_ports
-
-DEADLINE_S = 60.0
+from tests.support.waiting import wait_until
 
 
 def make_config(names: tuple[str, ...], limits: LimitsConfig | None = None) -> ClusterConfig:
@@ -50,13 +48,14 @@ def make_keys(directory: Path, names: tuple[str, ...]) -> Path:
     return keys
 
 
-def wait_until(condition: Callable[[], bool], *turns: Callable[[], object]) -> None:
-    """Call each of `turns` repeatedly until `condition` holds, and fail after `DEADLINE_S`."""
-    deadline = time.monotonic() + DEADLINE_S
-    while not condition():
-        assert time.monotonic() < deadline, "timed out waiting for the condition"
+def turn_until(condition: Callable[[], bool], *turns: Callable[[], object]) -> None:
+    """Call each of `turns` repeatedly, without pausing, until `condition` holds."""
+
+    def take_turns(_pause_s: float) -> None:
         for turn in turns:
             turn()
+
+    wait_until(condition, pause=take_turns)
 
 
 class Client:

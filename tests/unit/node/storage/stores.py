@@ -10,6 +10,7 @@ from typing import Any
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import Record
 from kvctl_node.storage.engine import SqliteStorageEngine
+from tests.support.waiting import wait_until
 
 PARTITIONS = 8
 CONFIG = StorageConfig(memtable_bytes=64 * 1024, compaction_fanout=4)
@@ -40,21 +41,34 @@ def fill(engine: SqliteStorageEngine, numbers: Iterable[int]) -> None:
         engine.commit()
 
 
-def wait_until_idle(engine: SqliteStorageEngine, timeout_s: float) -> bool:
-    """Run all maintenance, without waiting for a pause in writes. Return False on timeout."""
-    deadline_s = time.monotonic() + timeout_s
+def _run_slice(engine: SqliteStorageEngine) -> None:
+    if not engine.maintenance.run_slice(eager=True):
+        time.sleep(0.0005)
+
+
+def wait_until_idle(engine: SqliteStorageEngine) -> None:
+    """Run all maintenance, without waiting for a pause in writes."""
+    wait_until(
+        engine.maintenance.is_idle,
+        lambda: f"maintenance to finish: {engine.stats()}",
+        pause=lambda _: _run_slice(engine),
+    )
+
+
+def maintain_for(engine: SqliteStorageEngine, duration_s: float) -> bool:
+    """Run maintenance that may be unable to finish. Return True if it finished in that time."""
+    end_s = time.monotonic() + duration_s
     while not engine.maintenance.is_idle():
-        if time.monotonic() >= deadline_s:
+        if time.monotonic() >= end_s:
             return False
-        if not engine.maintenance.run_slice(eager=True):
-            time.sleep(0.0005)
+        _run_slice(engine)
     return True
 
 
 def flush(engine: SqliteStorageEngine) -> None:
     engine.commit()
     engine.freeze_memtable()
-    assert wait_until_idle(engine, 30), engine.stats()
+    wait_until_idle(engine)
 
 
 def write_tables(directory: Path, *ranges: range) -> list[Path]:

@@ -22,13 +22,13 @@ from kvctl_node.storage.maintenance import COMPACTION_BACKLOG_FACTOR, QUIET_S
 from kvctl_node.storage.sstable.bloom_filter import BloomFilter
 from kvctl_node.storage.sstable.reader import SSTable, TableDescription
 from kvctl_node.storage.sstable.table_set import TableSet
+from tests.support.waiting import DEADLINE_S, wait_until
 from tests.unit.node.storage import stores
 from tests.unit.node.storage.stores import fill, has_records, key_position, open_engine, record
 
 BASE = 100
 FANOUT = 4
 CONFIG = StorageConfig(compaction_fanout=FANOUT)
-WAIT_S = 30
 
 
 # ------------------------------------------------------------ table selection
@@ -117,10 +117,11 @@ def engine(tmp_path: Path, clock: Clock) -> Iterator[SqliteStorageEngine]:
 
 def maintain_until(engine: SqliteStorageEngine, until: Callable[[], bool]) -> None:
     """Run maintenance as a node does, until the condition holds and no work is ready."""
-    deadline_s = time.monotonic() + WAIT_S
-    while engine.maintain() or not until():
-        assert time.monotonic() < deadline_s, engine.stats()
-        time.sleep(0.001)  # A busy loop would starve the background threads of the GIL.
+    wait_until(
+        lambda: not engine.maintain() and until(),
+        lambda: f"maintenance: {engine.stats()}",
+        pause=lambda _: time.sleep(0.001),  # A busy loop would starve the other threads of the GIL.
+    )
 
 
 def flush(engine: SqliteStorageEngine, times: int) -> None:
@@ -201,7 +202,7 @@ def test_table_quarantined_during_compaction_is_replaced_once(
     def on_step(step: CrashPoint) -> None:
         if step == CrashPoint.COMPACTION_WRITTEN:
             written.set()
-            assert resume.wait(WAIT_S)
+            assert resume.wait(DEADLINE_S)
 
     engine.on_step = on_step
     flush(engine, FANOUT)

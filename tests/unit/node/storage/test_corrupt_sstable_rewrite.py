@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.processes.polling import poll
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
 from kvctl_node.replication.bootstrap.witness import is_rewriting
 from kvctl_node.storage.sstable.block import encode_sort_key
+from tests.support.waiting import attempts
 from tests.unit.node.storage.stores import (
     PARTITIONS,
     flush,
@@ -94,13 +94,13 @@ def test_only_unreadable_records_are_skipped_and_discarded(tmp_path: Path, corru
         assert records == readable
         assert partitions >= {partition for partition, _ in unreadable}
 
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     pending = engine.stats().unreadable_records
     assert pending == lost if lost else pending <= len(unreadable)
     listed, _ = scan(engine, skip_corrupt=True)
     engine.discard_quarantined(engine.corrupt_partitions())
     engine.commit()
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     rewritten, _ = scan(engine)
     assert readable.items() <= rewritten.items() <= newest.items()
     assert rewritten.items() <= listed.items()
@@ -129,7 +129,7 @@ def test_a_partial_scan_needs_no_block_index(tmp_path: Path, free_bytes) -> None
     del newest[key_position(77)]
     engine = open_engine(tmp_path, free_bytes=lambda: free_bytes)
     assert get_each(engine)[0] == {}
-    for _ in poll(30, every_s=0.001):
+    for _ in attempts("the rewrite to end"):
         engine.maintain()
         if not is_rewriting(engine):
             break
@@ -163,6 +163,6 @@ def test_an_sstable_that_failed_to_open_is_readable_once_it_has_been_rewritten(t
     path.rename(tmp_path / "away")
     engine = open_engine(tmp_path)
     (tmp_path / "away").rename(path)
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     assert scan(engine, skip_corrupt=True)[0] == newest
     engine.close()

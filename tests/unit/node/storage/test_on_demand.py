@@ -35,7 +35,7 @@ def run(
     through = handler(StorageRequest(), NOW).through_segment
     engine.maintain()
     fill(engine, meanwhile)
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     return handler(StorageRequest(through), NOW)
 
 

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.processes.polling import poll
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.replication.bootstrap.witness import is_rewriting
@@ -19,6 +18,7 @@ from kvctl_node.storage.damaged_store import DamagedStore
 from kvctl_node.storage.disk.wal_tail import has_corrupt_commits
 from kvctl_node.storage.lost_found import LostFound, Note, write_note
 from tests.support.unprivileged import file_permissions_enforced
+from tests.support.waiting import DEADLINE_S, attempts
 from tests.unit.node.storage.stores import (
     PARTITIONS,
     fill,
@@ -78,7 +78,7 @@ def test_a_permission_error_in_a_running_node_is_not_corruption(tmp_path: Path) 
         first.chmod(0)
         engine.maintenance.request_compaction(engine.last_written_segment)
         engine.maintain()
-        assert wait_until_idle(engine, 30)
+        wait_until_idle(engine)
         assert not engine.stats().corrupt_sstables
         assert first.name in engine.stats().background_error
         assert has_records(engine, range(40))
@@ -148,7 +148,7 @@ def test_a_clean_stop_leaves_no_unlisted_sstable(tmp_path: Path) -> None:
         fill(engine, range(5))
         engine.freeze_memtable()
         engine.maintenance._start_flush()
-        assert renamed.wait(30)
+        assert renamed.wait(DEADLINE_S)
     with closing(open_engine(tmp_path)) as engine:
         assert has_records(engine, range(5))
     assert LostFound(tmp_path).entries() == []
@@ -229,7 +229,7 @@ def test_a_corrupt_first_page_costs_no_record(tmp_path: Path, offset: int) -> No
     flip(newest, offset)
     with closing(open_engine(tmp_path, WEAK_FILTERS)) as engine:
         engine.tables.newest_first[0].quarantine("a read failed")
-        assert wait_until_idle(engine, 30)
+        wait_until_idle(engine)
         assert not engine.stats().corrupt_sstables
         assert has_records(engine, [*OLD, *NEW])
         assert engine.tables.unlisted_files() == []
@@ -243,11 +243,11 @@ def test_a_corrupt_first_page_and_record_cost_that_record(tmp_path: Path, offset
     corrupt = newest.read_bytes()
     with closing(open_engine(tmp_path, WEAK_FILTERS)) as engine:
         engine.tables.newest_first[0].quarantine("a read failed")
-        assert wait_until_idle(engine, 30)
+        wait_until_idle(engine)
         assert has_records(engine, NEW[1:]), "reads see what the rewrite will keep"
         engine.discard_quarantined(range(PARTITIONS))
         engine.commit()
-        assert wait_until_idle(engine, 30)
+        wait_until_idle(engine)
         assert (engine.stats().discarded_records, engine.stats().set_aside_records) == (1, 0)
         assert has_records(engine, [*OLD, *NEW[1:]])
         assert engine.tables.unlisted_files() == []
@@ -260,7 +260,7 @@ def test_a_corrupt_first_page_is_no_loss_while_the_disk_lacks_space(tmp_path: Pa
     flip(newest, 0)
     free_bytes = WEAK_FILTERS.disk_reserve_bytes + newest.stat().st_size
     with closing(open_engine(tmp_path, WEAK_FILTERS, free_bytes=lambda: free_bytes)) as engine:
-        for _ in poll(30, every_s=0.001):
+        for _ in attempts("the rewrite to end"):
             engine.maintain()
             if not is_rewriting(engine):
                 break
@@ -278,10 +278,10 @@ def test_a_hole_hides_other_keys_only_without_an_index_and_they_are_set_aside(
     newest.write_bytes(content.replace(key(2011), b"bad-02011", 1) if has_index else b"")
     with closing(open_engine(tmp_path, WEAK_FILTERS)) as engine:
         engine.tables.newest_first[0].quarantine("a read failed")
-        assert wait_until_idle(engine, 30)
+        wait_until_idle(engine)
         engine.discard_quarantined(range(PARTITIONS))
         engine.commit()
-        assert wait_until_idle(engine, 30)
+        wait_until_idle(engine)
         assert engine.stats().discarded_records == len(NEW)
         hidden = {number for number in OLD if not has_records(engine, [number])}
         assert engine.stats().set_aside_records == len(hidden)

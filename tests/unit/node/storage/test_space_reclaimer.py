@@ -35,7 +35,7 @@ def run_maintenance(engine):
     for _ in range(6):
         engine.maintain()
         engine.commit()
-        assert wait_until_idle(engine, 30)
+        wait_until_idle(engine)
     engine.check_invariants()
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import time
 from pathlib import Path
 from threading import Event
 
@@ -11,7 +10,15 @@ import pytest
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.storage.crash_points import CrashPoint
-from tests.unit.node.storage.stores import fill, flush, has_records, open_engine, wait_until_idle
+from tests.support.waiting import DEADLINE_S, attempts
+from tests.unit.node.storage.stores import (
+    fill,
+    flush,
+    has_records,
+    maintain_for,
+    open_engine,
+    wait_until_idle,
+)
 
 CONFIG = StorageConfig(memtable_bytes=4096, frozen_memtables_max=3, compaction_fanout=2)
 
@@ -40,11 +47,11 @@ def test_failing_flush_rejects_writes_then_recovers(tmp_path: Path, point: Crash
         written += 1
         assert written < 1000
     assert engine.stats().frozen_memtables == CONFIG.frozen_memtables_max
-    assert not wait_until_idle(engine, 0.2)
+    assert not maintain_for(engine, 0.2)
     assert "No space left" in engine.stats().background_error
     assert has_records(engine, range(written))
     disk.broken = False
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     assert engine.accepts_writes()
     assert engine.stats().background_error == ""
     assert engine.maintain() is False, "nothing is left to do"
@@ -56,14 +63,14 @@ def test_failing_compaction_keeps_old_tables_and_is_retried(tmp_path: Path) -> N
     disk = FailingDisk(CrashPoint.COMPACTION_WRITTEN)
     engine = open_engine(tmp_path, CONFIG, on_step=disk.on_step)
     fill(engine, range(200))
-    deadline = time.monotonic() + 30
-    while engine.stats().frozen_memtables or "compaction" not in engine.stats().background_error:
-        assert not wait_until_idle(engine, 0.02)
-        assert time.monotonic() < deadline, engine.stats()
+    for _ in attempts(lambda: f"the compaction to fail: {engine.stats()}"):
+        if not engine.stats().frozen_memtables and "compaction" in engine.stats().background_error:
+            break
+        assert not maintain_for(engine, 0.02)
     assert engine.accepts_writes()
     before = engine.stats().sstables
     disk.broken = False
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     assert engine.stats().sstables < before
     assert has_records(engine, range(200))
     engine.close()
@@ -75,12 +82,12 @@ def test_close_during_flush_loses_nothing(tmp_path: Path) -> None:
     def on_step(step: CrashPoint) -> None:
         if step == CrashPoint.FLUSH_BATCH_WRITTEN:
             started.set()
-            assert resume.wait(30)
+            assert resume.wait(DEADLINE_S)
 
     engine = open_engine(tmp_path, CONFIG, on_step=on_step)
     fill(engine, range(60))
     engine.maintain()
-    assert started.wait(30)
+    assert started.wait(DEADLINE_S)
     resume.set()
     engine.close()
     engine = open_engine(tmp_path, CONFIG)

@@ -51,7 +51,7 @@ def run_until_killed(directory: Path, acknowledged: int, point: CrashPoint, coun
         os.write(acknowledged, b".")
         engine.maintain()
         if turn % 40 == 39:
-            wait_until_idle(engine, 20)
+            wait_until_idle(engine)
     engine.close()
 
 
@@ -108,7 +108,7 @@ def test_committed_turns_survive_kill(tmp_path: Path, point: CrashPoint, count: 
         found = contents(engine)
         assert found in acceptable
         engine.freeze_memtable()
-        assert wait_until_idle(engine, 30), engine.stats()
+        wait_until_idle(engine)
         assert contents(engine) == found
         stats = engine.stats()
         assert stats.corrupt_sstables == ()

@@ -29,6 +29,7 @@ from tests.unit.node.storage.stores import (
     fill,
     flush,
     has_records,
+    maintain_for,
     open_engine,
     record,
     wait_until_idle,
@@ -202,8 +203,8 @@ def test_recovered_log_segments_are_released_individually(tmp_path: Path) -> Non
         engine = open_engine(tmp_path, config, on_step=on_step)
         engine.check_invariants()
         while engine.stats().flushes < 1:
-            wait_until_idle(engine, 0.02)
-        wait_until_idle(engine, 0.02)
+            maintain_for(engine, 0.02)
+        maintain_for(engine, 0.02)
         assert engine.stats().flushes == 1
         assert has_records(engine, range(60))
         engine.close()
@@ -217,7 +218,7 @@ def test_log_stays_bounded_when_one_key_is_overwritten_repeatedly(tmp_path: Path
         for number in range(400):
             engine.put(1, b"hot", record(number))
             engine.commit()
-        assert wait_until_idle(engine, 30)
+        wait_until_idle(engine)
         assert engine.stats().log_bytes <= 5 * 4096
         assert engine.get(1, b"hot") == record(399)
         sizes.append(engine.database.execute("PRAGMA page_count").fetchone()[0])
@@ -254,5 +255,5 @@ def test_a_few_writes_stay_in_the_memtable(tmp_path: Path) -> None:
     with closing(open_engine(tmp_path)) as engine:
         fill(engine, range(3))
         engine.maintain()
-        assert wait_until_idle(engine, 30)
+        wait_until_idle(engine)
         assert not engine.tables.newest_first

@@ -6,7 +6,7 @@ import pytest
 
 from kvctl_node.protocol.peer_messages import Ping
 from kvctl_node.runtime.faults import link_delays
-from tests.unit.node.runtime.runtime_fixtures import ManualClock, parse_fault, wait_until
+from tests.unit.node.runtime.runtime_fixtures import ManualClock, parse_fault, turn_until
 from tests.unit.node.runtime.transport.transport_rig import Cluster, assert_served
 
 
@@ -19,7 +19,7 @@ class Pair:
         self.n1, self.n2 = (served.transport for served in self.served.values())
         self.received: dict[str, list[int]] = {"n1": [], "n2": []}
         self.links: list[tuple[str, bool]] = []
-        wait_until(lambda: len(self.links) == 2, self.turn)
+        turn_until(lambda: len(self.links) == 2, self.turn)
 
     def turn(self) -> None:
         for transport in (self.n1, self.n2):
@@ -51,10 +51,10 @@ def test_one_way_cut_keeps_connection_and_reverse_direction(pair: Pair) -> None:
     pair.n1.faults.activate([parse_fault(fault(drop=True))])
     pair.send("n1", 1, 2)
     pair.send("n2", 3)
-    wait_until(lambda: pair.received["n1"] == [3], pair.turn)
+    turn_until(lambda: pair.received["n1"] == [3], pair.turn)
     pair.n1.faults.activate([])
     pair.send("n1", 4)
-    wait_until(lambda: bool(pair.received["n2"]), pair.turn)
+    turn_until(lambda: bool(pair.received["n2"]), pair.turn)
     assert pair.received["n2"] == [4], "messages sent over a cut link are dropped, not delayed"
     assert pair.links.count(("n2", True)) == 1
     assert ("n2", False) not in pair.links
@@ -64,10 +64,10 @@ def test_one_way_cut_keeps_connection_and_reverse_direction(pair: Pair) -> None:
 def test_cut_set_only_on_receiver_drops_and_counts_messages(pair: Pair) -> None:
     pair.n2.faults.activate([parse_fault(fault(drop=True))])
     pair.send("n1", 1, 2)
-    wait_until(lambda: pair.n2.faults.reports()[0].hits == 2, pair.turn)
+    turn_until(lambda: pair.n2.faults.reports()[0].hits == 2, pair.turn)
     assert pair.received["n2"] == []
     pair.send("n2", 3)
-    wait_until(lambda: pair.received["n1"] == [3], pair.turn)
+    turn_until(lambda: pair.received["n1"] == [3], pair.turn)
 
 
 def test_delayed_messages_arrive_in_order_on_time_and_overflow_is_dropped(
@@ -85,7 +85,7 @@ def test_delayed_messages_arrive_in_order_on_time_and_overflow_is_dropped(
     pair.turn()
     assert pair.n1.next_s() == pytest.approx(0.08)
     clock.at_s = 0.08
-    wait_until(lambda: len(pair.received["n2"]) == 3, pair.turn)
+    turn_until(lambda: len(pair.received["n2"]) == 3, pair.turn)
     assert pair.received["n2"] == [1, 2, 3]
     assert pair.n1.next_s() == float("inf")
 
@@ -103,7 +103,7 @@ def test_new_cut_drops_delayed_messages_in_flight(pair: Pair) -> None:
     ]
     pair.n1.faults.activate([])
     pair.send("n1", 2)
-    wait_until(lambda: bool(pair.received["n2"]), pair.turn)
+    turn_until(lambda: bool(pair.received["n2"]), pair.turn)
     assert pair.received["n2"] == [2]
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from kvctl_node.protocol.peer_messages import PeerMessage, ReplicaPut, ReplicaPutAck
 from kvctl_node.runtime.transport import frame_io
-from tests.unit.node.runtime.runtime_fixtures import wait_until
+from tests.unit.node.runtime.runtime_fixtures import turn_until
 from tests.unit.node.runtime.transport.transport_rig import SMALL, Cluster, EchoServer
 
 Nodes = tuple[EchoServer, EchoServer, EchoServer]
@@ -27,7 +27,7 @@ def encode(monkeypatch: pytest.MonkeyPatch) -> Mock:
 def nodes(small_cluster_of_three: Cluster) -> Nodes:
     """Return three nodes, with n1 connected to the other two."""
     n1, n2, n3 = (small_cluster_of_three.serve(name) for name in ("n1", "n2", "n3"))
-    wait_until(lambda: len(n1.node.links) == 2, n1.turn, n2.turn, n3.turn)
+    turn_until(lambda: len(n1.node.links) == 2, n1.turn, n2.turn, n3.turn)
     return n1, n2, n3
 
 

@@ -16,7 +16,7 @@ from kvctl_node.runtime.transport.poller import SocketPoll
 from kvctl_node.topology.addresses import AddressBook
 from kvctl_node.topology.rebalance_planning import plan_rebalance
 from kvctl_node.topology.transitions import cancel_change
-from tests.unit.node.runtime.runtime_fixtures import make_config, make_keys, wait_until
+from tests.unit.node.runtime.runtime_fixtures import make_config, make_keys, turn_until
 from tests.unit.node.runtime.transport.transport_rig import Cluster
 from tests.unit.node.topology.cluster_maps import founding_map
 
@@ -69,5 +69,5 @@ def test_attempts_back_off_until_the_peer_connects_to_this_node(cluster: Cluster
         n1.links.on_tick(at(2.5))
         n1.receive(5)
 
-    wait_until(lambda: n1.links.by_peer["n2"].connected, turn_without_time_passing, n2.turn)
+    turn_until(lambda: n1.links.by_peer["n2"].connected, turn_without_time_passing, n2.turn)
     assert n1.links.next_s() == math.inf

@@ -15,7 +15,7 @@ from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
 from kvctl_node.runtime.curve_keys import CurveKey, create_keys, key_path, load_key, read_keys
 from kvctl_node.runtime.transport import authenticator
 from kvctl_node.runtime.transport.curve_sockets import PortTakenError
-from tests.unit.node.runtime.runtime_fixtures import wait_until
+from tests.unit.node.runtime.runtime_fixtures import turn_until
 from tests.unit.node.runtime.transport.transport_rig import Cluster, assert_served
 
 
@@ -29,7 +29,7 @@ def test_client_socket_accepts_only_client_key(
     served = cluster.serve("n1")
     intruder = cluster.client(key=key)
     intruder.send([ClientDescribe(1)])
-    wait_until(lambda: served.transport.snapshot().handshakes_refused == 1, served.turn)
+    turn_until(lambda: served.transport.snapshot().handshakes_refused == 1, served.turn)
     assert_served(cluster.client(), served, 2)
     assert served.transport.snapshot().handshakes_accepted == 1
     assert intruder.replies() is None
@@ -42,7 +42,7 @@ def test_client_without_key_is_rejected(cluster: Cluster) -> None:
     plain = cluster.connect(endpoint, None)
     plain.send([ClientDescribe(1)])
     rejection = zmq.EVENT_DISCONNECTED | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
-    wait_until(lambda: plain.has_seen_event(rejection), served.turn)
+    turn_until(lambda: plain.has_seen_event(rejection), served.turn)
     assert_served(cluster.client(), served, 2)
     assert plain.replies() is None
     assert served.node.requests == [ClientDescribe(2)]
@@ -52,7 +52,7 @@ def test_peer_socket_rejects_client_key(cluster: Cluster) -> None:
     served = cluster.serve("n1")
     impostor = cluster.connect(cluster.config.node("n1").peer_endpoint, cluster.key("client"))
     impostor.socket.send(encode_frame(PeerFrame("n2", 1, [])))
-    wait_until(lambda: served.transport.snapshot().handshakes_refused == 1, served.turn)
+    turn_until(lambda: served.transport.snapshot().handshakes_refused == 1, served.turn)
     assert served.node.frames == []
 
 
@@ -78,9 +78,9 @@ def test_event_socket_requires_client_key(cluster: Cluster) -> None:
                 receivers.append(name)
 
         if name == "client":
-            wait_until(lambda: bool(receivers), turn)
+            turn_until(lambda: bool(receivers), turn)
         else:
-            wait_until(lambda: served.transport.snapshot().handshakes_refused == 1, turn)
+            turn_until(lambda: served.transport.snapshot().handshakes_refused == 1, turn)
     context.destroy(linger=0)
     assert receivers[0] == "client"
 
@@ -93,7 +93,7 @@ def test_peer_key_created_after_startup_is_accepted(
     key_path(cluster.keys, "n2").unlink()
     create_keys(cluster.keys, ["n2"])
     n2 = cluster.serve("n2")
-    wait_until(lambda: n2.node.links == [("n1", True)], n1.turn, n2.turn)
+    turn_until(lambda: n2.node.links == [("n1", True)], n1.turn, n2.turn)
     n2.send(n1=[ReplicaPutAck(1)])
     assert n1.receive(1) == [PeerFrame("n2", 0, [ReplicaPutAck(1)])]
 
@@ -114,7 +114,7 @@ def test_unknown_keys_do_not_trigger_repeated_key_reloads(
     stranger = load_key(key_path(tmp_path / "elsewhere", "stranger"))
     for _ in range(5):
         cluster.client(key=stranger).send([ClientDescribe(1)])
-    wait_until(lambda: served.transport.snapshot().handshakes_refused == 5, served.turn)
+    turn_until(lambda: served.transport.snapshot().handshakes_refused == 5, served.turn)
     assert len(reads) == 1
 
 
@@ -136,7 +136,7 @@ def test_handshakes_over_turn_limit_are_handled_in_next_turn(
 ) -> None:
     monkeypatch.setattr(authenticator, "HANDSHAKES_PER_TURN_MAX", 2)
     transport = cluster.serve("n1").transport
-    wait_until(lambda: not (transport.receive(0) and transport._ready))
+    turn_until(lambda: not (transport.receive(0) and transport._ready))
     with transport._context.socket(zmq.DEALER) as zap_client:
         zap_client.linger = 0
         zap_client.connect(authenticator.ZAP_ENDPOINT)

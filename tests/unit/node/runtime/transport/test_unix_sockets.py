@@ -35,7 +35,7 @@ from kvctl_node.runtime.transport.unix_sockets import (
     remove_stale_sockets,
     socket_directory,
 )
-from tests.unit.node.runtime.runtime_fixtures import wait_until
+from tests.unit.node.runtime.runtime_fixtures import turn_until
 from tests.unit.node.runtime.transport.transport_rig import (
     Cluster,
     EchoServer,
@@ -77,9 +77,9 @@ def serving_transport(cluster: Cluster, served: EchoServer, keys: Path | None = 
     try:
         dealer = sockets.open("n1")
         sockets.connect(dealer, "n1", cluster.config.node("n1").client_endpoint)
-        wait_until(lambda: bool(dealer.poll(0, zmq.POLLOUT)), served.turn)
+        turn_until(lambda: bool(dealer.poll(0, zmq.POLLOUT)), served.turn)
         dealer.send(encode_frame([ClientDescribe(1)]))
-        wait_until(lambda: bool(dealer.poll(0)), served.turn)
+        turn_until(lambda: bool(dealer.poll(0)), served.turn)
         return sockets.transports["n1"]
     finally:
         sockets.close_all()
@@ -126,7 +126,7 @@ def test_node_that_loses_its_socket_keeps_its_connections_and_binds_it_again(
     assert_served(earlier, n1, 3)
     assert_served(cluster.client(), n1, 4)  # over TCP, which still uses CURVE
     cluster.connect(f"ipc://{path_of(cluster)}", cluster.key("n2"))
-    wait_until(lambda: n1.transport.snapshot().handshakes_refused == 1, n1.turn)
+    turn_until(lambda: n1.transport.snapshot().handshakes_refused == 1, n1.turn)
 
 
 @pytest.mark.slow
@@ -139,12 +139,12 @@ def test_link_chooses_its_transport_again_after_each_restart_of_the_peer(
         leave_stale_socket(path_of(cluster, "peer"))
         monkeypatch.setenv("KVCTL_TRANSPORT", transport)
         n1 = cluster.serve("n1")
-        wait_until(lambda: link.connected, n1.turn, n2.turn)
+        turn_until(lambda: link.connected, n1.turn, n2.turn)
         n2.send(n1=[ReplicaPutAck(1)])
         assert n1.receive(1) == [PeerFrame("n2", 0, [ReplicaPutAck(1)])]
         schemes.append(link_scheme(n2, "n1"))
         cluster.opened.pop().close()
-        wait_until(lambda: not link.connected, n2.turn)
+        turn_until(lambda: not link.connected, n2.turn)
     assert schemes == ["ipc", "tcp", "ipc"]
 
 
@@ -178,7 +178,7 @@ def test_socket_rejects_the_keys_of_other_roles_and_clusters(
     keys = tmp_path / "elsewhere" if owner == "stranger" else cluster.keys
     n1 = cluster.serve("n1")
     cluster.connect(f"ipc://{path_of(cluster, role)}", load_key(key_path(keys, owner)))
-    wait_until(lambda: n1.transport.snapshot().handshakes_refused == 1, n1.turn)
+    turn_until(lambda: n1.transport.snapshot().handshakes_refused == 1, n1.turn)
     assert n1.transport.snapshot().handshakes_accepted == 0
 
 
@@ -187,13 +187,13 @@ def test_key_file_without_a_secret_admits_nobody_to_the_socket(cluster: Cluster)
     key_path(cluster.keys, "n2").write_text(f'{{"public": "{public}"}}')
     n1 = cluster.serve("n1")
     cluster.connect(f"ipc://{path_of(cluster, 'peer')}", CurveKey(public))
-    wait_until(lambda: n1.transport.snapshot().handshakes_refused == 1, n1.turn)
+    turn_until(lambda: n1.transport.snapshot().handshakes_refused == 1, n1.turn)
 
 
 def test_socket_rejects_a_connection_without_a_password(cluster: Cluster) -> None:
     n1 = cluster.serve("n1")
     anonymous = cluster.connect(f"ipc://{path_of(cluster)}", None)
-    wait_until(lambda: anonymous.has_seen_event(zmq.EVENT_DISCONNECTED), n1.turn)
+    turn_until(lambda: anonymous.has_seen_event(zmq.EVENT_DISCONNECTED), n1.turn)
     assert n1.transport.snapshot().handshakes_accepted == 0
 
 
@@ -201,7 +201,7 @@ def test_peer_cannot_send_in_the_name_of_another(cluster: Cluster) -> None:
     n1 = cluster.serve("n1")
     n2 = cluster.connect(f"ipc://{path_of(cluster, 'peer')}", cluster.key("n2"))
     n2.socket.send(encode_frame(PeerFrame("n3", 1, [])))
-    wait_until(lambda: n1.transport.peer_traffic.malformed == {"impostor": 1}, n1.turn)
+    turn_until(lambda: n1.transport.peer_traffic.malformed == {"impostor": 1}, n1.turn)
 
 
 def test_moved_keys_find_the_socket_but_copied_and_replaced_keys_do_not(
@@ -245,7 +245,7 @@ def test_directory_that_is_not_private_is_used_by_neither_side(
     before = set(socket_directory().iterdir())
     assert serving_transport(cluster, n1) == "tcp"
     n2 = cluster.serve("n2")
-    wait_until(lambda: bool(n1.node.links and n2.node.links), n1.turn, n2.turn)
+    turn_until(lambda: bool(n1.node.links and n2.node.links), n1.turn, n2.turn)
     assert (link_scheme(n1, "n2"), link_scheme(n2, "n1")) == ("tcp", "tcp")
     assert set(socket_directory().iterdir()) == before
 
@@ -315,7 +315,7 @@ def test_stalled_node_removes_its_sockets_before_connections_use_up_its_descript
     path = path_of(cluster)
     with free_descriptors(100), socket.socket(socket.AF_UNIX) as connection:
         connection.connect(str(path))
-        wait_until(lambda: not path.exists(), lambda: time.sleep(0.001))
+        turn_until(lambda: not path.exists(), lambda: time.sleep(0.001))
 
 
 @pytest.mark.parametrize("count", range(4))
@@ -326,8 +326,8 @@ def test_link_recovers_from_an_attempt_that_ran_out_of_descriptors(
     links = n1.transport.links
     with free_descriptors(count):
         n1.turn()
-        wait_until(lambda: links.next_s() < math.inf, lambda: n1.transport.receive(5))
-    wait_until(lambda: links.by_peer["n2"].connected, n1.turn, n2.turn)
+        turn_until(lambda: links.next_s() < math.inf, lambda: n1.transport.receive(5))
+    turn_until(lambda: links.by_peer["n2"].connected, n1.turn, n2.turn)
 
 
 def test_only_sockets_without_a_listener_are_removed(cluster: Cluster) -> None:

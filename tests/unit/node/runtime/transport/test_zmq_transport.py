@@ -19,7 +19,8 @@ from kvctl_node.protocol.repair_messages import HandoffAck
 from kvctl_node.protocol.status import LinkSnapshot
 from kvctl_node.runtime.curve_keys import create_keys, key_path
 from kvctl_node.runtime.transport import frame_io
-from tests.unit.node.runtime.runtime_fixtures import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S
+from tests.unit.node.runtime.runtime_fixtures import turn_until
 from tests.unit.node.runtime.transport.transport_rig import (
     SMALL,
     Cluster,
@@ -83,7 +84,7 @@ def test_oversized_frame_closes_only_its_connection(
     assert_served(good, served, 1)
     assert_served(greedy, served, 2)
     greedy.socket.send(VERSION + b"x" * 4 * SMALL.message_bytes_max)
-    wait_until(lambda: greedy.has_seen_event(zmq.EVENT_DISCONNECTED), served.turn)
+    turn_until(lambda: greedy.has_seen_event(zmq.EVENT_DISCONNECTED), served.turn)
     assert_served(good, served, 3)
     assert ClientDescribe(3) in served.node.requests
     assert not served.transport.client_traffic.malformed
@@ -93,7 +94,7 @@ def test_frame_at_size_limit_keeps_connection_open(small_cluster: Cluster) -> No
     served = small_cluster.serve("n1")
     client = small_cluster.client()
     client.socket.send(VERSION + b"x" * (SMALL.message_bytes_max - 1))
-    wait_until(lambda: served.transport.client_traffic.malformed.total() == 1, served.turn)
+    turn_until(lambda: served.transport.client_traffic.malformed.total() == 1, served.turn)
     assert served.transport.client_traffic.malformed == {"malformed": 1}
     assert_served(client, served, 1)
 
@@ -107,10 +108,10 @@ def test_link_state_follows_peer_process(cluster: Cluster) -> None:
     assert n1.node.links == [("n2", True)]
     cluster.opened.remove(n2.transport)
     n2.transport.close()
-    wait_until(lambda: len(n1.node.links) == 2, n1.turn)
+    turn_until(lambda: len(n1.node.links) == 2, n1.turn)
     assert n1.node.links[-1] == ("n2", False)
     restarted = cluster.serve("n2")
-    wait_until(lambda: len(n1.node.links) == 3, n1.turn, restarted.turn)
+    turn_until(lambda: len(n1.node.links) == 3, n1.turn, restarted.turn)
     assert n1.node.links[-1] == ("n2", True)
     assert n1.transport.snapshot().links == {"n2": LinkSnapshot(True, 2)}
 
@@ -123,14 +124,14 @@ def test_peer_that_rejects_key_is_not_reported_as_linked(cluster: Cluster, tmp_p
     own.write_bytes(key_path(tmp_path / "elsewhere", "n1").read_bytes())
     n1 = cluster.serve("n1")
     own.write_bytes(listed)
-    wait_until(lambda: n2.transport.snapshot().handshakes_refused != 0, n1.turn, n2.turn)
+    turn_until(lambda: n2.transport.snapshot().handshakes_refused != 0, n1.turn, n2.turn)
     assert n1.node.links == []
 
 
 def accept_handshake(listener: socket.socket, node: EchoServer) -> socket.socket:
     """Return the next connection on which the node sends data, skipping its port probes."""
     while True:
-        wait_until(lambda: bool(select.select([listener], [], [], 0)[0]), node.turn)
+        turn_until(lambda: bool(select.select([listener], [], [], 0)[0]), node.turn)
         connection, _ = listener.accept()
         connection.settimeout(DEADLINE_S)
         if connection.recv(1):
@@ -144,10 +145,10 @@ def test_link_recovers_after_other_program_releases_peer_port(cluster: Cluster) 
     with socket.create_server(("127.0.0.1", cluster.config.node("n2").peer_port)) as other:
         connection = accept_handshake(other, n1)
         connection.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n" * 9)
-        wait_until(lambda: n1.transport.snapshot().handshakes_failed != 0, n1.turn)
+        turn_until(lambda: n1.transport.snapshot().handshakes_failed != 0, n1.turn)
         connection.close()
     n2 = cluster.serve("n2")
-    wait_until(lambda: n1.node.links == [("n2", True)], n1.turn, n2.turn)
+    turn_until(lambda: n1.node.links == [("n2", True)], n1.turn, n2.turn)
 
 
 @pytest.mark.slow
@@ -157,7 +158,7 @@ def test_interrupted_handshake_is_retried_and_not_counted_as_failure(cluster: Cl
         for _ in range(2):
             accept_handshake(starting, n1).close()
     n2 = cluster.serve("n2")
-    wait_until(lambda: n1.node.links == [("n2", True)], n1.turn, n2.turn)
+    turn_until(lambda: n1.node.links == [("n2", True)], n1.turn, n2.turn)
     assert n1.transport.snapshot().handshakes_failed == 0
 
 
@@ -178,7 +179,7 @@ def test_message_to_unreachable_peer_is_dropped_and_counted(
     n1.send(n2=[ReplicaPutAck(1)], n7=[ReplicaPutAck(1)])
     assert n1.transport.peer_traffic.dropped == {"peer_unreachable": 2}
     n2 = cluster.serve("n2")
-    wait_until(lambda: bool(n1.node.links), n1.turn, n2.turn)
+    turn_until(lambda: bool(n1.node.links), n1.turn, n2.turn)
     n1.send(n2=[ReplicaPutAck(2)])
     assert n2.receive(1) == [PeerFrame("n1", 0, [ReplicaPutAck(2)])]
 
@@ -188,7 +189,7 @@ def test_stalled_peer_queue_is_bounded_and_drops_are_counted(
 ) -> None:
     n1, n2 = connected_pair(small_cluster)
     sent, put = n1.transport.peer_traffic, ReplicaPut(1, b"k", b"v" * 2000, b"", 2)
-    wait_until(lambda: sent.dropped["peer_queue_full"] >= 10, lambda: n1.send(n2=[put]))
+    turn_until(lambda: sent.dropped["peer_queue_full"] >= 10, lambda: n1.send(n2=[put]))
     assert len(n2.receive(sent.frames_out)) == sent.frames_out
 
 
@@ -246,7 +247,7 @@ def test_intake_per_turn_is_bounded(
         served.turn()
         taken.append(len(served.node.requests) - before)
 
-    wait_until(lambda: len(served.node.requests) == 11, turn)
+    turn_until(lambda: len(served.node.requests) == 11, turn)
     assert max(taken) <= requests_max
     assert [request.id for request in served.node.requests] == list(range(11))
 
@@ -260,7 +261,7 @@ def test_leftover_input_makes_next_poll_return_immediately(
     assert_served(client, served, 0)
     for number in range(1, 6):
         client.send([ClientDescribe(number)])
-    wait_until(lambda: bool(served.transport._clients.get(zmq.EVENTS) & zmq.POLLIN))
+    turn_until(lambda: bool(served.transport._clients.get(zmq.EVENTS) & zmq.POLLIN))
     served.transport._poll.recheck(served.transport._requests_in.descriptor)
     for number in range(1, 6):
         ((_, requests),) = served.transport.receive(10_000).requests
@@ -278,7 +279,7 @@ def test_request_arriving_during_send_is_not_missed(cluster: Cluster) -> None:
     client.send([ClientDescribe(1)])
     descriptor = transport._requests_in.descriptor
     identities: list[bytes] = []
-    wait_until(
+    turn_until(
         lambda: bool(identities),
         lambda: identities.extend(identity for identity, _ in transport.receive(100).requests),
     )
@@ -289,7 +290,7 @@ def test_request_arriving_during_send_is_not_missed(cluster: Cluster) -> None:
     outbox = Outbox()
     outbox.reply(identities[0], QuorumSet(1))
     # While sending, libzmq processes pending notifications only occasionally.
-    wait_until(lambda: not poller.poll(0), lambda: transport.send(outbox))
+    turn_until(lambda: not poller.poll(0), lambda: transport.send(outbox))
     ((_, requests),) = transport.receive(10_000).requests
     assert requests == [ClientDescribe(2)]
 
@@ -315,8 +316,8 @@ def test_stalled_client_queue_is_bounded_and_drops_are_counted(
         identities.extend(identity for identity, _ in served.transport.receive(5).requests)
 
     idle.send([ClientDescribe(1)])
-    wait_until(lambda: bool(identities), collect_identities)
+    turn_until(lambda: bool(identities), collect_identities)
     dropped = served.transport.client_traffic.dropped
     reply = partial(served.reply, identities[0], GetDone(1, b"v" * 2000, "n1", ("n1",)))
-    wait_until(lambda: dropped["client_queue_full"] >= 10, reply)
+    turn_until(lambda: dropped["client_queue_full"] >= 10, reply)
     assert_served(small_cluster.client(), served, 2)

@@ -19,7 +19,7 @@ from tests.unit.node.runtime.runtime_fixtures import (
     connect_client,
     make_config,
     make_keys,
-    wait_until,
+    turn_until,
 )
 
 SMALL = LimitsConfig(value_bytes_max=2048, frame_bytes_max=8192, frames_queued_max=20)
@@ -57,7 +57,7 @@ class EchoServer:
     def receive(self, count: int) -> list[PeerFrame]:
         """Wait until `count` messages have arrived and return their frames."""
         frames = self.node.frames
-        wait_until(lambda: sum(len(frame.messages) for frame in frames) >= count, self.turn)
+        turn_until(lambda: sum(len(frame.messages) for frame in frames) >= count, self.turn)
         self.node.frames = []
         return frames
 
@@ -102,12 +102,12 @@ def assert_served(client: Client, served: EchoServer, request_id: int) -> None:
     """Send one request and assert that the node replies to it."""
     client.send([ClientDescribe(request_id)])
     replies: list[object] = []
-    wait_until(lambda: bool(replies), served.turn, lambda: replies.extend(client.replies() or []))
+    turn_until(lambda: bool(replies), served.turn, lambda: replies.extend(client.replies() or []))
     assert replies == [QuorumSet(request_id)]
 
 
 def connected_pair(cluster: Cluster) -> tuple[EchoServer, EchoServer]:
     """Start n1 and n2 and wait until they are connected to each other."""
     n1, n2 = cluster.serve("n1"), cluster.serve("n2")
-    wait_until(lambda: bool(n1.node.links and n2.node.links), n1.turn, n2.turn)
+    turn_until(lambda: bool(n1.node.links and n2.node.links), n1.turn, n2.turn)
     return n1, n2

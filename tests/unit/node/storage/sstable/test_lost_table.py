@@ -18,6 +18,7 @@ from tests.unit.node.storage.stores import (
     flush,
     key,
     key_position,
+    maintain_for,
     open_engine,
     wait_until_idle,
 )
@@ -49,10 +50,10 @@ def discard_corrupt(
     engine: SqliteStorageEngine, partitions: Collection[int] = range(PARTITIONS)
 ) -> bool:
     """Discard unreadable data in these ranges; return True if no table remains quarantined."""
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     engine.discard_quarantined(partitions)
     engine.commit()
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     return not engine.stats().corrupt_sstables
 
 
@@ -71,7 +72,7 @@ def test_lost_table_does_not_resurrect_older_versions(
     oldest, lost, _ = write_three_tables(tmp_path)
     harm(lost)
     engine = open_engine(tmp_path)
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     assert engine.stats().corrupt_sstables == (lost.name,)
     for number in (120, 160):
         with pytest.raises(CorruptRecordError):
@@ -94,7 +95,7 @@ def test_newer_table_corrupted_during_discard_is_discarded_too(
     _, lost, newest = write_three_tables(tmp_path)
     lost.unlink()
     engine = open_engine(tmp_path)
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     assert engine.corrupt_partitions() == {1}
     engine.discard_quarantined({1})
     newest.write_bytes(newest.read_bytes().replace(b"newest", b"nevest"))
@@ -113,7 +114,7 @@ def test_quarantined_table_without_corrupt_records_is_fully_rewritten(tmp_path: 
     engine = open_engine(tmp_path)
     engine.tables.newest_first[1].quarantine("found by someone else")
     assert engine.get(1, key(120)) == NEW, "the record is read from intact bytes"
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     assert not engine.stats().corrupt_sstables
     assert engine.get(1, key(120)) == NEW
     engine.close()
@@ -150,7 +151,7 @@ def read_all(engine: SqliteStorageEngine) -> dict[int, Record | None]:
 
 def check_rewritten(engine: SqliteStorageEngine, before: Collection[int]) -> None:
     """Discard unreadable data, then assert that no other key is lost and no old version returns."""
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     holes = engine.corrupt_partitions()
     assert holes
     assert discard_corrupt(engine, holes)
@@ -219,7 +220,7 @@ def test_further_corruption_requires_another_discard(tmp_path: Path) -> None:
     corrupt_block(path, 1201)
     engine = open_engine(tmp_path)
     assert 1201 not in read_all(engine)
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     corrupt_block(path, 1205)
     assert not discard_corrupt(engine, {key_position(1201)[0]})
     assert engine.corrupt_partitions() == {key_position(1201)[0], key_position(1205)[0]}
@@ -232,10 +233,10 @@ def test_table_that_reappears_loses_only_keys_shadowed_by_lost_table(tmp_path: P
     lost.unlink()
     moved = oldest.rename(tmp_path / "away")
     engine = open_engine(tmp_path)
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     engine.discard_quarantined({1})
     moved.rename(oldest)
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     assert not engine.stats().corrupt_sstables
     assert all(engine.get(1, key(number)) is None for number in range(110, 200))
     assert engine.get(1, key(300)) == OLD
@@ -246,7 +247,7 @@ def test_discard_does_not_apply_to_table_corrupted_later(tmp_path: Path) -> None
     oldest, lost, _ = write_three_tables(tmp_path)
     lost.unlink()
     engine = open_engine(tmp_path)
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     oldest.write_bytes(oldest.read_bytes().replace(b"old", b"odd"))
     assert not discard_corrupt(engine, {1})
     assert engine.stats().corrupt_sstables == (oldest.name, lost.name)
@@ -282,7 +283,7 @@ def test_intact_tables_compact_while_rewrite_lacks_disk_space(tmp_path: Path) ->
         engine.freeze_memtable()
     deadline_s = time.monotonic() + 30
     while not (engine.stats().compactions and "disk space" in engine.stats().background_error):
-        assert not wait_until_idle(engine, 0.02)
+        assert not maintain_for(engine, 0.02)
         assert time.monotonic() < deadline_s, engine.stats()
     assert engine.stats().corrupt_sstables == (path.name,)
     assert engine.corrupt_partitions() is None, (
@@ -303,7 +304,7 @@ def test_quarantined_table_leaves_no_extra_files(tmp_path: Path) -> None:
     files = set((tmp_path / "sstables").iterdir())
     engine = open_engine(tmp_path)
     assert 1201 not in read_all(engine)
-    assert wait_until_idle(engine, 30)
+    wait_until_idle(engine)
     assert engine.corrupt_partitions()
     assert set((tmp_path / "sstables").iterdir()) == files
     engine.close()
