@@ -29,7 +29,7 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Record, StoredEntry
 from kvctl_node.storage.commit_log import LogEntry, decode_entries, verify_batch
 from kvctl_node.storage.disk.first_page import copy_with_new_first_page
-from kvctl_node.storage.disk.wal_tail import apply_frames
+from kvctl_node.storage.disk.wal_tail import PAGE_BYTES, apply_frames
 from kvctl_node.storage.metadata import metadata_checksum
 from kvctl_node.storage.migrations import READABLE_FORMATS, v4
 from kvctl_node.storage.migrations.runner import (
@@ -114,6 +114,8 @@ class DamagedStore:
         with suppress(FileNotFoundError):
             copyfile(path, copy)
         apply_frames(path.with_name(DATABASE_FILE + WAL_SUFFIX), copy)
+        if copy.stat().st_size <= PAGE_BYTES:
+            return  # The first page holds only the schema, so there are no rows to search for.
         database = self._connect(copy, _DATABASE_QUERIES, f"BEGIN; {adapt_table_sql(SCHEMA)}")
         database.text_factory = partial(bytes.decode, errors="replace")
         with suppress(*_ERRORS):

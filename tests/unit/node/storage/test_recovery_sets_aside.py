@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import random
 import shutil
+import sqlite3
 import threading
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -289,3 +291,20 @@ def test_a_hole_hides_other_keys_only_without_an_index_and_they_are_set_aside(
     [entry] = LostFound(tmp_path).entries()
     assert (entry.path / newest.name).exists()
     assert readable(entry.path) == hidden
+
+
+def test_a_missing_database_is_not_searched_for_rows(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    queries = []
+
+    class CountingConnection(sqlite3.Connection):
+        def execute(self, query: str, *arguments: object) -> sqlite3.Cursor:
+            queries.append(query)
+            return super().execute(query, *arguments)
+
+    write_tables(tmp_path, range(10))
+    (tmp_path / "data.sqlite").unlink()
+    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=CountingConnection))
+    assert readable(tmp_path) == set(range(10))
+    assert 0 < len(queries) < 100
