@@ -163,7 +163,7 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl_node.ring.partition_map import PartitionMap as PartitionMap
     from kvctl_node.ring.partitioner import PlacedKeys as PlacedKeys
 
-_install_aliases(_aliases.MODULES, _aliases.NAMES)
+_install_aliases(__name__, _aliases.MODULES, _aliases.NAMES)
 
 _EXPORTS = {
     "kvctl.api": ("Cluster",),

@@ -113,7 +113,7 @@ from __future__ import annotations
 from kvctl_node._compat import aliases
 from kvctl_node._compat.finder import install_aliases
 
-install_aliases(aliases.MODULES, aliases.NAMES)
+install_aliases(__name__, aliases.MODULES, aliases.NAMES)
 
 VERSION = __version__ = "0.11.0"
 

@@ -4,6 +4,9 @@ An old module path resolves to the same module object as the new path, so `isins
 monkeypatching behave the same through either one. An old top-level name resolves through a module
 `__getattr__` (PEP 562), which is added only to the modules that have such names. Nothing is
 imported until it is used.
+
+The hook also keeps pytest from rewriting kvctl's assertions. pytest does that for every module of a
+plugin's distribution, so it would compile each one again instead of using the installed bytecode.
 """
 
 from __future__ import annotations
@@ -18,8 +21,10 @@ from types import ModuleType
 from typing import Any
 
 
-def install_aliases(modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]) -> None:
-    """Make old module paths and top-level names importable.
+def install_aliases(
+    package: str, modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]
+) -> None:
+    """Make the old module paths and top-level names of `package` importable.
 
     `modules` maps each old module path to the current one, or to "" for a package that contained
     only other modules.
@@ -28,13 +33,17 @@ def install_aliases(modules: Mapping[str, str], names: Mapping[str, Mapping[str,
     for each old one, written as `module:name` if the definition has moved to another module.
     """
     # The hook goes first because pytest's own hook claims every module of a plugin's package.
-    sys.meta_path.insert(0, _AliasFinder(modules, names))
+    sys.meta_path.insert(0, _AliasFinder(package, modules, names))
 
 
 class _AliasFinder:
-    """Finds old module paths, and the current modules that have old names."""
+    """Finds the modules of one package, by their current paths and their old ones."""
 
-    def __init__(self, modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]) -> None:
+    def __init__(
+        self, package: str, modules: Mapping[str, str], names: Mapping[str, Mapping[str, str]]
+    ) -> None:
+        self._prefix = f"{package}."
+        self._directories = tuple(sys.modules[package].__path__)
         self._modules = modules
         self._names = names
         self._parents = {old.rpartition(".")[0] for old in modules}
@@ -45,11 +54,28 @@ class _AliasFinder:
         if name in self._modules:
             return ModuleSpec(name, _Loader(self._redirect), is_package=not self._modules[name])  # type: ignore[arg-type]
         if name in self._names or name in self._parents:
-            for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
-                if spec := finder.find_spec(name, path, target):
-                    load = partial(self._load_with_old_names, spec.loader)
-                    spec.loader = _Loader(load, spec.loader)  # type: ignore[assignment]
-                    return spec
+            if spec := self._find_without_pytest(name, path, target):
+                load = partial(self._load_with_old_names, spec.loader)
+                spec.loader = _Loader(load, spec.loader)  # type: ignore[assignment]
+            return spec
+        if self._is_library_module(name, path):
+            return self._find_without_pytest(name, path, target)
+        return None
+
+    def _is_library_module(self, name: str, path: Sequence[str] | None) -> bool:
+        """Return False for the course's tests, and for a user's own directory named `kvctl`."""
+        if not name.startswith(self._prefix) or name.rpartition(".")[2].startswith("test_"):
+            return False
+        return any(directory.startswith(self._directories) for directory in path or ())
+
+    def _find_without_pytest(
+        self, name: str, path: Sequence[str] | None, target: ModuleType | None
+    ) -> ModuleSpec | None:
+        for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
+            if type(finder).__name__ == "AssertionRewritingHook":
+                continue
+            if spec := finder.find_spec(name, path, target):
+                return spec
         return None
 
     def _redirect(self, module: ModuleType) -> None:
