@@ -33,8 +33,11 @@ from hypothesis import settings
 
 import kvctl
 from kvctl.processes import ports
+from tests.support.hangs import HangWatchdog
 from tests.support.leaked_processes import FailOnLeakedProcesses
 from tests.support.long_tests import LeaveOutLongTests, mark_unsampled_cases
+from tests.support.passed_tests import LeaveOutPassedTests
+from tests.support.skip_summary import SkipSummary
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
@@ -49,6 +52,7 @@ settings.register_profile("long", settings())
 settings.register_profile("quick", settings(), max_examples=10, stateful_step_count=10)
 gc.disable()  # re-enabled after collection
 
+LONG_TEST_LIMIT_S = 1800
 PORT_RANGES = 4
 QUICK = "quick"
 TESTS = Path(__file__).parent
@@ -57,19 +61,33 @@ QUICK_FOLDERS = tuple(TESTS / name for name in ("contracts", "scenarios", "unit"
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
+        "--ci", action="store_true", help="also run the tests that CI adds for every change"
+    )
+    parser.addoption(
         "--long",
         action="store_true",
-        help="also run long searches, repetitions, old releases, Cassandra and browsers",
+        help="run every test, including long searches, old releases, Cassandra and browsers",
+    )
+    parser.addoption(
+        "--passed-file",
+        type=Path,
+        help="leave out the tests that this file lists, and add those that pass to it",
     )
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Keep xdist's collection order, check for leaked processes, and apply `--long` and `-m quick`.
+    """Keep xdist's collection order, register the plugins, and choose the Hypothesis profile.
 
     By default, xdist schedules the files with the most tests first, which would leave files with a
-    few long tests for last.
+    few long tests for last. It would also replace a worker that crashed or hung, and run the same
+    test again.
     """
     config.option.loadscopereorder = False
+    config.option.maxworkerrestart = "0"
+    config.pluginmanager.register(HangWatchdog(config))
+    config.pluginmanager.register(SkipSummary())
+    if config.option.passed_file:
+        config.pluginmanager.register(LeaveOutPassedTests(config.option.passed_file))
     if not hasattr(config, "workerinput"):
         config.pluginmanager.register(FailOnLeakedProcesses())
     providers = sys.modules.get("hypothesis.internal.conjecture.providers")  # not in old releases
@@ -78,7 +96,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if config.option.long:
         settings.load_profile("long")
     else:
-        config.pluginmanager.register(LeaveOutLongTests())
+        config.pluginmanager.register(LeaveOutLongTests(runs_ci_tests=config.option.ci))
     if config.option.markexpr == QUICK:
         settings.load_profile(QUICK)
 
@@ -107,12 +125,14 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Apply `sample`, and mark every test in `QUICK_FOLDERS` as quick unless it is slow."""
+    """Apply `sample`, give long tests more time, and mark the quick tests."""
     mark_unsampled_cases(
         items, is_complete=not (config.option.file_or_dir or config.getoption("lf", False))
     )
     quick = tuple(f"{folder}{os.sep}" for folder in QUICK_FOLDERS)
     for item in items:
+        if item.get_closest_marker("long") and config.getoption("timeout") is None:
+            item.add_marker(pytest.mark.timeout(LONG_TEST_LIMIT_S))
         if item.get_closest_marker("slow") is None and str(item.path).startswith(quick):
             item.add_marker(QUICK)
 

@@ -79,6 +79,7 @@ def main() -> int:
         runner = Runner(mutants, tracer, traces, results, args.seconds)
         # A test of a handwritten mutant also fails if a second bug hides the first.
         options = ["-qq", "--no-summary", "-k", "not mutant", f"--basetemp={scratch}/tests"]
+        options.append("--timeout=0")  # The runner has its own limits, and needs SIGALRM for them.
         status = pytest.main([*options, *args.tests], plugins=[runner])
     _print_report(runner.verdicts, len(mutants))
     return 2 if status else int(any(verdict not in CAUGHT for verdict in runner.verdicts.values()))

@@ -18,7 +18,7 @@ from tests.simulation.seeds import run_options
 from tests.simulation.simulation import Simulation
 
 
-@pytest.mark.sample(every=12)
+@pytest.mark.sample(every=12, ci="all")
 @pytest.mark.parametrize("case", CASES, ids=str)
 def test_checkers_catch_mutant(case: Case) -> None:
     pinned = read_pins()[str(case)]

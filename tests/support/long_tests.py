@@ -1,7 +1,8 @@
-"""The `--long` option, which adds the tests marked `long` to a run.
+"""The `--ci` and `--long` options, which add the tests with the markers of those names to a run.
 
-Without it, those tests are deselected and the summary counts them. The `sample` marker makes all
-but a few cases of a parametrized test long.
+A test without either marker always runs. `--ci` adds the tests marked `ci`, even if they are also
+marked `long`, and `--long` adds all the rest. The `sample` marker spreads the cases of a
+parametrized test over these tiers. The summary counts the tests that were left out.
 """
 
 from collections import defaultdict
@@ -23,7 +24,7 @@ def example_count(default: int, *, long: int) -> int:
 
 
 def mark_unsampled_cases(items: list[pytest.Item], *, is_complete: bool) -> None:
-    """Mark the cases that a `sample` marker does not select as long.
+    """Mark the cases that a `sample` marker does not select as long, or as `ci` if it says so.
 
     If `items` has every test, reject an ID that matches no case, because a renamed case would
     otherwise drop out of the default run unnoticed.
@@ -36,23 +37,31 @@ def mark_unsampled_cases(items: list[pytest.Item], *, is_complete: bool) -> None
         marker = cases[0].get_closest_marker("sample")
         ids = [case.callspec.id for case in cases]
         kept = set(marker.args or ids[:: marker.kwargs["every"]])
-        if is_complete and (unknown := kept - set(ids)):
+        in_ci = marker.kwargs.get("ci", ())
+        in_ci = set(ids if in_ci == "all" else in_ci)
+        if is_complete and (unknown := (kept | in_ci) - set(ids)):
             raise pytest.UsageError(f"{test} has no case {', '.join(sorted(unknown))}")
         for case in cases:
             if case.callspec.id not in kept:
-                case.add_marker("long")
+                case.add_marker("ci" if case.callspec.id in in_ci else "long")
 
 
 class LeaveOutLongTests:
-    """A plugin that deselects long tests and reports them, with or without xdist."""
+    """A plugin that deselects the tiers that were not asked for, with or without xdist."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, runs_ci_tests: bool) -> None:
+        self._runs_ci_tests = runs_ci_tests
         self.count = 0
+
+    def _runs(self, item: pytest.Item) -> bool:
+        if item.get_closest_marker("ci"):
+            return self._runs_ci_tests
+        return item.get_closest_marker("long") is None
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, config, items) -> None:
-        left_out = [item for item in items if item.get_closest_marker("long")]
-        items[:] = [item for item in items if not item.get_closest_marker("long")]
+        left_out = [item for item in items if not self._runs(item)]
+        items[:] = filter(self._runs, items)
         config.hook.pytest_deselected(items=left_out)
         self.count = len(left_out)
         if hasattr(config, "workeroutput"):

@@ -81,6 +81,7 @@ def contents(session: Any) -> list[list[Any]]:
     return [list(session.execute(query)) for query in queries]
 
 
+@pytest.mark.ci
 def test_views_functions_and_passwords_work(cluster: kvctl.Cluster) -> None:
     from cassandra.cluster import NoHostAvailable
 

@@ -86,6 +86,7 @@ def serve_dashboard(cluster: Cluster, *options: str) -> Iterator[DashboardServer
         process.stderr.close()
 
 
+@pytest.mark.ci
 def test_browser_shows_the_live_cluster_read_only(browse: Browse, cluster: Cluster) -> None:
     with serve_dashboard(cluster) as server:
 

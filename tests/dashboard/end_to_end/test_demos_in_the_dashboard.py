@@ -38,6 +38,11 @@ def test_every_demo_passes_in_the_dashboard(names: list[str], tmp_path: Path) ->
     play_concurrently(play, names, tmp_path)
 
 
+@pytest.mark.ci
+def test_one_demo_passes_in_the_dashboard(tmp_path: Path) -> None:
+    play_concurrently(play, ["partition"], tmp_path)
+
+
 def test_a_scenario_file_runs_on_the_cluster_of_a_configuration_file(tmp_path: Path) -> None:
     (tmp_path / "mine.toml").write_text(LOST_ZONE)
     watch_to_the_end(tmp_path, "run", str(tmp_path / "mine.toml"), "--dashboard")

@@ -43,7 +43,7 @@ def test_consensus_survives_directed_schedule(schedule: Schedule) -> None:
     schedule()
 
 
-@pytest.mark.sample(every=4)
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize("mistake", CAUGHT_BY, ids=lambda mutant: mutant.__name__)
 def test_directed_schedule_catches_mutant(mistake: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mistake(monkeypatch)

@@ -134,7 +134,7 @@ def name_of(value):
     return getattr(value, "__name__", None)
 
 
-@pytest.mark.sample(every=4)
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize(("mutant", "schedule"), SCHEDULES, ids=name_of)
 def test_directed_schedule_catches_mutant(mutant, schedule, monkeypatch):
     mutant(monkeypatch)
