@@ -7,6 +7,8 @@ permissions:
 jobs:
   test:
     uses: ./.github/workflows/test.yml
+    with:
+      full: true
   wheel:
     needs: test
     runs-on: ubuntu-latest

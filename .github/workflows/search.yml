@@ -1,4 +1,5 @@
-# Looks for new bugs every night. The other workflows use fixed seeds and examples.
+# Runs the full check and looks for new bugs every night. The other workflows use fixed seeds and
+# examples.
 name: search
 on:
   schedule:
@@ -10,6 +11,10 @@ defaults:
   run:
     shell: bash # enables pipefail, so that `tee` does not hide a failure
 jobs:
+  full:
+    uses: ./.github/workflows/test.yml
+    with:
+      full: true
   simulation:
     runs-on: ubuntu-latest
     timeout-minutes: 120

@@ -4,6 +4,11 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+    inputs:
+      full:
+        description: Run `.ci/run --full` instead of the check for each change.
+        type: boolean
+        default: false
 permissions:
   contents: read
 jobs:
@@ -13,8 +18,10 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
-      - run: .ci/run
+          python-version: |
+            3.15
+            3.11
+      - run: .ci/run ${{ inputs.full && '--full' || '' }}
   versions:
     strategy:
       fail-fast: false
