@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache, lru_cache
 
 from kvctl.analysis.cluster_view.connectivity import Sides, serving_nodes
+from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.impairments import Impairments
 from kvctl.analysis.request_model import (
@@ -27,6 +28,7 @@ from kvctl.analysis.request_model import (
 )
 from kvctl.schemas.faults import ClusterOutlook, SideOutlook
 from kvctl.text.node_names import format_names, natural_order
+from kvctl.text.write_waits import WriteKind, write_wait
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.link_fault import LinkFault
 
@@ -137,11 +139,26 @@ def predicted_keys(linearizable: Sequence[str]) -> str:
     return "plain keys" if linearizable and "" not in linearizable else "keys"
 
 
-def describe_exclusions(linearizable: Sequence[str]) -> list[str]:
-    """Return a sentence about the keys that predictions do not cover, if there are any."""
-    if predicted_keys(linearizable) == "keys":
-        return []
-    return ["This excludes linearizable keys, which need a majority of their replicas."]
+def describe_exclusions(linearizable: Sequence[str], quorum: QuorumConfig) -> list[str]:
+    """Return a sentence each about the keys and the writes that predictions do not cover."""
+    sentences = []
+    if predicted_keys(linearizable) != "keys":
+        sentences.append(
+            "This excludes linearizable keys, which need a majority of their replicas."
+        )
+    plain = write_wait(WriteKind.OVERWRITE, quorum.r, quorum.w).required(quorum.mode)
+    if plain > quorum.w and uses_r_and_w(linearizable, quorum):
+        sentences.append(
+            f"This is for plain writes, which need R={plain} replicas; with --context or --blind, "
+            f"W={quorum.w} is enough."
+        )
+    return sentences
+
+
+def uses_r_and_w(linearizable: Sequence[str], quorum: QuorumConfig) -> bool:
+    """Return False if R and W apply to no request at the default consistency level."""
+    is_per_dc = isinstance(quorum, MultiDcQuorum) and quorum.level != "quorum"
+    return "" not in linearizable and not is_per_dc
 
 
 def describe_consequences(after: ClusterOutlook) -> list[str]:

@@ -74,6 +74,22 @@ class LevelDocument(Document):
     """The behavior during a data center outage."""
 
 
+class WriteWaitDocument(Document):
+    """The replicas that one kind of write waits for."""
+
+    kind: str
+    """`without_read` for a write with `--context` or `--blind`, `overwrite` for a plain put or
+    delete, or `update` for an update of a counter or a set."""
+    acks: int
+    """Number of replicas that must store the write (W)."""
+    reads: int
+    """Number of replicas whose versions the write reads (R, or 0)."""
+    waits_for: int
+    """Number of replicas that the write waits for when all of them are reachable."""
+    failures_tolerated: int
+    """Number of a key's replicas that can fail before the write fails or needs a fallback node."""
+
+
 class ExplainDocument(Document, kw_only=True):
     """The output of `kvctl config explain`."""
 
@@ -91,7 +107,10 @@ class ExplainDocument(Document, kw_only=True):
     read_failures_tolerated: int
     """Number of a key's replicas that can fail without losing the read quorum (N - R)."""
     write_failures_tolerated: int
-    """Number of a key's replicas that can fail without losing the write quorum (N - W)."""
+    """Number of a key's replicas that can fail before a plain write fails or needs a fallback node:
+    N minus the larger of R and W in strict mode, and N - W in sloppy mode."""
+    writes: list[WriteWaitDocument]
+    """The replicas that each kind of write waits for."""
     guarantees: list[GuaranteeDocument]
     levels: list[LevelDocument] | UnsetType = UNSET
     """The behavior of each consistency level. Omitted if the cluster has no named data centers."""

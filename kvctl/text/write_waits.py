@@ -9,17 +9,23 @@ do not apply to linearizable keys, or to the consistency levels `local` and `eac
 from __future__ import annotations
 
 from enum import Enum
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.text.plural import pluralize
 
+if TYPE_CHECKING:
+    from kvctl_node.config import ClusterConfig, QuorumConfig
+
 
 class WriteKind(Enum):
-    """A group of writes that wait for the same responses. The value names them in a sentence."""
+    """A group of writes that wait for the same responses."""
 
-    WITHOUT_READ = "write with `--context` or `--blind`"
-    OVERWRITE = "plain `put` or `del`"
-    UPDATE = "counter or set update, such as `incr`,"
+    WITHOUT_READ = "without_read"
+    """A put or delete with a causal context, or a blind put."""
+    OVERWRITE = "overwrite"
+    """A put or delete without a context, which reads and writes in the same round."""
+    UPDATE = "update"
+    """An update of a counter or a set, which reads in one round and writes in the next."""
 
 
 class WriteWait(NamedTuple):
@@ -48,21 +54,49 @@ def write_wait(kind: WriteKind, r: int, w: int) -> WriteWait:
     return WriteWait(acks=w, reads=0 if kind is WriteKind.WITHOUT_READ else r)
 
 
+_SENTENCES = {
+    WriteKind.WITHOUT_READ: "A write with `--context` or `--blind` waits for {acks}.",
+    WriteKind.OVERWRITE: "A plain `put` or `del` also reads the versions that it replaces, so it "
+    "waits for {replicas}.",
+    WriteKind.UPDATE: "An `incr`, `sadd` or `srem` first reads {reads}, and then waits for {acks}.",
+}
+WRITE_RULES = tuple(
+    sentence.format(acks="W replicas", reads="R replicas", replicas="the larger of R and W")
+    for sentence in _SENTENCES.values()
+)
+"""What each kind of write waits for, with any R and W."""
+MISSED_WRITE = "A delete can miss a write when R+W <= N, and the key then keeps that value."
+
+
 def describe_write_wait(kind: WriteKind, r: int, w: int) -> str:
     """Return a sentence that says what one kind of write waits for."""
     wait = write_wait(kind, r, w)
-    subject = f"A {kind.value} waits for"
-    if kind is WriteKind.WITHOUT_READ:
-        return f"{subject} {pluralize(wait.acks, 'replica')} (W)."
-    if kind is WriteKind.OVERWRITE:
-        return (
-            f"{subject} {pluralize(wait.replicas, 'replica')} (the larger of R and W), because it "
-            "also reads the versions that it replaces."
-        )
-    return (
-        f"{subject} a read of {pluralize(wait.reads, 'replica')} (R), and then for "
-        f"{pluralize(wait.acks, 'acknowledgment')} (W)."
+    return _SENTENCES[kind].format(
+        acks=f"{pluralize(wait.acks, 'replica')} (W)",
+        reads=f"{pluralize(wait.reads, 'replica')} (R)",
+        replicas=f"{pluralize(wait.replicas, 'replica')} (the larger of R and W)",
     )
+
+
+def describe_waits(quorum: QuorumConfig) -> list[str]:
+    """Return a sentence each about what a read and every kind of write wait for."""
+    return [
+        f"A read waits for {pluralize(quorum.r, 'replica')} (R).",
+        *(describe_write_wait(kind, quorum.r, quorum.w) for kind in WriteKind),
+    ]
+
+
+def slow_write_notes(config: ClusterConfig) -> list[str]:
+    """Return a note and a hint if the cluster's plain writes wait for more than W replicas."""
+    r, w = config.quorum.r, config.quorum.w
+    uses_r_and_w = "" not in config.linearizable and config.level not in ("local", "each")
+    replicas = write_wait(WriteKind.OVERWRITE, r, w).replicas
+    if replicas == w or not uses_r_and_w:
+        return []
+    return [
+        f"a plain put, del or incr waits for R={replicas} replicas, because it also reads the key",
+        f"hint: {fast_write_advice(w)}",
+    ]
 
 
 def fast_write_advice(w: int) -> str:

@@ -58,6 +58,7 @@ from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
+from kvctl.text.write_waits import slow_write_notes
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 
 _COMMON_CASSANDRA_SETTINGS = (
@@ -315,6 +316,8 @@ def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
     if Capability.EXPLAIN in run.engine.capabilities:  # Other engines place replicas differently.
         for limit in describe_capacity_limits(config):
             run.out.note(limit)
+        for note in slow_write_notes(config):
+            run.out.note(note)
 
 
 @command("down", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)

@@ -44,6 +44,7 @@ from kvctl.text.command_hints import quote_prefixes
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import split_list
 from kvctl.text.plural import pluralize
+from kvctl.text.write_waits import describe_waits, slow_write_notes
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.dc_defaults import overlap_warnings
@@ -314,6 +315,9 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
             "miss earlier writes until the replicas converge"
         )
         run.out.note("hint: run `kvctl wait converged` to wait until the replicas have converged")
+    if any(name.startswith("quorum.") for name in settings):
+        for note in slow_write_notes(msgspec.structs.replace(before, quorum=quorum)):
+            run.out.note(note)
     confirmed_by = ",".join(change.confirmed) or "-"
     row = (str(quorum.n), str(quorum.r), str(quorum.w), quorum.mode, confirmed_by)
     run.out.action_result(change, Table((">N", ">R", ">W", "MODE", "CONFIRMED BY"), [row]))
@@ -352,7 +356,7 @@ def explain(
     """
     config = _hypothetical_config(run, parse_settings(settings, EXPLAINED))
     quorum, durability = config.quorum, config.storage.durability
-    explanation = explain_quorum(quorum, durability, config.linearizable)
+    explanation = explain_quorum(quorum, durability, config.linearizable, len(config.nodes) or None)
     levels = list(explain_levels(config))
     if run.out.is_json:
         explanation.levels = levels or UNSET
@@ -364,11 +368,9 @@ def explain(
     )
     is_plain = run.out.format is OutputFormat.PLAIN
     if not is_plain:
-        run.out.wrapped_line(
-            f"Each key has {pluralize(quorum.n, 'replica')} (N). A write waits for "
-            f"{pluralize(quorum.w, 'acknowledgment')} (W), and a read waits for "
-            f"{pluralize(quorum.r, 'response')} (R)."
-        )
+        run.out.line(f"Each key has {pluralize(quorum.n, 'replica')} (N).")
+        for sentence in describe_waits(quorum):
+            run.out.wrapped_line(sentence)
         run.out.wrapped_line(describe_overlap(quorum.n, quorum.r, quorum.w, quorum.mode))
         run.out.line("Guarantees (+ provided, - not provided):")
     for guarantee in explanation.guarantees:

@@ -12,7 +12,12 @@ from typing import Annotated
 import msgspec
 from msgspec import Struct
 
-from kvctl.analysis.availability import cluster_outlook, describe_exclusions, describe_side
+from kvctl.analysis.availability import (
+    cluster_outlook,
+    describe_exclusions,
+    describe_side,
+    uses_r_and_w,
+)
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.impairments import Impairments
 from kvctl.analysis.quorum_summary import describe_quorum
@@ -28,6 +33,7 @@ from kvctl.engine.node_selectors import expand_selectors, node_groups
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import split_list, summarize_list
+from kvctl.text.write_waits import describe_waits
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link
 
@@ -339,7 +345,9 @@ def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
     rows = [(describe_side(side),) for side in outlook.sides]
     title = f"{describe_quorum(quorum, ring, config.linearizable)}; dry run, no links were cut"
     run.out.result(outlook, Table(("AVAILABILITY ON EACH SIDE",), rows, title), outlook.sides)
-    for sentence in (*describe_exclusions(config.linearizable), *_explain_outlook(outlook, model)):
+    exclusions = describe_exclusions(config.linearizable, quorum)
+    waits = describe_waits(quorum) if uses_r_and_w(config.linearizable, quorum) else []
+    for sentence in (*exclusions, *waits, *_explain_outlook(outlook, model)):
         run.out.note(sentence)
 
 

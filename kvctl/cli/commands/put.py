@@ -87,6 +87,10 @@ def put(
     currently returns. If the value starts with a dash, precede it with `--`, as in
     `kvctl put KEY -- -5`.
 
+    A write with `--context` or `--blind` waits for W replicas. A plain `put` or `del` also reads
+    the versions that it replaces, so it waits for the larger of R and W. An `incr`, `sadd` or
+    `srem` first reads R replicas, and then waits for W replicas.
+
     The --if options need a linearizable key (see `kvctl up --linearizable`). If a condition does
     not hold, nothing is written, and the command reports the current value and exits with code 1.
 
@@ -187,6 +191,9 @@ def delete(
     A delete is a write, so it needs a write quorum, and a delete that is concurrent with a put
     creates a conflict. Deleting a key that does not exist is not an error. To remove a node from
     the cluster, use `kvctl node rm NODE`.
+
+    A delete removes only the versions that it reads (see `kvctl put --help`). A delete can miss a
+    write when R+W <= N, and the key then keeps that value.
 
     The --if options work as in `kvctl put`.
 

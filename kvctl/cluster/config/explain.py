@@ -5,7 +5,8 @@ This module is pure. The guarantees follow from quorum overlap:
 * R + W > N: any R replicas and any W replicas overlap, so a read sees the last acknowledged write,
   provided that both count only the same N primary replicas.
 * 2W > N: any two write quorums overlap, so at most one side of a network partition can write.
-* A quorum of k out of N is available while at most N - k replicas are down.
+* A quorum of k out of N is available while at most N - k replicas are down. A write without a
+  causal context needs a read quorum too (see `kvctl.text.write_waits`).
 
 With a sloppy quorum, a fallback node counts in place of an unreachable primary replica. The
 fallback nodes on two sides of a partition are disjoint, so both overlap guarantees hold only while
@@ -20,9 +21,10 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 
 from kvctl.errors import ContradictionError
-from kvctl.schemas.settings import ExplainDocument, LevelDocument
+from kvctl.schemas.settings import ExplainDocument, LevelDocument, WriteWaitDocument
 from kvctl.schemas.settings import GuaranteeDocument as Guarantee
 from kvctl.text.plural import pluralize
+from kvctl.text.write_waits import MISSED_WRITE, WriteKind, describe_waits, write_wait
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 
@@ -61,8 +63,7 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
     yield LevelDocument(
         "quorum",
         config.level == "quorum",
-        f"A write waits for W={w} of the {n} replicas, and a read waits for R={r}, regardless of "
-        "which data centers the replicas are in.",
+        f"All {n} replicas count, in any data center. {' '.join(describe_waits(quorum))}",
         visibility,
         _describe_outage(replicas, quorum),
     )
@@ -81,12 +82,15 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
 def _describe_outage(replicas: Mapping[str, int], quorum: QuorumConfig) -> str:
     """Describe the effect of one data center's outage at the `quorum` level."""
     needed = {"writes": quorum.w, "reads": quorum.r}
+    plain = _required(WriteKind.OVERWRITE, quorum)
     stopped_by: dict[str, list[str]] = {}
     """Maps the operations that fail to the data centers whose outage alone makes them fail."""
     for dc, replica_count in replicas.items():
         failing = [
             operations for operations, count in needed.items() if quorum.n - replica_count < count
         ]
+        if quorum.w <= quorum.n - replica_count < plain:
+            failing.insert(0, "plain writes")
         if failing:
             stopped_by.setdefault(" and ".join(failing), []).append(dc)
     if not stopped_by:
@@ -122,9 +126,16 @@ def update_quorum(cluster: str, old: QuorumConfig, changes: Mapping[str, object]
 
 
 def explain(
-    quorum: QuorumConfig, durability: str = "os", linearizable: Sequence[str] = ()
+    quorum: QuorumConfig,
+    durability: str = "os",
+    linearizable: Sequence[str] = (),
+    nodes: int | None = None,
 ) -> ExplainDocument:
-    """Return the guarantees of validated quorum settings and `linearizable` key prefixes."""
+    """Return the guarantees of validated quorum settings and `linearizable` key prefixes.
+
+    `nodes` is the size of the cluster. If it is None, a sloppy quorum is assumed to have as many
+    fallback nodes as it can use.
+    """
     return ExplainDocument(
         n=quorum.n,
         r=quorum.r,
@@ -132,12 +143,13 @@ def explain(
         mode=quorum.mode,
         durability=durability,
         read_failures_tolerated=quorum.n - quorum.r,
-        write_failures_tolerated=quorum.n - quorum.w,
+        write_failures_tolerated=quorum.n - _required(WriteKind.OVERWRITE, quorum),
+        writes=[_write_wait_document(kind, quorum) for kind in WriteKind],
         guarantees=[
-            _reads_see_writes(quorum),
-            _one_side_writes(quorum),
-            _available("reads", quorum.n, quorum.r, quorum.mode, "R"),
-            _available("writes", quorum.n, quorum.w, quorum.mode, "W"),
+            _reads_see_writes(quorum, nodes),
+            _one_side_writes(quorum, nodes),
+            _reads_survive(quorum, nodes),
+            _writes_survive(quorum, nodes),
             _disk_loss(quorum),
             _power_loss(quorum, durability),
             _monotonic_reads(quorum),
@@ -165,6 +177,21 @@ def explain(
     )
 
 
+def _required(kind: WriteKind, quorum: QuorumConfig) -> int:
+    """Return the number of reachable nodes without which a write fails."""
+    return write_wait(kind, quorum.r, quorum.w).required(quorum.mode)
+
+
+def _write_wait_document(kind: WriteKind, quorum: QuorumConfig) -> WriteWaitDocument:
+    wait = write_wait(kind, quorum.r, quorum.w)
+    tolerated = quorum.n - wait.required(quorum.mode)
+    return WriteWaitDocument(kind.value, wait.acks, wait.reads, wait.replicas, tolerated)
+
+
+def _has_fallbacks(quorum: QuorumConfig, nodes: int | None) -> bool:
+    return quorum.mode == "sloppy" and (nodes is None or nodes > quorum.n)
+
+
 def _linearizable_keys(quorum: QuorumConfig, prefixes: Sequence[str]) -> Guarantee:
     if not prefixes:
         text = (
@@ -185,13 +212,14 @@ def _linearizable_keys(quorum: QuorumConfig, prefixes: Sequence[str]) -> Guarant
     return Guarantee("linearizable_keys", True, text)
 
 
-def _reads_see_writes(quorum: QuorumConfig) -> Guarantee:
+def _reads_see_writes(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
     n, r, w, mode = quorum.n, quorum.r, quorum.w, quorum.mode
     overlap = r + w > n
     if not overlap:
         text = (
             f"Stale reads are possible because R+W = {r + w} <= N = {n}: a read may reach only "
-            "replicas that lack the latest write, and return an older value or no value."
+            "replicas that lack the latest write, and return an older value or no value. "
+            f"{MISSED_WRITE}"
         )
     elif mode == "strict":
         text = (
@@ -206,6 +234,8 @@ def _reads_see_writes(quorum: QuorumConfig) -> Guarantee:
             "write and the read, the read returns that write or a newer one, because "
             f"R+W = {r + w} > N = {n}."
         )
+        if not _has_fallbacks(quorum, nodes):
+            text += " This cluster has no fallback nodes until you add a node."
     return Guarantee("read_your_writes", overlap and mode == "strict", text)
 
 
@@ -223,54 +253,90 @@ def may_miss_earlier_writes(before: QuorumConfig, quorum: QuorumConfig) -> bool:
     return quorum.r < before.r or quorum.r + before.w <= quorum.n or became_strict
 
 
-def _one_side_writes(quorum: QuorumConfig) -> Guarantee:
+def _one_side_writes(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
     n, w = quorum.n, quorum.w
-    majority = 2 * w > n
     if quorum.mode == "sloppy":
+        is_exclusive = nodes is not None and 2 * w > nodes
         text = (
             "With a sloppy quorum, any side of a network partition that has at least W healthy "
-            "nodes keeps accepting writes. If both sides write to the same key, the values become "
-            "siblings."
+            "nodes keeps accepting writes. "
         )
-        return Guarantee("one_side_writes", False, text)
-    if majority:
+        if is_exclusive:
+            text += f"While the cluster has {pluralize(nodes or 0, 'node')}, only one side can."
+        else:
+            text += "If both sides write to the same key, the values become siblings."
+        return Guarantee("one_side_writes", is_exclusive, text)
+    is_exclusive = 2 * w > n
+    if is_exclusive:
         text = (
             "At most one side of a network partition can accept writes to a key, because any two "
             f"write quorums share a replica (W = {w} > N/2). On the other side, writes fail as "
             "unavailable."
         )
     else:
+        is_plain_exclusive = 2 * _required(WriteKind.OVERWRITE, quorum) > n
+        writes = "writes with `--context` or `--blind`" if is_plain_exclusive else "writes"
         text = (
-            "Both sides of a network partition can accept writes to the same key, because write "
+            f"Both sides of a network partition can accept {writes} to the same key, because write "
             f"quorums need not overlap (W = {w} <= N/2). The conflicting values become siblings."
         )
-    return Guarantee("one_side_writes", majority, text)
+    return Guarantee("one_side_writes", is_exclusive, text)
 
 
-def _available(operations: str, n: int, needed: int, mode: str, letter: str) -> Guarantee:
+def _describe_tolerance(requests: str, n: int, needed: int, letter: str) -> str:
+    """Say how many of a key's replicas can fail, if `requests` need `needed` of them."""
     spare = n - needed
-    if spare:
-        text = (
-            f"{operations.capitalize()} tolerate the failure of {spare} of a key's {n} replicas "
-            f"(N-{letter} = {spare})."
+    if not spare:
+        return f"{requests} need every replica of a key (N-{letter} = 0)."
+    return (
+        f"{requests} tolerate the failure of {spare} of a key's {n} replicas "
+        f"(N-{letter} = {spare})."
+    )
+
+
+def _describe_excess(n: int, needed: int) -> str:
+    return "If more replicas are down" if needed < n else "If a replica is down"
+
+
+def _reads_survive(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
+    n, r = quorum.n, quorum.r
+    outcome = "reads for that key fail."
+    if _has_fallbacks(quorum, nodes):
+        outcome = (
+            "a read succeeds only if fallback nodes hold the key, because a fallback node that "
+            "lacks a key cannot prove that the key does not exist."
         )
+    text = f"{_describe_tolerance('Reads', n, r, 'R')} {_describe_excess(n, r)}, {outcome}"
+    return Guarantee("reads_survive_a_failure", r < n, text)
+
+
+def _writes_survive(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
+    n, r, w = quorum.n, quorum.r, quorum.w
+    needed, has_fallbacks = _required(WriteKind.OVERWRITE, quorum), _has_fallbacks(quorum, nodes)
+    excess = _describe_excess(n, needed)
+    if needed > w:
+        sentences = [
+            _describe_tolerance("Plain writes", n, needed, "R"),
+            f"{excess}, they fail, because they also read the key.",
+            _describe_tolerance("Writes with `--context` or `--blind`", n, w, "W"),
+        ]
+    elif has_fallbacks:
+        sentences = [
+            _describe_tolerance("Without fallback nodes, writes", n, w, "W"),
+            f"{excess}, fallback nodes accept the write and store a hint, so writes succeed as "
+            f"long as {pluralize(w, 'healthy node is', 'healthy nodes are')} reachable.",
+        ]
     else:
-        need = "need" if mode == "strict" else "normally need"
-        text = f"{operations.capitalize()} {need} every replica of a key (N-{letter} = 0)."
-    down = "If more replicas are down" if spare else "If a replica is down"
-    if mode == "strict":
-        text += f" {down}, {operations} for that key fail."
-    elif operations == "writes":
-        text += (
-            f" {down}, fallback nodes accept the write and store a hint, so writes succeed as long "
-            f"as {pluralize(needed, 'healthy node is', 'healthy nodes are')} reachable."
+        sentences = [
+            _describe_tolerance("Writes", n, w, "W"),
+            f"{excess}, writes for that key fail.",
+        ]
+    if quorum.mode == "sloppy" and r > w:
+        sentences.append(
+            "A plain write that cannot reach R replicas reads only the reachable ones, once the "
+            "failure has been detected, so it can miss a version."
         )
-    else:
-        text += (
-            f" {down}, a read succeeds only if fallback nodes hold the key, because a fallback "
-            "node that lacks a key cannot prove that the key does not exist."
-        )
-    return Guarantee(f"{operations}_survive_a_failure", spare > 0 or mode == "sloppy", text)
+    return Guarantee("writes_survive_a_failure", needed < n or has_fallbacks, " ".join(sentences))
 
 
 def _disk_loss(quorum: QuorumConfig) -> Guarantee:

@@ -144,5 +144,5 @@ def recheck_confirmation(
     after = predict_quorum_loss(current, action)
     if after is None:
         return list(action.preview) or ["No range would lose a quorum."]
-    exclusions = describe_exclusions(current.linearizable)
+    exclusions = describe_exclusions(current.linearizable, action.quorum or current.quorum)
     return [*action.preview, *describe_consequences(after), *exclusions]

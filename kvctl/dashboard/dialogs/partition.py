@@ -147,7 +147,8 @@ class PartitionDialog(Dialog[Sequence[str]]):
         first, *others = losses or [Text("Every range would have a quorum on some side.")]
         quorum = describe_quorum(view.quorum, view.ring, view.linearizable)
         lines += [Text.assemble((f"{quorum}: ", DIM), first), *others]
-        lines += [Text(line, WARN) for line in availability.describe_exclusions(view.linearizable)]
+        exclusions = availability.describe_exclusions(view.linearizable, view.quorum)
+        lines += [Text(line, WARN) for line in exclusions]
         letters = self.pane.letters
         sides = sorted(outlook.sides, key=lambda side: letters.get(side.nodes[0], ""))
         lines += [_side_line(side, letters) for side in sides[:SIDES_SHOWN_MAX]]

@@ -28,6 +28,7 @@ from kvctl.text.durations import format_duration
 from kvctl.text.node_names import describe_outdated_nodes, format_names
 from kvctl.text.plural import pluralize
 from kvctl.text.width import stabilize_width, truncate_middle
+from kvctl.text.write_waits import describe_waits
 from kvctl_node import VERSION
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.events import NodeEvent
@@ -184,8 +185,7 @@ def explain_quorum(quorum: QuorumConfig) -> Explanation:
     """Explain whether the quorum settings guarantee that a read sees the preceding write."""
     n, r, w = quorum.n, quorum.r, quorum.w
     sentences = [
-        f"Each key is stored on N={n} {'node' if n == 1 else 'nodes'}. A write waits for W={w} of "
-        f"the replicas, and a read waits for R={r}.",
+        " ".join([f"Each key is stored on N={pluralize(n, 'node')}.", *describe_waits(quorum)]),
         *(guarantee.text for guarantee in explain(quorum).guarantees[:2]),
     ]
     if isinstance(quorum, MultiDcQuorum) and quorum.level in _LEVELS:

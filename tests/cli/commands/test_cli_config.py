@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from kvctl.cluster.config.explain import explain, may_miss_earlier_writes
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.schemas.settings import QuorumChange
+from kvctl.text.write_waits import MISSED_WRITE, WRITE_RULES
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.loader import load_config
 from tests.cli.cli_run import Command
@@ -94,6 +95,30 @@ def test_explain_lists_guarantees_without_a_cluster(kvctl: Command) -> None:
     assert "R+W = 2 <= N = 3" in kvctl("config", "explain", "r=1", "w=1").text
 
 
+def test_explain_says_what_each_kind_of_write_waits_for(kvctl: Command) -> None:
+    make_cluster(quorum=QuorumConfig(3, 3, 1, "strict"))
+    text = " ".join(kvctl("config", "explain", "-o", "table").text.split())
+    assert "`--context` or `--blind` waits for 1 replica (W)." in text
+    assert "so it waits for 3 replicas (the larger of R and W)." in text
+    assert "- Plain writes need every replica of a key" in text
+
+
+def test_help_says_what_each_kind_of_write_waits_for(kvctl: Command) -> None:
+    assert " ".join(WRITE_RULES) in " ".join(kvctl("put", "--help").text.split())
+    assert MISSED_WRITE in " ".join(kvctl("del", "--help").text.split())
+
+
+@pytest.mark.parametrize(("r", "w", "is_advised"), [(3, 1, True), (2, 2, False), (1, 3, False)])
+def test_set_names_the_fast_write_if_r_exceeds_w(
+    r: int, w: int, is_advised: bool, kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make_cluster()
+    change = QuorumChange(QuorumConfig(3, r, w), confirmed=("n1", "n2", "n3"), unconfirmed=())
+    monkeypatch.setattr(BuiltinEngine, "change_settings", Mock(return_value=change))
+    notes = kvctl("config", "set", f"r={r}", f"w={w}").stderr
+    assert [word in notes for word in ("--context", "--blind", "sibling")] == [is_advised] * 3
+
+
 def test_explain_defaults_to_the_cluster_settings(kvctl: Command) -> None:
     make_cluster("shop", QuorumConfig(5, 4, 2, "strict"))
     document = kvctl("config", "explain", "w=3", "-o", "json").document
@@ -149,7 +174,8 @@ def test_invalid_settings_are_rejected(
 def test_guarantees_follow_from_the_quorum_settings(quorum: QuorumConfig, durability: str) -> None:
     explanation = explain(quorum, durability)
     assert explanation.read_failures_tolerated == quorum.n - quorum.r
-    assert explanation.write_failures_tolerated == quorum.n - quorum.w
+    needed = max(quorum.r, quorum.w) if quorum.mode == "strict" else quorum.w
+    assert explanation.write_failures_tolerated == quorum.n - needed
     holds = {guarantee.name: guarantee.holds for guarantee in explanation.guarantees}
     overlap = quorum.r + quorum.w > quorum.n
     assert holds["read_your_writes"] == (overlap and quorum.mode == "strict")

@@ -41,6 +41,7 @@ from kvctl.lab.steps.grammar import STEPS
 from kvctl.manual.catalog import PAGE_GROUPS, topics
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl.schemas.base import class_definition, documented_fields
+from kvctl.text.write_waits import WRITE_RULES
 from kvctl_node import config
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import FailureKind
@@ -326,6 +327,7 @@ def guarantees() -> str:
         QuorumConfig(mode="strict"),
         QuorumConfig(r=1, w=1),
         QuorumConfig(r=1, w=3, mode="strict"),
+        QuorumConfig(r=3, w=1, mode="strict"),
     )
     promised = [explain(quorum).guarantees for quorum in quorums]
     head = ["Guarantee", *(f"R={item.r} W={item.w} {item.mode}" for item in quorums)]
@@ -402,6 +404,7 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "replies": lambda: _messages(ReplyMessage),
     "failures": lambda: _table(("Kind", "Meaning"), _members(FailureKind)),
     "guarantees": guarantees,
+    "write waits": lambda: "\n".join(f"* {rule}" for rule in WRITE_RULES),
     "levels": levels,
     **{tool: functools.partial(tool_equivalents, tool) for tool in TOOLS},
 }

@@ -109,7 +109,10 @@ def test_healthy_node_has_no_outage_explanation() -> None:
 
 def test_quorum_explanation_uses_the_active_settings() -> None:
     strong = explain_quorum(QuorumConfig(3, 2, 2, "strict")).sentences
-    assert "waits for W=2 of the replicas, and a read waits for R=2" in strong[0]
+    assert "A read waits for 2 replicas (R)." in strong[0]
+    fast_write = explain_quorum(QuorumConfig(3, 3, 1, "strict")).sentences[0]
+    assert "`--blind` waits for 1 replica (W)." in fast_write
+    assert "it waits for 3 replicas (the larger of R and W)." in fast_write
     assert "R+W = 4 > N = 3: " in strong[1]
     weak = " ".join(explain_quorum(QuorumConfig(3, 1, 1, "strict")).sentences)
     assert "R+W = 2 <= N = 3" in weak
