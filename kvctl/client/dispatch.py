@@ -54,7 +54,8 @@ class Dispatcher:
         self.environment = environment
         self.monotonic = environment.monotonic
         self._transport = environment.transport
-        self.clock = ClientClock(self.monotonic, environment.wall(), skew_s=self._skew_s)
+        self._wall = environment.wall
+        self.clock = ClientClock(self.monotonic, self._wall, skew_s=self._skew_s)
         self._in_flight: dict[int, Pending] = {}
         self._fences = WriteFences()
         self._reads = ReadWindow()

@@ -144,6 +144,8 @@ class Pending(msgspec.Struct, eq=False):
     via: str | None = None
     content_bytes: int = 0
     """Size of the request's variable-length fields."""
+    clock_ahead_s: float | None = None
+    """The `ClientClock.ahead_s` on which the request's timestamps are based, if it has any."""
     node: str | None = None
     """The node that the current attempt is for, or None while no node is available."""
     avoided: tuple[str, ...] = ()
@@ -175,7 +177,7 @@ class Pending(msgspec.Struct, eq=False):
     is_held: bool = False
     """Whether this write is waiting for a fence on its key (see `write_fences`)."""
     age_max_ms: int | None = None
-    """The age at which nodes must reject this write, or None until `extend_once` is called."""
+    """The age at which nodes must reject this write, or None until the client is suspended."""
     is_paced: bool = False
     """Whether this read has entered the `ReadWindow`."""
     is_linearizable: bool = False
@@ -262,7 +264,7 @@ class Pending(msgspec.Struct, eq=False):
         self.started_at += delay_s
         self.deadline += delay_s
         self.attempt_ends += delay_s
-        self.shift_timestamps(int(delay_s * 1000))
+        self._shift_timestamps(int(delay_s * 1000))
         self.update_expiry()
 
     def extend_once(self, delay_s: float, *, age_max_ms: int) -> None:
@@ -296,8 +298,29 @@ class Pending(msgspec.Struct, eq=False):
             expires_ms = request.started_ms + self.ttl_ms
             self.request = msgspec.structs.replace(request, expires_ms=expires_ms)
 
-    def shift_timestamps(self, by_ms: int) -> None:
-        """Shift the request's wall-clock timestamps, after a delay or a clock correction."""
+    def correct_timestamps(self, offset_s: float) -> None:
+        """Shift the timestamps by a correction of the client's clock, which had been wrong."""
+        if self.clock_ahead_s is not None:
+            self.clock_ahead_s += offset_s
+            self._shift_timestamps(int(offset_s * 1000))
+
+    def follow_clock(self, clock: ClientClock) -> None:
+        """Update the timestamps if the clock has moved. Call this only between attempts.
+
+        A put that may have been applied keeps its start time, which nodes use to find its earlier
+        attempts.
+        """
+        if self.clock_ahead_s is None or self.clock_ahead_s == clock.ahead_s:
+            return
+        by_ms = int((clock.ahead_s - self.clock_ahead_s) * 1000)
+        self.clock_ahead_s = clock.ahead_s
+        if isinstance(self.request, ClientPut) and self.request.attempt:
+            self._set_node_deadline(self.request.deadline_ms + by_ms)
+        else:
+            self._shift_timestamps(by_ms)
+            self.update_expiry()
+
+    def _shift_timestamps(self, by_ms: int) -> None:
         request = self.request
         if isinstance(request, ClientPut):
             self.request = msgspec.structs.replace(
@@ -336,6 +359,7 @@ class Pending(msgspec.Struct, eq=False):
         self, now: float, clock: ClientClock, attempt_s: float, node_s: float
     ) -> None:
         self.attempt_ends = now + attempt_s
+        self.follow_clock(clock)
         if isinstance(self.request, ClientPut):
             # Use `now` instead of a new clock reading, which can be later on a busy host.
             self._set_node_deadline(int((now + clock.ahead_s + node_s) * 1000))

@@ -299,8 +299,8 @@ class RequestBuilder:
             token = self.context_token(key, options.context)
             size += len(token)
         request_id = self._next_id()
-        started_at = self._monotonic()
-        started_ms = int((started_at + self._clock.ahead_s) * 1000)
+        started_at, ahead_s = self._monotonic(), self._clock.ahead_s
+        started_ms = int((started_at + ahead_s) * 1000)
         request = ClientPut(
             id=request_id,
             key=key,
@@ -317,7 +317,7 @@ class RequestBuilder:
         )
         deadline, attempt_ends = started_at + timeouts.total_s, started_at + timeouts.attempt_s
         pending = pending_class(
-            self._loop, request, key, started_at, deadline, attempt_ends, options.via, size
+            self._loop, request, key, started_at, deadline, attempt_ends, options.via, size, ahead_s
         )
         if options.quorum_name is not None:
             pending.quorum_name = options.quorum_name
@@ -427,8 +427,8 @@ class RequestBuilder:
         if quorum is None:
             quorum = 0 if is_linearizable else self._default_quorum
         request_id = self._next_id()
-        started_at = self._monotonic()
-        deadline_ms = int((started_at + self._clock.ahead_s) * 1000) + timeouts.node_ms
+        started_at, ahead_s = self._monotonic(), self._clock.ahead_s
+        deadline_ms = int((started_at + ahead_s) * 1000) + timeouts.node_ms
         # Positional arguments are faster. The zeros are `attempt_ms` and `age_ms`.
         request = ClientGet(
             request_id, key, deadline_ms, quorum, options.mode, options.repair, options.explain,
@@ -436,8 +436,9 @@ class RequestBuilder:
         )  # fmt: skip
         deadline, attempt_ends = started_at + timeouts.total_s, started_at + timeouts.attempt_s
         pending = PendingGet(
-            self._loop, request, key, started_at, deadline, attempt_ends, options.via, len(key)
-        )
+            self._loop, request, key, started_at, deadline, attempt_ends, options.via, len(key),
+            ahead_s,
+        )  # fmt: skip
         if options.quorum_name is not None:
             pending.quorum_name = options.quorum_name
         if is_linearizable:
@@ -460,6 +461,7 @@ class RequestBuilder:
     ) -> PendingPage:
         """Build a request for a scan page of at most `limit` keys, starting at `cursor`."""
         partition, key = cursor
+        ahead_s = self._clock.ahead_s
         request = ClientScan(
             id=0,
             partition=partition,
@@ -476,6 +478,7 @@ class RequestBuilder:
         )
         pending = self.generic_request(PendingPage, request, via)
         pending.quorum_name = _name_of(r)
+        pending.clock_ahead_s = ahead_s
         return pending
 
     def generic_request(

@@ -78,6 +78,8 @@ class RequestLoop(ReplyHandler, TimeoutHandler):
         """Queue a request for the next turn. It may fail immediately if no node is available."""
         if self.closed:
             raise closed_client_error()
+        if pending.clock_ahead_s != self.clock.ahead_s:  # The clock moved while the request waited.
+            pending.follow_clock(self.clock)
         request_id = pending.request.id
         self._in_flight[request_id] = pending
         if self.remembered is not None and type(pending) is not PendingProbe:
@@ -212,7 +214,7 @@ class RequestLoop(ReplyHandler, TimeoutHandler):
     # ------------------------------------------------------------ one turn
 
     def _turn(self, blocks: bool) -> None:
-        started = self.monotonic()
+        started = self._read_clock()
         if started - self._sweep_at > SWEEP_INTERVAL_S:
             self._discount_pause(started)
         if self.router.to_connect:
@@ -230,7 +232,7 @@ class RequestLoop(ReplyHandler, TimeoutHandler):
                 candidate.flush()
         wait_s = self._sweep_at - self.monotonic() if blocks and not self._completed else 0.0
         ready = self._transport.wait(int(wait_s * 1000) + 1 if wait_s > 0.0 else 0)
-        now = self.monotonic()
+        now = self._read_clock()
         if now - self._sweep_at > PAUSE_MIN_S:
             self._discount_pause(now)
         if ready:

@@ -47,6 +47,26 @@ class TimeoutHandler(Dispatcher):
                 connection.flush()
         self.refresher.on_sweep(now)
 
+    def _read_clock(self) -> float:
+        """Return the monotonic time, after following any step of the wall clock. HOT PATH."""
+        wall_s, now = self._wall(), self.monotonic()
+        if self.clock.follow_system(wall_s, now):
+            self._on_clock_step()
+        return now
+
+    def _on_clock_step(self) -> None:
+        """Account for time that only the wall clock has counted, as when the machine has slept.
+
+        Unlike a correction by a node, a step does not mean that the earlier timestamps were wrong.
+        A write that may have been applied has really aged, and nodes may have forgotten it.
+        """
+        for pending in self._in_flight.values():
+            if pending.writes:
+                pending.age_max_ms = self._retry_window_ms
+        for connection in self.router.connections.values():
+            for pending in connection.unsent:
+                pending.follow_clock(self.clock)
+
     def _discount_pause(self, now: float) -> None:
         """Extend the deadlines by the time that the loop was not running.
 

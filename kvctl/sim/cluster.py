@@ -125,7 +125,7 @@ class SimulatedCluster(SimulatedHosts):
     @property
     def now(self) -> Instant:
         """The current instant without clock skew, as clients see it."""
-        return Instant(self.time_s, self.wall_ms)
+        return Instant(self.time_s, self.wall_ms, self.slept_ms / 1000)
 
     def run_for(self, seconds: float) -> None:
         """Advance the simulation by `seconds`."""

@@ -93,10 +93,13 @@ class Driver(Scheduler):
     """The tasks and clients of one simulated cluster."""
 
     def __init__(self, hosts: SimulatedHosts, seed: int, *, stall_s: float | None = None) -> None:
-        super().__init__(hosts.time, hosts.wall_ms, stall_s)
+        super().__init__(hosts.time, hosts.wall_ms - hosts.slept_ms, stall_s)
         self.hosts = hosts
         self._rng = random.Random(f"driver {seed}")
         self.links = SimulatedClientLinks(hosts, random.Random(self._rng.getrandbits(64)))
+
+    def wall(self) -> float:
+        return super().wall() + self.hosts.slept_ms / 1000
 
     def environment(
         self, name: str, *, exempt: bool = False, wall_ahead_s: float = 0.0

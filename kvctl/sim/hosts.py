@@ -125,6 +125,8 @@ class SimulatedHosts:
         self.events: list[tuple[str, str, dict[str, object]]] = []
         self.hosts = {spec.name: Host(spec.name, MemoryStorageEngine()) for spec in config.nodes}
         self._wakeups: dict[str, float] = {}
+        self.slept_ms = 0
+        """The total time that has passed in `suspend_machine`."""
 
     # ------------------------------------------------------------ hooks for subclasses
 
@@ -146,11 +148,22 @@ class SimulatedHosts:
     @property
     def wall_ms(self) -> int:
         """The current wall-clock time, without skew."""
-        return WALL_START_MS + int(self.time.time_s * 1000)
+        return WALL_START_MS + int(self.time.time_s * 1000) + self.slept_ms
 
     def host_time(self, host: Host) -> Instant:
         """Return the current time on a host's clocks, including their skew."""
-        return Instant(self.time.time_s + host.monotonic_ahead_s, self.wall_ms + host.wall_ahead_ms)
+        return Instant(
+            self.time.time_s + host.monotonic_ahead_s,
+            self.wall_ms + host.wall_ahead_ms,
+            self.slept_ms / 1000,
+        )
+
+    def suspend_machine(self, duration_ms: int) -> None:
+        """Simulate a laptop's sleep, for all nodes and clients at once.
+
+        Wall clocks advance, while monotonic clocks, timers and messages in flight stand still.
+        """
+        self.slept_ms += duration_ms
 
     # ------------------------------------------------------------ process lifecycle
 

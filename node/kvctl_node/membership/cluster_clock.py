@@ -10,7 +10,7 @@ of its peers and follows the majority:
   It counts until the peer becomes unreachable.
 * If the clocks of a majority of *all* members agree, the cluster clock is the local clock plus the
   median offset, including the node's own offset of 0. The larger of two middle values is used.
-* Otherwise, the node keeps the last agreed time, which runs on the monotonic clock. It moves only
+* Otherwise, the node keeps the last agreed time, which runs on the time since boot. It moves only
   if a majority of the members are all ahead of that time or all behind it, and only as far as the
   nearest of them. A minority of wrong clocks therefore never moves it.
 * A node that has had no agreed time since it started takes that of a peer. If no peer has one, the
@@ -24,6 +24,10 @@ reachable only after responding to a ping, so its offset is known before it is u
 A step in the local clock is compensated until the next responses show what the other clocks did. If
 all clocks step together, all members follow, but not simultaneously. In the meantime some messages
 appear late by the size of the step, and `is_expired` does not treat them as late.
+
+A host's sleep is not a step, because that time has really passed. Steps and round trips are
+therefore measured against the time since boot, which includes sleep and which nobody can set. A
+node has the right time as soon as it wakes, without hearing from a peer.
 """
 
 from __future__ import annotations
@@ -53,11 +57,11 @@ class ClusterClock:
         self.is_disputed = False
         """Whether the node uses its own clock although half or more of those it sees disagree."""
         self._sent_s: dict[int, float] = {}
-        """The monotonic send time of each unanswered ping, by sequence number."""
+        """The time since boot at which each unanswered ping was sent, by sequence number."""
         self._difference_ms = math.nan
-        """The local wall clock minus the monotonic clock, as of the last reading."""
+        """The local wall clock minus the time since boot, as of the last reading."""
         self._step_ms, self._step_s = 0, -math.inf
-        """The absolute size and the monotonic time of the last local clock step."""
+        """The absolute size and the time since boot of the last local clock step."""
         self.correction_ms = 0
         """The offset added to the local clock."""
         self.wall_ms = 0
@@ -65,18 +69,18 @@ class ClusterClock:
 
     def read(self, now: Instant) -> Instant:
         """Convert a local clock reading to cluster time. HOT PATH."""
-        difference_ms = now.wall_ms - now.monotonic_s * 1000
+        difference_ms = now.wall_ms - now.since_boot_s * 1000
         stepped_ms = self._difference_ms - difference_ms
         if abs(stepped_ms) > self._tolerance_ms:
             self._on_step(round(stepped_ms), now)
         self._difference_ms, self.wall_ms = difference_ms, now.wall_ms
         if self.correction_ms:
-            return Instant(now.monotonic_s, now.wall_ms + self.correction_ms)
+            return Instant(now.monotonic_s, now.wall_ms + self.correction_ms, now.slept_s)
         return now
 
     def _on_step(self, back_ms: int, now: Instant) -> None:
         """Compensate for a local clock step, assuming that no other clock has moved."""
-        self._step_ms, self._step_s = abs(back_ms), now.monotonic_s
+        self._step_ms, self._step_s = abs(back_ms), now.since_boot_s
         self.correction_ms += back_ms
         for peer in self._offsets_ms:
             self._offsets_ms[peer] += back_ms
@@ -93,11 +97,11 @@ class ClusterClock:
             return False
         step_ms = self._step_ms
         is_across_step = step_ms // 2 < late_ms <= step_ms
-        return not (is_across_step and now.monotonic_s - self._step_s < STEP_GRACE_S)
+        return not (is_across_step and now.since_boot_s - self._step_s < STEP_GRACE_S)
 
     def on_ping(self, sequence: int, now: Instant) -> None:
         """Record the send time of a ping."""
-        self._sent_s[sequence] = now.monotonic_s
+        self._sent_s[sequence] = now.since_boot_s
         if len(self._sent_s) > PINGS_MAX:
             del self._sent_s[next(iter(self._sent_s))]
 
@@ -111,7 +115,7 @@ class ClusterClock:
         sent_s = self._sent_s.pop(ack.sequence, None)
         if sent_s is None:
             return
-        half_trip_ms = round((now.monotonic_s - sent_s) * 500)
+        half_trip_ms = round((now.since_boot_s - sent_s) * 500)
         offset_ms = ack.wall_ms - (self.wall_ms - half_trip_ms)
         expected_ms = self._offsets_ms.get(peer, self.correction_ms)
         self._offsets_ms[peer] = self._estimate(offset_ms, half_trip_ms, expected_ms)

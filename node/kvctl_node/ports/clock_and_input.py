@@ -18,6 +18,13 @@ class Instant(msgspec.Struct, frozen=True, gc=False):
     """Monotonic time in seconds, used for timers and timeouts."""
     wall_ms: int
     """Milliseconds since the Unix epoch, used for timestamps and cross-process deadlines."""
+    slept_s: float = 0.0
+    """The total time for which the host has slept, which `monotonic_s` does not count."""
+
+    @property
+    def since_boot_s(self) -> float:
+        """Monotonic time in seconds that includes the host's sleep."""
+        return self.monotonic_s + self.slept_s
 
 
 class Arrivals(NamedTuple):

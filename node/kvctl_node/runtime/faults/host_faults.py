@@ -23,12 +23,17 @@ from kvctl_node.runtime.faults.link_faults import ActiveFault
 if TYPE_CHECKING:
     from kvctl_node.storage.engine import SqliteStorageEngine
 
+_SINCE_BOOT_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+"""A clock that counts sleep. macOS has no `CLOCK_BOOTTIME`, but its `CLOCK_MONOTONIC` "will
+continue to increment while the system is asleep" (`man 3 clock_gettime`), unlike `time.monotonic`.
+"""
+
 
 class SystemClock:
     """The operating system's monotonic and wall clocks, read together.
 
-    On Linux and macOS, the monotonic clock stops while the host sleeps, so a node's timers resume
-    where they left off. The node detects the gap from the age of the messages that it receives.
+    On Linux and macOS, `time.monotonic` stops while the host sleeps, so a node's timers resume
+    where they left off. A third clock tells the node that the wall clock's jump was a sleep.
     """
 
     def __init__(self) -> None:
@@ -36,8 +41,10 @@ class SystemClock:
         """Injected offset of the wall clock (see `HostFaults`)."""
 
     def now(self) -> Instant:
-        """Return the current monotonic time (seconds) and wall-clock time (Unix milliseconds)."""
-        return Instant(time.monotonic(), time.time_ns() // 1_000_000 + self.ahead_ms)
+        """Read the clocks. HOT PATH."""
+        monotonic_s = time.monotonic()
+        slept_s = time.clock_gettime(_SINCE_BOOT_CLOCK) - monotonic_s
+        return Instant(monotonic_s, time.time_ns() // 1_000_000 + self.ahead_ms, slept_s)
 
 
 class HostFaults:
