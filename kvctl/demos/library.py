@@ -10,7 +10,7 @@ from kvctl_node.errors import InvalidRequestError
 
 COURSE = (
     *("grow", "replace", "capacity", "autoscale"),
-    *("quorums", "strict-vs-sloppy"),
+    *("quorums", "latency", "strict-vs-sloppy"),
     *("clocks", "partition", "data-centers", "truncation"),
     *("handoff", "merkle", "deletes", "two-observers", "storage"),
     *("cart", "counting"),

@@ -28,6 +28,7 @@ from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import recording
+from kvctl.text.durations import format_duration
 from kvctl.text.escaping import shell_join, shell_quote
 
 RETRY_DELAY_S = 0.1
@@ -199,17 +200,22 @@ class ScenarioRunner:
         if stdin:
             self._reporter.on_notes([input_note(stdin)])
         with defer_signals() if arguments[0] in FAULT_COMMANDS else nullcontext():
+            began_s = self._clock()
             attempt = self._attempt(number, step, arguments, stdin)
             deadline_s = self._clock() + step.within_s
             while not attempt.passed and self._clock() < deadline_s:
                 self._pause(RETRY_DELAY_S)
+                began_s = self._clock()
                 attempt = self._attempt(number, step, arguments, stdin)
+            elapsed_s = self._clock() - began_s
             self._variables.update(attempt.variables)
         if attempt.passed:
             self._done.add((line, stdin))
         show = None if step.show is None else [self._variables.expand(item) for item in step.show]
         if not (step.save_context and attempt.passed):  # The shell variable takes the output.
             self._show(attempt.command_result, arguments, show)
+        if step.timed:
+            self._reporter.on_notes([f"took {format_duration(elapsed_s)}"])
         explicit = [
             item for item in attempt.results if item.claim != _implicit_assertion(arguments)
         ]

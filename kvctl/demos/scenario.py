@@ -138,6 +138,8 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Whether selectors use the command's JSON fields, although it prints its normal output."""
     save_context: str = ""
     """Variable to set to the causal context that a `get` or `put` with `-o json` prints."""
+    timed: bool = False
+    """Whether to show how long the command took, including the time to start it and connect."""
 
     @property
     def selectors(self) -> dict[str, str]:

@@ -13,7 +13,7 @@ from kvctl.demos.library import load_bundled_scenario, scenario_names
 
 DEMOS = [name for name in scenario_names() if not load_bundled_scenario(name).other_engines]
 """The demos that need no Cassandra."""
-NOT_IN_THE_LAB = ("autoscale", "bad-hosts", "storage")
+NOT_IN_THE_LAB = ("autoscale", "bad-hosts", "latency", "storage")
 LAB_DEMOS = [name for name in DEMOS if name not in NOT_IN_THE_LAB]
 _BATCHES = 3
 _CONCURRENT_DEMOS = 3

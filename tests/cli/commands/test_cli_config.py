@@ -27,6 +27,8 @@ EXPECTED = {
     "five-zones": (5, QuorumConfig(3, 2, 2)),
     "two-centers": (5, QuorumConfig(5, 3, 3)),
     "tiny-memtable": (3, QuorumConfig(3, 2, 2)),
+    "fast-read": (3, QuorumConfig(3, 1, 3, "strict")),
+    "fast-write": (3, QuorumConfig(3, 3, 1, "strict")),
     "strict": (5, QuorumConfig(3, 2, 2, "strict")),
 }
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from kvctl.demos.command_executor import CommandResult
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import ScenarioError, parse_scenario
+from kvctl.errors import ExitCode
 from kvctl.schemas.demos import Result, Verdict
 
 READ = """
@@ -335,3 +337,21 @@ def test_a_number_extracted_from_text_can_be_compared(second: str, verdict: Verd
 def test_an_invalid_pattern_or_bound_is_rejected(old: str, new: str, message: str) -> None:
     with pytest.raises(ScenarioError, match=message):
         parse_scenario(TOKENS.replace(old, new), source="s")
+
+
+@pytest.mark.parametrize(("timed", "expected"), [("true", ["took 250ms"]), ("false", [])])
+def test_a_timed_step_shows_the_duration_of_its_last_attempt(
+    timed: str, expected: list[str]
+) -> None:
+    clock, reporter = FakeClock(), Mock(ScenarioReporter)
+    attempts = iter([(2.0, ExitCode.NO), (0.25, ExitCode.DONE)])
+
+    def execute(arguments: Sequence[str], stdin: bytes) -> CommandResult:
+        seconds, code = next(attempts)
+        clock.pause(seconds)
+        return CommandResult(code, b"", "")
+
+    text = f'title = "t"\n[[step]]\nrun = "kvctl get a"\nwithin = "5s"\ntimed = {timed}'
+    scenario = parse_scenario(text, source="s", name="s")
+    ScenarioRunner(scenario, execute, reporter, keys={}, clock=clock, pause=clock.pause).run()
+    assert [note for call in reporter.on_notes.mock_calls for note in call.args[0]] == expected
