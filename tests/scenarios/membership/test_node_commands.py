@@ -8,7 +8,11 @@ import pytest
 from kvctl.cluster.membership.lost_nodes import declare_lost
 from kvctl.cluster.membership.restore_votes import unblock_stale_disks
 from kvctl.cluster.monitoring import wait
-from kvctl.engine.change_request import bootstrap_request, decommission_request
+from kvctl.engine.change_request import (
+    bootstrap_request,
+    decommission_request,
+    replacement_request,
+)
 from kvctl.errors import TakenBackError, WaitTimeoutError
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
@@ -18,6 +22,7 @@ from kvctl_node.protocol.repair_messages import MerkleQuery
 from kvctl_node.topology import next_change
 from kvctl_node.topology.transitions import FORCED_EPOCH_GAP
 from tests.scenarios.linearizable.helpers import PaxosCluster
+from tests.scenarios.responses import values
 from tests.simulation.operator.deployment import SimulatedDeployment, SimulatedMembers
 
 pytestmark = pytest.mark.slow
@@ -124,6 +129,34 @@ def test_lost_node_is_not_readmitted_by_force_while_a_quorum_is_only_partitioned
     cluster.heal()
     assert cluster.run_until(lambda: cluster.may_vote("n3"))
     assert topology(cluster).epoch < FORCED_EPOCH_GAP
+
+
+@pytest.mark.parametrize("layout", [{"dc": "aabbb"}, {"nodes": 5, "n": 5, "r": 3, "w": 3}], ids=str)
+def test_dead_node_is_replaced_while_a_lost_one_waits_for_its_vote(layout):
+    cluster = SimulatedCluster(partitions=8, **layout)
+    cluster.put("n1", "k", "v", w=5)
+    with Driver(cluster, 0) as driver:
+        members = SimulatedMembers(SimulatedDeployment(driver))
+        declare_lost(members._cluster, ["n1"], timeout_s=30)  # as an interrupted `replace --lost`
+        cluster.kill("n3")
+        cluster.kill("n2")
+        cluster.restore("n2", cluster.snapshot_disk("n2"))  # Only n4 and n5 can still vote.
+        cluster.start("n2")
+        cluster.run_for(5)
+        change = replacement_request(members.config, "n3", gives_up=True, by_force=True)
+
+        with pytest.raises(UnavailableError, match=r"marked as lost: n1$") as rejection:
+            members.begin(change)
+        assert "`kvctl start n1`" in rejection.value.hint
+
+        cluster.hosts["n1"].retired = False
+        cluster.start("n1")
+        cluster.run_for(5)
+        assert topology(cluster).lost == {"n1"}
+        members.execute(change, timeout_s=30)
+    assert sorted(members.config.names) == ["n1", "n2", "n4", "n5", "n6"]
+    assert not topology(cluster).lost
+    assert values(cluster.get("n6", "k", r=5)) == ["v"]
 
 
 def test_step_that_was_accepted_before_an_upgrade_can_still_be_decided(monkeypatch):

@@ -215,11 +215,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         if blocking:
             hint = self._unreachable_hint(blocking, leaving)
             raise UnavailableError(f"cannot reach {', '.join(blocking)}", hint)
-        if lost - set(leaving):
-            raise UnavailableError(
-                f"the cluster has nodes that are marked as lost: {', '.join(sorted(lost))}",
-                f"run `kvctl node rm {' '.join(sorted(lost))} --lost` first",
-            )
+        self._require_no_other_lost(current.lost.difference(leaving), force_removed)
         if self.replica.authority.rebuilding and not lost:
             raise UnavailableError(
                 f"{self.ring.name} is still rebuilding", "run `kvctl wait converged`, then retry"
@@ -231,6 +227,23 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
                 "make sure all nodes are running and retry shortly; run `kvctl node changes` to "
                 "see which node is affected",
             )
+
+    def _require_no_other_lost(self, others: frozenset[str], force_removed: Sequence[str]) -> None:
+        """Raise `UnavailableError` if members that would remain are marked as lost.
+
+        One that is running again does not block a force-removal, because its readmission may be
+        waiting for the votes of the very nodes to be removed. It is readmitted before data moves.
+        """
+        if force_removed:
+            others -= self.liveness.connected
+        if not others:
+            return
+        hint = f"run `kvctl node rm {' '.join(sorted({*others, *force_removed}))} --lost` first"
+        if stopped := sorted(others - self.liveness.connected):
+            hint += f", or `kvctl start {' '.join(stopped)}` to rebuild instead"
+        raise UnavailableError(
+            f"the cluster has nodes that are marked as lost: {', '.join(sorted(others))}", hint
+        )
 
     def _unreachable_hint(self, names: Sequence[str], leaving: Collection[str]) -> str:
         stopped = [name for name in names if name not in self.liveness.connected]
