@@ -8,11 +8,7 @@ import pytest
 from kvctl.cluster.membership.lost_nodes import declare_lost
 from kvctl.cluster.membership.restore_votes import unblock_stale_disks
 from kvctl.cluster.monitoring import wait
-from kvctl.engine.change_request import (
-    bootstrap_request,
-    decommission_request,
-    replacement_request,
-)
+from kvctl.engine.change_request import bootstrap_request, decommission_request, replacement_request
 from kvctl.errors import TakenBackError, WaitTimeoutError
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
