@@ -19,6 +19,7 @@ marked as slow, and tries fewer examples per property.
 
 import gc
 import importlib
+import math
 import os
 import signal
 import sys
@@ -149,13 +150,13 @@ def pytest_collection_finish() -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
-    """Use two workers per core, because many tests spend their time waiting for subprocesses.
+    """Use three workers for every two cores, because many tests wait for subprocesses.
 
     Quick runs use one worker per core: they are CPU-bound, and each worker needs four seconds to
     import and collect the tests.
     """
     cores = os.cpu_count() or 1
-    return cores if config.option.markexpr == QUICK else 2 * cores
+    return cores if config.option.markexpr == QUICK else math.ceil(1.5 * cores)
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -131,6 +131,7 @@ def test_schema_rejects_extra_missing_and_invalid_fields() -> None:
             jsonschema.validate(document, build_schema("status"))
 
 
+@pytest.mark.ci
 def test_every_schema_is_valid_and_printable(kvctl: Command) -> None:
     checked: list[object] = []
     for name in SCHEMAS:

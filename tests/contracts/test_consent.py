@@ -283,6 +283,7 @@ ROUNDS = {
 }
 
 
+@pytest.mark.sample(every=8, ci="all")
 @pytest.mark.parametrize("fault", ["missing", "late", "partial"])
 @pytest.mark.parametrize("name", ROUNDS)
 def test_round_waits_for_consent(name: str, fault: str) -> None:

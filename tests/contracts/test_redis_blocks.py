@@ -123,6 +123,7 @@ def real_redis(tmp_path: Path) -> Iterator[Callable[[Commands], bytes]]:
             server.kill()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("count", [300, pytest.param(10_000, marks=pytest.mark.long)])
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_replies_and_state_match_redis(
@@ -163,6 +164,7 @@ def compare_simulated(
     kvctl.simulate(redis=server, runs=1)(lambda sim: sim.run(compare))()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("count", [60, pytest.param(600, marks=pytest.mark.long)])
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("server", [True, "gateway"], ids=["complete", "gateway"])

@@ -98,6 +98,7 @@ def test_every_page_fits_every_size(size: tuple[int, int], monkeypatch: pytest.M
     run_dashboard(scenario, *degraded_cluster(), size=size, reader=reader)
 
 
+@pytest.mark.ci
 def test_ascii_mode_renders_only_ascii_and_draws_the_ring_with_node_symbols(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -123,6 +124,7 @@ def test_ascii_mode_renders_only_ascii_and_draws_the_ring_with_node_symbols(
     )
 
 
+@pytest.mark.ci
 def test_view_follows_the_cluster_and_repaints_only_on_changes() -> None:
     now_ms = [NOW_MS]
 

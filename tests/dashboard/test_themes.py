@@ -126,6 +126,7 @@ def unreadable_text(dashboard: Dashboard, system: ColorSystem) -> list[tuple[str
     ]
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("system", [ColorSystem.TRUECOLOR, ColorSystem.STANDARD], ids=repr)

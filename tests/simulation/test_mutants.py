@@ -18,7 +18,7 @@ from tests.simulation.seeds import run_options
 from tests.simulation.simulation import Simulation
 
 
-@pytest.mark.sample(every=12, ci="all")
+@pytest.mark.sample(every=36, ci="all")
 @pytest.mark.parametrize("case", CASES, ids=str)
 def test_checkers_catch_mutant(case: Case) -> None:
     pinned = read_pins()[str(case)]
@@ -69,6 +69,7 @@ def run_with_dead_forwarder(seed: int) -> int | None:
     return run.violation and run.violation.number
 
 
+@pytest.mark.ci
 def test_client_must_wait_out_dead_forwarder_or_lose_a_later_write() -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Pending, "is_ordered", False)

@@ -118,6 +118,7 @@ def assert_forecasts_come_true(samples: list[Sample]) -> None:
         assert shown.left_s == pytest.approx(last.at_s - sample.at_s, rel=0.5, abs=1), sample
 
 
+@pytest.mark.ci
 @pytest.mark.sample("rebuild-", "join-partition")
 @pytest.mark.parametrize("fault", ["", *REASONS])
 @pytest.mark.parametrize("kind", ["rebuild", "join"])
@@ -147,6 +148,7 @@ def test_streaming_progress_matches_the_disk(kind: str, fault: str, seed: int = 
     assert_forecasts_come_true(samples)
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=4)
 @pytest.mark.parametrize("fault", ["", *REASONS])
 def test_repair_progress_matches_the_disk(fault: str, seed: int = 0) -> None:
@@ -196,6 +198,7 @@ def test_rebuild_from_an_old_disk_does_not_count_unchecked_keys() -> None:
     assert last.shown and (last.shown.state, last.shown.done) == ("finished", last.stored)
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize("kind", ["rebuild", "join"])
 def test_streaming_is_estimated_for_nodes_that_do_not_report_it(

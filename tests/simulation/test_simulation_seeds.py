@@ -20,7 +20,7 @@ from tests.simulation.world.keys import Kind
 ROOT = Path(__file__).parents[2]
 
 
-@pytest.mark.sample("0-dc", "2-expiry", "5-transfers", "6-pruning")
+@pytest.mark.sample("0-dc", ci=["2-expiry", "5-transfers", "6-pruning"])
 @pytest.mark.parametrize(("seed", "mode"), list(enumerate(MODES)))
 def test_seed_violates_no_invariant(seed: int, mode: str) -> None:
     summary = run_options(draw_options(seed, [mode]))

@@ -1,8 +1,9 @@
 """The `--ci` and `--long` options, which add the tests with the markers of those names to a run.
 
-A test without either marker always runs. `--ci` adds the tests marked `ci`, even if they are also
-marked `long`, and `--long` adds all the rest. The `sample` marker spreads the cases of a
-parametrized test over these tiers. The summary counts the tests that were left out.
+A test without either marker always runs. `--ci` adds the tests marked `ci`, and `--long` adds all
+the rest. A test with both markers is long, unless its marker is `ci(even_if_long=True)`. The
+`sample` marker spreads the cases of a parametrized test over these tiers. The summary counts the
+tests that were left out.
 """
 
 from collections import defaultdict
@@ -54,9 +55,10 @@ class LeaveOutLongTests:
         self.count = 0
 
     def _runs(self, item: pytest.Item) -> bool:
-        if item.get_closest_marker("ci"):
-            return self._runs_ci_tests
-        return item.get_closest_marker("long") is None
+        ci, long = item.get_closest_marker("ci"), item.get_closest_marker("long")
+        if long and not (ci and ci.kwargs.get("even_if_long")):
+            return False
+        return self._runs_ci_tests or not ci
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, config, items) -> None:

@@ -99,6 +99,7 @@ LENIENT_READERS: dict[str, Reader] = {
 """Readers of advisory files, which treat malformed content as absent."""
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize("content", HOSTILE.values(), ids=HOSTILE)
 @pytest.mark.parametrize("reader", READERS.values(), ids=READERS)
 def test_malformed_input_is_rejected_with_a_store_error(

@@ -34,6 +34,7 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     return load
 
 
+@pytest.mark.sample(every=9, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "arguments", "ini", "toml_values", "expected"),

@@ -78,6 +78,13 @@ def test_skipped_in_the_first_run(case):
     if not os.path.exists(__file__ + ".passed"):
         pytest.skip("first run")
 
+@pytest.mark.long
+@pytest.mark.parametrize("case", [
+    pytest.param("a", marks=pytest.mark.ci),
+    pytest.param("b", marks=pytest.mark.ci(even_if_long=True)),
+])
+def test_long(case): pass
+
 def test_skipped_elsewhere(): pytest.skip("first run")
 """
     option = f"--passed-file={tmp_path}/test_sample.py.passed"
@@ -89,8 +96,9 @@ def test_skipped_elsewhere(): pytest.skip("first run")
         "test_x[b]",
         "test_skipped_in_the_first_run[a]",
         "test_skipped_in_the_first_run[b]",
+        "test_long[b]",
     ]
-    assert passed(run(source, option, "--long")) == ["test_x[c]"]
+    assert passed(run(source, option, "--long")) == ["test_x[c]", "test_long[a]"]
 
 
 def test_pytest_rewrites_the_assertions_of_users_but_not_those_of_kvctl(run):

@@ -37,6 +37,7 @@ def test_limit_is_reported_only_if_it_changes_a_share(
     assert re.findall(r"\bn\d|zone [abc]\b", text) == limited
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_up_node_set_and_ring_report_the_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -180,6 +180,7 @@ def test_an_ambiguous_del_deletes_nothing(run, line) -> None:
     assert (run(line).code, run("get kept").code) == (2, 0)
 
 
+@pytest.mark.ci
 def test_reset_ends_faults_and_erases_data_only_with_purge(run, cluster) -> None:
     run("put kept v")
     for line in ("pause n2", "clock n1 n2 --skew -1h", "disk n3 --full", "isolate n1"):

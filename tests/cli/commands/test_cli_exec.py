@@ -50,6 +50,7 @@ def test_the_program_finds_the_cluster_and_its_gateway(
     assert url == f"redis://default:a%2Fb%20c@127.0.0.1:{port}/0"
 
 
+@pytest.mark.ci
 def test_nothing_runs_if_the_gateway_is_down(shop: ClusterDirectory) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other_server:
         port = other_server.getsockname()[1]
@@ -70,6 +71,7 @@ def test_nothing_runs_if_the_gateway_settings_are_corrupt(shop: ClusterDirectory
     assert SETTINGS_FILE in outcome.stderr
 
 
+@pytest.mark.ci
 def test_exit_code_and_signal_come_from_the_program(shop: ClusterDirectory) -> None:
     assert execute("sh", "-c", "exit 7").returncode == 7
     assert execute("sh", "-c", "kill -PIPE $$").returncode == -signal.SIGPIPE

@@ -127,6 +127,7 @@ def test_every_submission_gets_the_right_verdict(kvctl: Command) -> None:
     assert set(Path().rglob("*")) == before
 
 
+@pytest.mark.ci
 def test_only_regular_files_are_read(kvctl: Command) -> None:
     os.mkfifo("fifo")
     Path("link").symlink_to("good.lab")
@@ -141,6 +142,7 @@ def test_only_regular_files_are_read(kvctl: Command) -> None:
     assert kvctl("lab", "puzzles", "fifo").code == 2
 
 
+@pytest.mark.ci
 def test_a_directory_is_graded_without_omitting_a_student(kvctl: Command) -> None:
     ignored = ("Ann Lee/notes/a.pdf", "Ann Lee/._hw.lab", "__MACOSX/a.lab", "ben/hw.docx")
     for name in ("Ann Lee/week 1/hw.lab", "cai/HW.LAB.txt", "dee.lab", *ignored):
@@ -189,6 +191,7 @@ def test_a_student_is_warned_if_grading_would_reject_a_solution(
     assert (outcome.code, "would reject" in outcome.stderr) == (0, bool(option))
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=3)
 @pytest.mark.parametrize("puzzle", ["hw.lab", "old-value"])
 @pytest.mark.parametrize("output", ["plain", "json"])
@@ -207,6 +210,7 @@ def test_a_builtin_puzzle_keeps_a_non_breaking_space_in_a_piped_value(kvctl: Com
     assert (outcome.code, outcome.document["steps"]) == (0, steps.splitlines())
 
 
+@pytest.mark.ci
 def test_cpu_time_is_limited(kvctl: Command) -> None:
     bomb = write("bomb", "put cart a\n" + "duplicate all\n" * 60)
     first, second = grades(kvctl, bomb, "good.lab", "--timeout", "500ms")
@@ -214,6 +218,7 @@ def test_cpu_time_is_limited(kvctl: Command) -> None:
     assert "500ms of CPU time" in first["reason"]
 
 
+@pytest.mark.ci
 def test_memory_is_limited(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(workers, "MEMORY_BYTES_MAX", 32 * 2**20)
     bomb = write("bomb", f"fill 10000 k$n {'$n' * 450}\n" * 50)
@@ -264,6 +269,7 @@ main()
 """
 
 
+@pytest.mark.ci
 def test_the_command_has_one_thread_whenever_it_forks() -> None:
     """A worker could otherwise inherit a lock that another thread holds, and deadlock."""
     command = [sys.executable, "-c", COUNTS_THREADS_AT_EACH_FORK, "lab", "grade", "hw.lab"]
@@ -273,6 +279,7 @@ def test_the_command_has_one_thread_whenever_it_forks() -> None:
     assert Path("threads").read_text().split() == ["1"] * 3
 
 
+@pytest.mark.ci
 def test_names_and_submission_text_are_escaped(kvctl: Command) -> None:
     files = [write("=1+1", STEPS), write('a\n\x1b[2J,"b"\tpassed', "put cart a --after \x1b[2J\n")]
     rows = list(
@@ -297,6 +304,7 @@ def test_grading_ignores_saved_progress(kvctl: Command) -> None:
     assert progress.read_text() == "corrupt"
 
 
+@pytest.mark.ci
 def test_changing_the_cluster_needs_permission(kvctl: Command) -> None:
     steps = f"set r=1\n{STEPS}"
     assert kvctl("lab", "puzzles", "old-value", stdin=steps.encode()).code == 0
@@ -330,6 +338,7 @@ def test_hints_and_solutions_are_optional(kvctl: Command) -> None:
     assert "> get cart --via n2" in kvctl("lab", "puzzles", "full.lab", "--solution").text
 
 
+@pytest.mark.ci
 def test_check_needs_a_passing_reference_and_a_failing_empty_solution(kvctl: Command) -> None:
     assert kvctl("lab", "check", "hw.lab", "good.lab").code == 0
     assert kvctl("lab", "check", "hw.lab").code == 7

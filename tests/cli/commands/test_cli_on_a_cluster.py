@@ -189,6 +189,7 @@ def test_benchmark_removes_its_keys_and_reports_partial_results_when_interrupted
     assert int(kvctl("bench", "--cleanup").text) == 200
 
 
+@pytest.mark.ci
 def test_backup_prints_plain_numbers_in_a_pipe(kvctl: Command, tmp_path: Path) -> None:
     kvctl("put", "large", random.Random(0).randbytes(1500).hex())
     _, *counts = kvctl("backup", str(tmp_path / "piped")).text.split("\t")

@@ -183,6 +183,7 @@ STARTUP_FILES = {
 }
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize("shell", STARTUP_FILES)
 def test_tab_completes_in_the_real_shell(

@@ -28,6 +28,7 @@ def modules_loaded_by(*arguments: str) -> tuple[int, set[str]]:
     return code, set(modules)
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize(
     "arguments",
     [("get", "k", "-r", "1"), ("put", "k", "v"), ("del", "k"), ("scan", "--limit", "3")],

@@ -24,6 +24,7 @@ from tests.cli.shown_lines import (
 BASH = shutil.which("bash")
 
 
+@pytest.mark.ci
 def test_every_shown_command_exists_with_its_options_and_arguments() -> None:
     shown = list(shown_commands("kvctl", "node"))
     names = {command.words[0] for command in shown if command.words}

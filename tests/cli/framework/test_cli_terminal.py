@@ -125,6 +125,7 @@ def test_value_on_a_terminal_keeps_its_lines_and_ends_with_a_newline(
     assert kvctl("get", "whole", terminal=True).text == "whole\n"
 
 
+@pytest.mark.sample(every=5, ci="all")
 @pytest.mark.parametrize("line", ["conflicts", "scan", "get one k", "get k", "resolve k"])
 def test_lists_on_a_terminal_truncate_large_values_with_a_hint(
     line: str, kvctl: Command, store: FakeClient

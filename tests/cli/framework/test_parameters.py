@@ -139,6 +139,7 @@ def argument_prefixes() -> Iterator[tuple[str, ...]]:
                 yield (*path, *["n1"] * len(required), parameter.flags[-1])
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.usefixtures("stopped")
 def test_no_argument_causes_an_internal_error(kvctl: Command) -> None:

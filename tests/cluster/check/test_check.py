@@ -100,6 +100,7 @@ def test_cluster_check_method_runs_a_check(three_nodes: Cluster, tmp_path: Path)
         three_nodes.check(faults="fire")
 
 
+@pytest.mark.ci
 def test_node_recovers_writes_lost_from_the_tail_of_its_disk(three_nodes: Cluster) -> None:
     # After a checkpoint, SQLite reuses the log from its start, so its tail holds no live data.
     # Start with an empty log, and write too little to trigger a checkpoint.
@@ -116,6 +117,7 @@ def test_node_recovers_writes_lost_from_the_tail_of_its_disk(three_nodes: Cluste
         assert client.get(key, via="n2", r=1).value
 
 
+@pytest.mark.ci
 def test_cluster_that_fails_to_start_gives_an_unknown_verdict(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(
         'import sys\nif "kvctl_node" in sys.orig_argv:\n    sys.exit("no")\n'
@@ -160,6 +162,7 @@ def test_fixture_fails_with_the_start_of_the_report_on_a_violation(
         )
 
 
+@pytest.mark.ci
 def test_pause_fault_ends_even_if_one_of_its_nodes_was_killed(
     three_nodes: Cluster,
 ) -> None:
@@ -194,6 +197,7 @@ def test_linearizable_check_rejects_a_cluster_without_such_keys(three_nodes: Clu
         three_nodes.check(linearizable=True)
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize("workload", ["crdt-counter", "crdt-set"])
 def test_convergent_types_pass_their_checks(three_nodes: Cluster, workload: str) -> None:

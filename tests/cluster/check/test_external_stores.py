@@ -95,6 +95,7 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
         yield url
 
 
+@pytest.mark.ci
 @pytest.mark.sample("etcd")
 def test_records_round_trip_through_an_external_store(
     url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
@@ -219,6 +220,7 @@ def test_redis_rejections_are_definite_failures(tmp_path: Path) -> None:
         store.write("a", b"2")
 
 
+@pytest.mark.ci
 @ETCD
 def test_etcd_rejections_are_definite_failures(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("kvctl.stores.etcd.REQUEST_TIMEOUT_S", 30.0)  # for a busy machine

@@ -118,6 +118,7 @@ def test_timed_fault_expires_without_a_kvctl_process(
     assert (events[-1]["fault"], events[-1]["by"]) == (fault["id"], "expired")
 
 
+@pytest.mark.ci
 def test_faults_are_applied_and_healed_on_dead_and_paused_nodes(
     cluster: Cluster, client: Client
 ) -> None:
@@ -158,6 +159,7 @@ def test_heal_does_not_wait_for_the_cluster_lock(cluster: Cluster) -> None:
         assert [fault.id for fault in cluster.heal()] == [fault_id]
 
 
+@pytest.mark.sample(every=12, ci="all")
 @pytest.mark.parametrize(
     "arguments",
     [

@@ -17,6 +17,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=5)
 @pytest.mark.parametrize("workload", ["incr", "mixed", "mixed --put blind", "incr --rate 100"])
 def test_workload_has_no_errors_and_leaves_no_keys(

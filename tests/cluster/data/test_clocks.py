@@ -69,6 +69,7 @@ def test_strict_put_without_quorum_fails_definitely_once_failures_are_detected(
         assert not [v for v in read.siblings if (v.value or b"").startswith(b"refused")]
 
 
+@pytest.mark.ci
 def test_idle_client_reconnects_to_a_restarted_node(three_nodes: Cluster) -> None:
     client = three_nodes.client()
     client.put("anew", "value", w=3)

@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import pytest
+
 from kvctl import Cluster, ConditionFailedError, IndeterminateError, UnavailableError
 from kvctl.engine.up_options import UpOptions
 from tests.cluster.fast_timing import fast_config
@@ -54,6 +56,7 @@ class Incrementers:
                     continue
 
 
+@pytest.mark.ci
 def test_increments_survive_the_loss_of_their_proposer() -> None:
     with Cluster(config=fast_config(UpOptions(nodes=3, linearizable=[KEY]))) as cluster:
         clients, reader = Incrementers(cluster), cluster.client()

@@ -192,7 +192,9 @@ def keys_in(paths: list[Path]) -> set[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.sample("wal-byte-1of1")
+@pytest.mark.sample(
+    "wal-byte-1of1", ci=["sstable-unreadable-1of1", "database-missing-1of1", "database-byte-3of3"]
+)
 @pytest.mark.parametrize(("kind", "damage", "nodes", "damaged"), CASES)
 def test_advice_recovers_what_survived(
     user: User, kind: str, damage: str, nodes: int, damaged: int

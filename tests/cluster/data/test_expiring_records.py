@@ -94,6 +94,7 @@ def test_restore_preserves_expiry_and_deletes_expired_keys(
     assert contents(client) == AFTER_SOON
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize(
     "fields",
     [

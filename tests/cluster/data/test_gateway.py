@@ -165,6 +165,7 @@ def test_another_server_on_the_port_is_not_mistaken_for_the_gateway(
             two_nodes.set_gateway(original)
 
 
+@pytest.mark.ci
 def test_dead_gateway_is_reported_by_doctor_and_restarted_by_up(
     two_nodes: Cluster, port: int, client: redis.Redis
 ) -> None:
@@ -178,6 +179,7 @@ def test_dead_gateway_is_reported_by_doctor_and_restarted_by_up(
     assert redis.Redis(port=port, password=PASSWORD).get("before") == b"its end"
 
 
+@pytest.mark.ci
 def test_a_rejected_transaction_applies_nothing(client: redis.Redis, port: int) -> None:
     with pytest.raises(redis.ResponseError, match="MULTI is not supported"):
         client.pipeline().set("tx", "1").delete("other").execute()

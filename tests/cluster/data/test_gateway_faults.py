@@ -185,6 +185,7 @@ def test_a_half_closed_http_connection_gets_its_delayed_response(cluster):
         assert response.read().startswith(b"HTTP/1.1 200")
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize("held_by", ["a delay", "paused nodes"])
 def test_an_unfinished_write_does_not_outlive_a_cluster_reset(cluster, held_by):
@@ -215,6 +216,7 @@ def test_port_0_keeps_a_running_gateway(cluster):
     assert before.port and cluster.gateway() == before
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=5)
 @pytest.mark.parametrize("effect", ["drop", "reset"])
 @pytest.mark.parametrize("link", ["*>client", "client>*"])
@@ -232,6 +234,7 @@ def test_first_skips_the_handshake_and_spares_the_retry(cluster, application, li
             app.put(key, b"retried")
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize(
     ("link", "effect", "hits"),
     [

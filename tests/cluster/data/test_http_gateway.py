@@ -201,6 +201,7 @@ def test_quorums_can_be_named(port: int) -> None:
     assert list(filter(is_valid, (0, 2, 3, "all", "most"))) == [2, "all"]
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize(
     ("days", "is_valid"), [(0, False), (730, True), (7000 * 365, True), (8000 * 365, False)]
 )

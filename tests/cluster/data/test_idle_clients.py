@@ -49,6 +49,7 @@ def test_idle_clients_and_gateways_find_the_nodes_that_replaced_all_others() -> 
             assert connection.recv(1024) == b"$1\r\nv\r\n"
 
 
+@pytest.mark.ci
 def test_an_idle_client_resolves_a_named_quorum_with_the_current_replication_factor(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

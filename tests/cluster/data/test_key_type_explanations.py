@@ -103,6 +103,7 @@ def test_every_write_can_be_traced(run: Command, tmp_path: Path, command, steps)
     assert {span["name"] for span in spans} >= {op, f"coordinate {op}", *steps}
 
 
+@pytest.mark.ci
 def test_config_explain_covers_the_linearizable_prefixes(run: Command) -> None:
     for settings, holds in ((), True), (("n=5",), False):
         guarantees = run("config", "explain", *settings, "-o", "json").document["guarantees"]

@@ -32,6 +32,7 @@ def fill_record(client: Client, via: str) -> list[bytes]:
     raise AssertionError("no put was rejected")
 
 
+@pytest.mark.ci
 def test_record_filled_on_five_partitioned_nodes_survives_repair_and_backup(tmp_path: Path) -> None:
     """The merged record exceeds both the limit of a multi-message frame and three full records."""
     config = ClusterConfig(

@@ -35,6 +35,7 @@ def test_records_are_stored_while_the_pipe_stays_open(
         assert json.loads(load.stdout.read())["loaded"] == 50
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_repeated", [False, True])
 def test_an_interrupted_load_accounts_for_every_write(
     is_repeated: bool, two_nodes: Cluster

@@ -48,6 +48,7 @@ def test_check_accepts_and_records_named_quorums(
     assert "-r all -w 1" in plan.command
 
 
+@pytest.mark.ci
 def test_a_cluster_rejects_other_strings() -> None:
     with pytest.raises(kvctl.InvalidRequestError, match="'quorum' or 'all', not '2'"):
         kvctl.Cluster(r="2")  # type: ignore[arg-type]

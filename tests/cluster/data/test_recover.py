@@ -77,7 +77,7 @@ def sh(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Shell]:
         yield shell
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_the_newest_copy_wins_and_saved_deletes_apply(sh: Shell) -> None:
     sh("up -n 3 --linearizable lock")
     sh("put k old -w 3; put lock alice -w 3; incr n 5 -w 3; put gone old -w 3; flush; stop n3")
@@ -151,7 +151,7 @@ def test_late_advice_overwrites_nothing(sh: Shell) -> None:
     assert records.read_text() == "", "each --fix refreshes the file"
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_a_last_copy_does_not_expire_once_it_has_been_found(sh: Shell) -> None:
     sh("up -n 3; stop n2 n3; put k v -w 1; flush n1")
     sh.lose_databases("n1")
@@ -172,7 +172,7 @@ def test_a_last_copy_does_not_expire_once_it_has_been_found(sh: Shell) -> None:
     assert found.entries() == []
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_records_that_0_9_0_saved_without_clocks_need_consent(sh: Shell) -> None:
     sh("up -n 1; put taken new; put same v")
     entry = LostFound(sh.cluster).add("n1", "a test", may_be_last_copy=True)
@@ -191,7 +191,7 @@ def test_records_that_0_9_0_saved_without_clocks_need_consent(sh: Shell) -> None
     assert sh.run("recover").code == sh.run("doctor").code == ExitCode.NO
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_an_old_record_needs_consent(sh: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     sh("up -n 1; put k v; flush")
     sh.lose_databases()
@@ -204,7 +204,7 @@ def test_an_old_record_needs_consent(sh: Shell, monkeypatch: pytest.MonkeyPatch)
         assert client.get("k").value == b"v"
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_a_later_loss_is_recovered_from_an_earlier_entry(sh: Shell) -> None:
     sh("up -n 1; put k v; flush")
     sh.lose_databases()

@@ -68,7 +68,7 @@ def test_one_corrupt_byte_costs_one_record(
     assert run("doctor").code == ExitCode.DONE
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_recovered_records_overwrite_nothing_newer_and_wipe_asks_first(
     cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -100,7 +100,7 @@ def test_recovered_records_overwrite_nothing_newer_and_wipe_asks_first(
     assert run("get", "lost").code == ExitCode.NO
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_salvage_counts_the_older_records_that_it_sets_aside(
     cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -115,7 +115,7 @@ def test_salvage_counts_the_older_records_that_it_sets_aside(
     assert "moved 2 older records" in Command(monkeypatch)("salvage", "n1").stderr
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_revisions_keep_growing_after_the_only_replica_loses_its_database_or_log(
     cluster: kvctl.Cluster,
 ) -> None:
@@ -169,7 +169,7 @@ def test_status_reports_a_loss_whose_note_is_unreadable(cluster: kvctl.Cluster) 
     assert "may have lost data" in cluster.status().node("n1").reason
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_wipe_asks_first_while_a_responding_replica_has_missed_writes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -218,7 +218,7 @@ def test_doctor_advises_no_backup_while_a_rebuild_waits_for_a_replica(
         assert run("doctor").code == ExitCode.DONE
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_salvage_resurrects_no_reaped_key(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Command(monkeypatch)
     with kvctl.Cluster(nodes=2) as cluster:

@@ -128,6 +128,7 @@ def test_a_linearizable_key_takes_a_total_but_no_set_or_siblings(
     assert not client.get("lin:tags").found
 
 
+@pytest.mark.ci
 def test_a_backup_converts_between_plain_and_linearizable_keys(
     cluster: Cluster, client: Client, tmp_path: Path
 ) -> None:

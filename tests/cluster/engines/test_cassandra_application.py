@@ -81,7 +81,7 @@ def contents(session: Any) -> list[list[Any]]:
     return [list(session.execute(query)) for query in queries]
 
 
-@pytest.mark.ci
+@pytest.mark.ci(even_if_long=True)
 def test_views_functions_and_passwords_work(cluster: kvctl.Cluster) -> None:
     from cassandra.cluster import NoHostAvailable
 

@@ -189,6 +189,7 @@ def test_quorums_can_be_numbers_or_names(cluster: Subject, key: str) -> None:
         assert cluster("get", key, "-r", quorum).code == ExitCode.USAGE
 
 
+@pytest.mark.ci
 def test_a_request_uses_the_chosen_coordinator(cluster: Subject, key: str) -> None:
     cluster.ok("put", key, "value")
     for node in cluster.nodes:
@@ -349,6 +350,7 @@ def test_the_views_and_storage_commands_cover_other_keyspaces(cluster: Subject) 
             execute("DROP KEYSPACE shop")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("cluster", ["builtin"], indirect=True)
 def test_only_cassandra_has_keyspaces(cluster: Subject) -> None:
     assert cluster("where", "k", "--keyspace", "shop").code == ExitCode.USAGE

@@ -119,6 +119,7 @@ def test_only_majority_quorums_can_be_the_default(
     assert "boom" in run(*UP, "-r", "quorum", "-w", "QUORUM").stderr
 
 
+@pytest.mark.ci
 def test_the_distribution_determines_the_version(
     run: Command, directory: CassandraDirectory, tmp_path: Path
 ) -> None:
@@ -187,6 +188,7 @@ def test_the_built_in_engine_rejects_the_options_of_cassandra(
     assert not directory.path.exists()
 
 
+@pytest.mark.ci
 def test_a_cluster_without_a_recorded_version_runs_the_default(
     run: Command, directory: CassandraDirectory
 ) -> None:
@@ -199,6 +201,7 @@ def test_a_cluster_without_a_recorded_version_runs_the_default(
     assert "boom" in run("up").stderr
 
 
+@pytest.mark.ci
 def test_a_subclass_of_cluster_runs_the_requested_engine(directory: CassandraDirectory) -> None:
     class Custom(kvctl.Cluster):
         pass
@@ -224,6 +227,7 @@ def test_the_asyncio_client_is_refused(run: Command, monkeypatch: pytest.MonkeyP
     check_refused(kvctl.connect_async)
 
 
+@pytest.mark.ci
 def test_a_node_that_exits_is_reported_with_its_log_and_the_others_are_stopped(
     run: Command, directory: CassandraDirectory, tmp_path: Path
 ) -> None:
@@ -236,6 +240,7 @@ def test_a_node_that_exits_is_reported_with_its_log_and_the_others_are_stopped(
     assert "boom" in run("logs", "n2").text
 
 
+@pytest.mark.ci
 def test_a_silent_node_times_out(
     run: Command, directory: CassandraDirectory, tmp_path: Path
 ) -> None:
@@ -244,6 +249,7 @@ def test_a_silent_node_times_out(
     assert find_processes(directory) == []
 
 
+@pytest.mark.ci
 def test_killing_up_leaves_no_process(directory: CassandraDirectory, tmp_path: Path) -> None:
     install_java(tmp_path, HANG)
     with subprocess.Popen([sys.executable, "-m", "kvctl", *UP, "--timeout", "5m"]) as up:
@@ -254,6 +260,7 @@ def test_killing_up_leaves_no_process(directory: CassandraDirectory, tmp_path: P
     wait_until(lambda: not find_processes(directory))
 
 
+@pytest.mark.ci
 def test_a_stopped_cluster_is_listed_and_belongs_to_its_engine(
     run: Command, directory: CassandraDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -290,6 +297,7 @@ def test_a_cluster_with_corrupt_files_can_be_purged(
     assert not directory.path.exists()
 
 
+@pytest.mark.ci
 def test_doctor_stops_the_nodes_of_a_deleted_cluster(
     run: Command, directory: CassandraDirectory, tmp_path: Path
 ) -> None:
@@ -336,12 +344,14 @@ def cluster(
     return LocalCluster(directory)
 
 
+@pytest.mark.ci
 def test_waiting_for_convergence_stops_nodetool_at_the_timeout(cluster: LocalCluster) -> None:
     with pytest.raises(kvctl.WaitTimeoutError, match="'converged': the comparison of n1 and n2"):
         repair.wait_until_equal(cluster, lambda: 0.1)
     assert with_role(cluster.directory, NODETOOL) == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("node", ["n1", "n2"])
 def test_pausing_a_node_interrupts_a_repair(
     cluster: LocalCluster, run: Command, tmp_path: Path, node: str
@@ -368,6 +378,7 @@ def reason(run: Command, node: str) -> str:
     return str(next(status.get("reason", "") for status in nodes if status["id"] == node))
 
 
+@pytest.mark.ci
 def test_status_says_why_a_node_died(cluster: LocalCluster, run: Command) -> None:
     run("kill", "n1")
     kill_processes([node_processes(cluster.directory)["n2"]])
@@ -377,6 +388,7 @@ def test_status_says_why_a_node_died(cluster: LocalCluster, run: Command) -> Non
     assert "out of memory; run `kvctl config set jvm.heap_mb=2048`" in reason(run, "n2")
 
 
+@pytest.mark.ci
 def test_up_does_not_change_the_settings_of_running_nodes(
     cluster: LocalCluster, run: Command
 ) -> None:
@@ -384,6 +396,7 @@ def test_up_does_not_change_the_settings_of_running_nodes(
     assert cluster.directory.load_state().settings == {}
 
 
+@pytest.mark.ci
 def test_a_killed_timer_is_reported_until_its_action_is_done(
     cluster: LocalCluster, run: Command
 ) -> None:
@@ -396,6 +409,7 @@ def test_a_killed_timer_is_reported_until_its_action_is_done(
     assert failed_timers(run) == {}
 
 
+@pytest.mark.ci
 def test_a_killed_ttl_timer_is_reported(cluster: LocalCluster, run: Command) -> None:
     assert run("up", "--ttl", "5m", "--no-wait").code == ExitCode.DONE
     kill_processes(with_role(cluster.directory, TIMER))
@@ -403,6 +417,7 @@ def test_a_killed_ttl_timer_is_reported(cluster: LocalCluster, run: Command) -> 
     assert "kvctl down" in reason(run, "n2")
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize(("version", "cause"), [("21.0.2", "is Java 21"), ("17.0.1", "boom")])
 def test_a_failed_restart_is_reported_with_its_cause(
@@ -419,6 +434,7 @@ def test_a_failed_restart_is_reported_with_its_cause(
     assert cause in reason(run, "n1")
 
 
+@pytest.mark.ci
 def test_a_timer_resumes_the_other_nodes_if_one_has_died(
     cluster: LocalCluster, run: Command
 ) -> None:
@@ -430,6 +446,7 @@ def test_a_timer_resumes_the_other_nodes_if_one_has_died(
     assert running_nodes(node_processes(cluster.directory)) == ["n2"]
 
 
+@pytest.mark.ci
 def test_a_node_that_has_joined_cannot_be_canceled(cluster: LocalCluster, run: Command) -> None:
     change = cluster.state.change = PendingChange(joining=["n2"])
     cluster.save()
@@ -440,6 +457,7 @@ def test_a_node_that_has_joined_cannot_be_canceled(cluster: LocalCluster, run: C
     assert cluster.directory.load_state().change == change
 
 
+@pytest.mark.ci
 def test_a_canceled_node_is_removed_from_gossip(
     cluster: LocalCluster, run: Command, tmp_path: Path
 ) -> None:
@@ -456,6 +474,7 @@ def test_a_canceled_node_is_removed_from_gossip(
     assert arguments.read_text().split()[-2:] == ["assassinate", f"127.0.0.1:{port}"]
 
 
+@pytest.mark.ci
 def test_a_crash_cannot_lose_the_schema(cluster: LocalCluster) -> None:
     """Commit log replay skips the writes to a table whose definition was never flushed."""
     command = prepare_node(cluster, "n1", Jvm.locate(print))

@@ -88,6 +88,7 @@ def test_every_test_passes_on_the_solutions(course):
     assert [all(passed) for passed in run_tests(course).values()] == [True] * 7
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "mistakes",
     [

@@ -144,6 +144,7 @@ def test_the_setting_redirects_every_test_that_uses_a_cluster(project: Project) 
     assert code == 0, output
 
 
+@pytest.mark.ci
 def test_fixtures_from_getfixturevalue_are_isolated(project: Project) -> None:
     project.write("pytest.ini", "[pytest]\nkvctl_env = true\nkvctl_nodes = 1\n")
     project.write("tests/test_app.py", REQUESTS_DYNAMICALLY)

@@ -157,6 +157,7 @@ def test_an_invalid_start_timeout_is_a_usage_error(project):
     assert "kvctl_start_timeout must be a duration, not 'soon'" in output
 
 
+@pytest.mark.ci
 def test_an_invalid_transaction_mode_is_a_usage_error(project):
     code, output = project.pytest("--kvctl-transactions", "atomic")
     assert code == pytest.ExitCode.USAGE_ERROR

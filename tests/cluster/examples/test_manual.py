@@ -23,7 +23,7 @@ PAGES_THAT_NEED_A_CLUSTER = [
 ]
 
 
-@pytest.mark.sample("keys", "monitoring", "protocol")
+@pytest.mark.sample("keys", ci=["monitoring", "protocol"])
 @pytest.mark.parametrize("name", PAGES_THAT_NEED_A_CLUSTER)
 def test_page_examples_run_and_print_the_documented_output(
     name: str, tmp_path: Path, pytestconfig: pytest.Config

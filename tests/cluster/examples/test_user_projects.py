@@ -252,6 +252,7 @@ def test_failure_report_works_without_a_running_cluster() -> None:
     assert sections["own: events"] == "unavailable: the cluster has not been started"
 
 
+@pytest.mark.ci
 def test_failure_report_interleaves_the_requests_of_several_clients() -> None:
     with Cluster(nodes=1) as cluster:
         reader, writer = cluster.client(), cluster.client()

@@ -89,6 +89,7 @@ def test_why_reports_siblings_and_the_tombstone_of_a_deleted_key(
     assert command("why", "never-written").code == 1
 
 
+@pytest.mark.sample(every=6, ci="all")
 @pytest.mark.parametrize("wrong", ["", "n1", "n1:1", "n1:1:x", "n1:1:1,", f"n1:1:{'9' * 5000}"])
 def test_invalid_position_is_rejected(wrong: str) -> None:
     with pytest.raises(InvalidRequestError, match="invalid watch position"):

@@ -120,6 +120,7 @@ def test_node_survives_and_counts_malformed_input(
 # ------------------------------------------------------------ Processes and directories
 
 
+@pytest.mark.ci
 def test_second_process_on_a_data_directory_is_rejected_without_side_effects(
     two_nodes: Cluster, client: Client
 ) -> None:
@@ -146,6 +147,7 @@ def test_second_process_on_a_data_directory_is_rejected_without_side_effects(
 # ------------------------------------------------------------ Disks
 
 
+@pytest.mark.ci
 def test_writes_fail_definitely_when_the_disk_reserve_is_not_met() -> None:
     config = ClusterConfig(
         nodes=(NodeSpec("n1"),),
@@ -166,6 +168,7 @@ def test_writes_fail_definitely_when_the_disk_reserve_is_not_met() -> None:
 # ------------------------------------------------------------ Standard streams
 
 
+@pytest.mark.ci
 def test_closed_standard_streams_are_errors_instead_of_empty_streams(
     two_nodes: Cluster,
 ) -> None:

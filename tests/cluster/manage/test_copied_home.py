@@ -69,6 +69,7 @@ def test_copied_home_becomes_an_independent_cluster(homes: tuple[ShopHome, ShopH
         assert {node.state for node in first.shop.status().nodes} == {"up"}
 
 
+@pytest.mark.ci
 def test_moved_home_keeps_its_identity_and_restored_files_trigger_a_rebuild(
     homes: tuple[ShopHome, ShopHome], tmp_path: Path
 ) -> None:
@@ -91,6 +92,7 @@ def test_moved_home_keeps_its_identity_and_restored_files_trigger_a_rebuild(
         moved.shop.down(purge=True)
 
 
+@pytest.mark.ci
 def test_older_disk_in_a_copied_home_resurrects_no_key(homes: tuple[ShopHome, ShopHome]) -> None:
     _, copy = homes
     config = load_config(copy.cluster / "cluster.json")
@@ -110,6 +112,7 @@ def test_older_disk_in_a_copied_home_resurrects_no_key(homes: tuple[ShopHome, Sh
     assert json.loads(saved.read_text())["value"] == "first"
 
 
+@pytest.mark.ci
 def test_home_restored_over_a_later_crash_has_the_saved_keys_and_can_grow(tmp_path: Path) -> None:
     """The later state leaves behind a write-ahead log for n1, and the directory of n2."""
     home, saved = ShopHome(tmp_path / "home", nodes=1), tmp_path / "saved"

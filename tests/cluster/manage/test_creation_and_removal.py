@@ -67,6 +67,7 @@ def test_down_stops_all_processes_and_purge_removes_all_files(shop: Cluster) -> 
         shop.status()
 
 
+@pytest.mark.ci
 def test_deleted_socket_is_bound_again_and_purge_removes_the_sockets(
     shop: Cluster,
     monkeypatch: pytest.MonkeyPatch,
@@ -95,6 +96,7 @@ def test_ephemeral_cluster_is_removed_when_its_ttl_expires(shop: Cluster) -> Non
     wait_until(lambda: process_count(directory.path) == 0)
 
 
+@pytest.mark.ci
 def test_ttl_is_scheduled_even_if_startup_times_out(shop: Cluster) -> None:
     late = mock.patch.object(up_down, "start_all", side_effect=WaitTimeoutError("not ready."))
     with late, pytest.raises(WaitTimeoutError):
@@ -102,6 +104,7 @@ def test_ttl_is_scheduled_even_if_startup_times_out(shop: Cluster) -> None:
     assert Home(shop.home).clusters()[0].expires_ms
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("left_s", [600, -1])
 def test_up_after_a_reboot_reschedules_a_future_expiry_and_drops_a_past_one(
     shop: Cluster, left_s: int
@@ -128,6 +131,7 @@ def test_conflict_on_a_user_chosen_port_names_the_port_and_process(shop: Cluster
     assert shop.up().started == ("n1",)
 
 
+@pytest.mark.ci
 def test_conflict_on_an_assigned_port_causes_new_ports_to_be_assigned(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -166,6 +170,7 @@ with kvctl.Cluster(nodes=1) as cluster:
 """
 
 
+@pytest.mark.ci
 def test_cluster_stops_with_its_owner_process_but_not_with_forked_children() -> None:
     with subprocess.Popen(
         [sys.executable, "-c", OWNER_SCRIPT],

@@ -65,6 +65,7 @@ def test_up_is_idempotent_and_rejects_conflicting_options(three_nodes: Cluster) 
     assert three_nodes.running_pids() == before
 
 
+@pytest.mark.ci
 def test_changed_config_is_rejected_while_running_and_applied_at_next_start(
     three_nodes: Cluster,
 ) -> None:
@@ -103,6 +104,7 @@ def test_a_killed_node_is_dead_and_serves_again_after_a_start(three_nodes: Clust
         assert snapshot.peers["n2"].reachable
 
 
+@pytest.mark.ci
 def test_only_a_clean_stop_renews_the_seal(three_nodes: Cluster) -> None:
     """A newer seal keeps an earlier backup from passing for a power failure."""
     seal = three_nodes.directory.node("n2") / SEAL_FILE
@@ -180,6 +182,7 @@ def test_hung_node_is_unresponsive_and_does_not_block_status(
         os.kill(pid, signal.SIGCONT)
 
 
+@pytest.mark.ci
 def test_start_restarts_a_node_that_dies_during_the_command(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -203,6 +206,7 @@ def test_start_restarts_a_node_that_dies_during_the_command(
     assert three_nodes.running_pids()["n2"] not in killed
 
 
+@pytest.mark.ci
 def test_repeating_an_interrupted_wipe_starts_the_node(
     three_nodes: Cluster,
 ) -> None:
@@ -214,6 +218,7 @@ def test_repeating_an_interrupted_wipe_starts_the_node(
     three_nodes.wait("converged")
 
 
+@pytest.mark.ci
 def test_wipe_advances_generation_and_actor_epoch_after_registry_loss(
     three_nodes: Cluster,
 ) -> None:
@@ -293,6 +298,7 @@ def test_reset_empties_a_cluster_with_a_rebuilding_node(three_nodes: Cluster) ->
         assert list(client.scan()) == []
 
 
+@pytest.mark.ci
 def test_reset_releases_held_hints(three_nodes: Cluster) -> None:
     with AdminClient(three_nodes.directory, three_nodes.config) as nodes:
         nodes.query_all(HINTS_HOLD, HoldHints(True))

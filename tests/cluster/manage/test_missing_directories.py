@@ -49,6 +49,7 @@ def test_nodes_exit_when_their_home_is_removed(home: ShopHome) -> None:
     assert not home.path.exists()
 
 
+@pytest.mark.ci
 def test_write_to_a_removed_directory_is_not_acknowledged_and_node_can_restart(
     two_nodes: kvctl.Cluster,
 ) -> None:
@@ -74,6 +75,7 @@ def test_write_to_a_removed_directory_is_not_acknowledged_and_node_can_restart(
     assert (node_dir / "data.sqlite").exists()
 
 
+@pytest.mark.ci
 def test_cluster_moved_while_running_continues_at_its_new_path(
     home: ShopHome, tmp_path: Path
 ) -> None:

@@ -69,6 +69,7 @@ def run_with_fd_limit(home: Path, limit: int, *arguments: str) -> subprocess.Com
     )
 
 
+@pytest.mark.ci
 def test_up_with_a_low_fd_limit_creates_and_starts_nothing(tmp_path: Path) -> None:
     process = run_with_fd_limit(tmp_path, 60, "up", "-n", "5")
     assert process.returncode == 5
@@ -77,6 +78,7 @@ def test_up_with_a_low_fd_limit_creates_and_starts_nothing(tmp_path: Path) -> No
     assert not (tmp_path / "clusters" / "few").exists()
 
 
+@pytest.mark.ci
 def test_low_fd_limit_rejects_start_and_bench_but_not_stop(
     three_nodes: Cluster,
 ) -> None:
@@ -92,6 +94,7 @@ def test_low_fd_limit_rejects_start_and_bench_but_not_stop(
     assert "error: this benchmark (64 clients) needs up to" in process.stderr
 
 
+@pytest.mark.ci
 def test_status_explains_that_a_low_fd_limit_forces_tcp(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

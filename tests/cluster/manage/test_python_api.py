@@ -25,6 +25,7 @@ def test_a_network_fault_block_heals_only_its_own_fault(three_nodes: Cluster) ->
     assert not three_nodes.faults()
 
 
+@pytest.mark.ci
 def test_a_node_fault_block_restores_only_its_own_nodes(three_nodes: Cluster) -> None:
     with three_nodes.kill("n1") as killed:
         assert killed == copy.deepcopy(killed) == ("n1",)
@@ -103,6 +104,7 @@ def test_invalid_link_options_are_reported(options: dict[str, object], message: 
         parse_link_options(options)
 
 
+@pytest.mark.ci
 def test_a_wrong_type_is_rejected_before_it_has_any_effect(tmp_path: Path) -> None:
     cluster = Cluster(name="absent", home=str(tmp_path))  # Any effect would raise another error.
     assert cluster.home == tmp_path

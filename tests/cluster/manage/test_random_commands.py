@@ -126,6 +126,7 @@ class Session:
         assert found == self._acknowledged
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("seed", "rounds"),
     [(0, 1), *(pytest.param(seed, 3, marks=pytest.mark.long) for seed in range(1, 7))],

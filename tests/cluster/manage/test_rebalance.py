@@ -63,6 +63,7 @@ def test_bootstrap_and_decommission_are_transparent_to_clients() -> None:
         assert cluster.client().get("0-0").found
 
 
+@pytest.mark.ci
 def test_force_removed_node_restarts_without_a_quorum_and_its_disk_is_kept() -> None:
     with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         directory = cluster.directory
@@ -98,6 +99,7 @@ def test_doctor_removes_a_node_left_by_a_killed_command() -> None:
         assert cluster.nodes == ("n1",)
 
 
+@pytest.mark.ci
 def test_up_cleans_up_after_an_interrupted_membership_change() -> None:
     with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         new = bootstrap_request(cluster.config).joining

@@ -36,6 +36,7 @@ def test_a_blind_put_has_no_sibling_from_before_the_reset(cluster):
     assert cluster.running_pids() == pids
 
 
+@pytest.mark.ci
 @pytest.mark.sample("True")
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_context_from_before_the_reset_supersedes_nothing(cluster, is_killed):
@@ -60,6 +61,7 @@ def test_reset_ends_every_fault(cluster):
     assert len(cluster.client().put("k", "v", w=3, mode="strict", via="n1").acked) == 3
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize(("skew", "is_reset"), [("7d", True), ("-7d", False)])
 def test_a_ttl_is_correct_as_soon_as_a_clock_fault_has_been_undone(cluster, skew, is_reset):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from kvctl.api import Cluster
 from kvctl.engine.change_request import bootstrap_request
 from kvctl.engine.up_options import UpOptions
 from tests.cluster.fast_timing import fast_config
 
 
+@pytest.mark.ci
 def test_the_epoch_and_active_faults_are_reported_across_a_restart() -> None:
     with Cluster(config=fast_config(UpOptions(nodes=1))) as cluster:
         cluster.members.execute(bootstrap_request(cluster.config), timeout_s=30)

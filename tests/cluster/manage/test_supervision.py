@@ -57,6 +57,7 @@ def test_foreground_cluster_outlives_its_nodes_and_dies_of_sigterm(
     assert not (tmp_path / "clusters" / "default").exists()
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize(
     ("line", "step", "kept"),
     [
@@ -89,6 +90,7 @@ def test_up_that_gives_up_on_the_registry_leaves_nothing_behind(
     assert cluster_names() == kept
 
 
+@pytest.mark.ci
 def test_another_pid_namespace_changes_nothing(kvctl: Command, tmp_path: Path) -> None:
     if (
         not shutil.which("unshare")
@@ -108,6 +110,7 @@ def test_another_pid_namespace_changes_nothing(kvctl: Command, tmp_path: Path) -
     assert kvctl("put", "k", "v").code == 0
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize(
     ("fault", "missing"),
     [

@@ -53,6 +53,7 @@ def test_nodes_of_another_version_are_reported_until_restarted(
     assert not any(node.reason for node in two_nodes.status().nodes)
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize("has_older_layout", [True, False])
 def test_first_write_replaces_a_scheduled_action_process_of_an_earlier_release(

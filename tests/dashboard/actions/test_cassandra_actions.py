@@ -148,6 +148,7 @@ def test_keys_can_be_written_read_and_deleted(cluster: FakeCassandra, is_local: 
     run(scenario, cluster, is_local=is_local)
 
 
+@pytest.mark.ci
 def test_a_cluster_given_by_url_refuses_node_control(cluster: FakeCassandra) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         assert "K kill" not in dashboard.text
@@ -164,6 +165,7 @@ def test_a_cluster_given_by_url_refuses_node_control(cluster: FakeCassandra) -> 
     run(scenario, cluster, is_local=False)
 
 
+@pytest.mark.ci
 def test_a_read_only_dashboard_only_reads(cluster: FakeCassandra) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         for keys in (":put a 1", ":del a", "A", "D", "W", "F", "T"):
@@ -173,6 +175,7 @@ def test_a_read_only_dashboard_only_reads(cluster: FakeCassandra) -> None:
     run(scenario, cluster, read_only=True)
 
 
+@pytest.mark.ci
 def test_merkle_reports_whether_two_nodes_differ(cluster: FakeCassandra) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.play(
@@ -183,6 +186,7 @@ def test_merkle_reports_whether_two_nodes_differ(cluster: FakeCassandra) -> None
     run(scenario, cluster)
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=3)
 @pytest.mark.parametrize("name", LONG_ACTIONS)
 def test_a_long_action_does_not_block_other_actions(cluster: FakeCassandra, name: str) -> None:
@@ -212,6 +216,7 @@ def test_quitting_does_not_wait_for_a_long_action(cluster: FakeCassandra, name: 
     assert hint in task.quit_hint
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", ["repair", "add"])
 def test_a_failure_stays_visible_after_the_next_action(cluster: FakeCassandra, name: str) -> None:
     async def scenario(dashboard: Dashboard) -> None:
@@ -225,6 +230,7 @@ def test_a_failure_stays_visible_after_the_next_action(cluster: FakeCassandra, n
     assert not run(scenario, cluster).actions.unfinished_tasks
 
 
+@pytest.mark.ci
 def test_only_one_repair_runs_at_a_time(cluster: FakeCassandra) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await start(dashboard, *LONG_ACTIONS["repair"][:2])
@@ -233,6 +239,7 @@ def test_only_one_repair_runs_at_a_time(cluster: FakeCassandra) -> None:
     assert len(run(scenario, cluster).actions.unfinished_tasks) == 1
 
 
+@pytest.mark.ci
 def test_a_wipe_refuses_only_the_commands_that_need_its_lock(cluster: FakeCassandra) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await start(dashboard, "W n 1 enter", "wiping and rebuilding n1")
@@ -248,6 +255,7 @@ def test_a_wipe_refuses_only_the_commands_that_need_its_lock(cluster: FakeCassan
     run(scenario, cluster)
 
 
+@pytest.mark.ci
 def test_a_node_outside_the_ring_shows_its_transition_and_owns_nothing(
     cluster: FakeCassandra,
 ) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.analysis.write_clock import WriteClock
 from kvctl.dashboard.widgets.status_bar import status_lines
@@ -22,6 +24,7 @@ async def click_for_call(dashboard: Dashboard, text: str, *call: object) -> None
     assert dashboard.cluster.calls == [call]
 
 
+@pytest.mark.ci
 def test_advice_about_a_node_acts_on_that_node_whichever_is_selected() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.click("? help")
@@ -57,6 +60,7 @@ def test_menus_open_and_close_with_the_mouse() -> None:
     run_dashboard(scenario, *all_up(), size=(80, 24))
 
 
+@pytest.mark.ci
 def test_a_sibling_is_chosen_and_kept_with_clicks_and_a_gap_in_its_clock_is_explained() -> None:
     blind = WriteClock(saw={"n1": 2}, unseen=(("n1", 1, 1),))
     versions = (

@@ -85,6 +85,7 @@ def test_node_keys_act_show_their_command_and_can_be_undone(tmp_path: Path) -> N
     run_dashboard(scenario, *all_up(), usage_marker=usage_marker, clock=lambda: next(now_ms))
 
 
+@pytest.mark.ci
 def test_typed_commands_act_and_can_be_undone() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.play(
@@ -117,6 +118,7 @@ def test_typed_commands_act_and_can_be_undone() -> None:
     run_dashboard(scenario, *all_up())
 
 
+@pytest.mark.ci
 def test_only_nodes_that_a_command_changed_are_reported_and_undone() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         dashboard.cluster.unchanged_nodes = {"n1"}
@@ -130,6 +132,7 @@ def test_only_nodes_that_a_command_changed_are_reported_and_undone() -> None:
     run_dashboard(scenario, *all_up())
 
 
+@pytest.mark.ci
 def test_action_that_loses_a_quorum_needs_confirmation_with_cancel_focused() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.play(("K", ("kill", "n1"), "killed n1"))  # Losing one of five is safe.
@@ -151,6 +154,7 @@ def test_action_that_loses_a_quorum_needs_confirmation_with_cancel_focused() -> 
     run_dashboard(scenario, *strict_cluster(), clock=iter(range(NOW_MS, NOW_MS + 10**6)).__next__)
 
 
+@pytest.mark.ci
 def test_membership_change_shows_its_plan_and_removal_needs_a_typed_name() -> None:
     cluster = cluster_observation()
     nodes = tuple(replace(node, dc="ab"[index % 2]) for index, node in enumerate(cluster.nodes))
@@ -176,6 +180,7 @@ def test_membership_change_shows_its_plan_and_removal_needs_a_typed_name() -> No
     run_dashboard(scenario, replace(cluster, nodes=nodes), *all_up()[1:])
 
 
+@pytest.mark.ci
 def test_wipe_asks_again_before_it_erases_a_last_copy() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         dashboard.cluster.last_copies = {"n1"}
@@ -205,6 +210,7 @@ def test_plan_groups_nodes_with_equal_shares() -> None:
     assert planned.preview[2:] == ("n1..n30   3.3% ->   3.2%", "n31       0.0% ->   3.2%")
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize("read_only", [True, False])
 def test_rejected_action_is_reported_and_leaves_nothing_to_undo(read_only: bool) -> None:

@@ -30,6 +30,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
 )
 
 
+@pytest.mark.ci
 def test_keys_work_when_pressed_and_when_their_labels_are_clicked() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         async def click(name: str, widget: str) -> None:
@@ -136,6 +137,7 @@ def test_filters_are_per_page_and_escape_goes_back_one_step() -> None:
     run_dashboard(scenario, *busy_cluster())
 
 
+@pytest.mark.ci
 def test_session_can_be_recorded_and_replayed(tmp_path: Path) -> None:
     path = tmp_path / "r"
 

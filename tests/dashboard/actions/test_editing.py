@@ -40,6 +40,7 @@ texts = st.lists(
 ).map("".join)
 
 
+@pytest.mark.ci
 @given(texts)
 def test_any_text_round_trips_through_the_editor(text: str) -> None:
     if needs_escaping(text):
@@ -61,6 +62,7 @@ EDITS = {
 }
 
 
+@pytest.mark.ci
 def test_editor_changes_only_the_edited_text() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         dashboard.cluster.stored = {("n1", 1): b"", ("n2", 1): None}

@@ -40,6 +40,7 @@ def test_the_footer_never_offers_partition_without_heal() -> None:
         assert ("X partition" in text) == ("H heal" in text), width
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("read_only", [False, True])
 def test_the_empty_requests_pane_suggests_traffic_if_it_is_allowed(read_only: bool) -> None:
     async def scenario(dashboard: Dashboard) -> None:

@@ -22,6 +22,7 @@ BURSTS = {
 }
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=3)
 @pytest.mark.parametrize("name", BURSTS)
 def test_a_burst_has_the_same_effect_as_slow_typing(name: str) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from textual.events import Key
 
 from kvctl.dashboard.dialogs.link import LinkDialog
@@ -31,6 +32,7 @@ def test_the_form_injects_latency_and_loss_and_rejects_invalid_values() -> None:
     run_dashboard(scenario, *busy_cluster(), size=(80, 24))
 
 
+@pytest.mark.ci
 def test_both_dialogs_show_the_active_cuts() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("X", "c", "tab")
@@ -46,6 +48,7 @@ def test_both_dialogs_show_the_active_cuts() -> None:
     run_dashboard(scenario, *busy_cluster(), size=(80, 24))
 
 
+@pytest.mark.ci
 def test_the_form_and_the_prompt_accept_the_client() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("L", "up", "ctrl+e", "ctrl+u", *"client<>*", "enter")

@@ -51,6 +51,7 @@ def test_enter_opens_an_action_menu_that_accepts_letters_and_clicks() -> None:
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=3)
 @pytest.mark.parametrize(("key", "screens"), [("enter", 2), ("escape", 1), ("slash", 1)])
 def test_a_key_that_arrives_with_enter_reaches_the_page_below_the_menu(
@@ -64,6 +65,7 @@ def test_a_key_that_arrives_with_enter_reaches_the_page_below_the_menu(
     run_dashboard(scenario, *busy_cluster())
 
 
+@pytest.mark.ci
 def test_menu_shows_truncated_text_and_hides_actions_when_read_only() -> None:
     long_line = "2026-12-24T08:49:02.858Z INFO " + " ".join(f"word{number}" for number in range(90))
     reader = FakeLookups()
@@ -86,6 +88,7 @@ def test_menu_shows_truncated_text_and_hides_actions_when_read_only() -> None:
     run_dashboard(scenario, *busy_cluster(), reader=reader, size=(80, 24), read_only=True)
 
 
+@pytest.mark.ci
 def test_cursor_follows_new_requests_until_the_user_moves_it() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.observe(

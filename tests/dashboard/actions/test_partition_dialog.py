@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from textual.widgets import Static
 
 from kvctl.dashboard.dialogs.partition import PartitionDialog
@@ -17,6 +18,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
 )
 
 
+@pytest.mark.ci
 def test_partition_is_planned_with_keys_or_mouse_and_applied_with_enter() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         def dialog() -> PartitionDialog:
@@ -88,6 +90,7 @@ def test_the_dialog_predicts_the_confirmation_and_the_letters_and_colors_of_the_
     run_dashboard(scenario, *busy_cluster(), no_response("n3", BEGAN_MS + 2900))
 
 
+@pytest.mark.ci
 def test_a_paint_while_the_dialog_is_opening_does_not_crash() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         dashboard.app.action_partition()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from unittest import mock
 
+import pytest
 from textual.events import Paste
 from textual.widgets import Input
 
@@ -27,6 +28,7 @@ async def paste_commands(dashboard: Dashboard, text: str, key: str = "colon") ->
     await dashboard.until(lambda: "in order?" in dashboard.text)
 
 
+@pytest.mark.ci
 def test_pasted_commands_run_in_order_until_one_fails() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await paste_commands(dashboard, "kill n2\nstart n2")
@@ -48,6 +50,7 @@ def test_pasted_commands_run_in_order_until_one_fails() -> None:
     run_dashboard(scenario, *busy_cluster())
 
 
+@pytest.mark.ci
 def test_a_one_line_field_accepts_one_line_and_rejects_more() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         field = dashboard.app.query_one("#prompt-input", Input)
@@ -61,6 +64,7 @@ def test_a_one_line_field_accepts_one_line_and_rejects_more() -> None:
     run_dashboard(scenario, *busy_cluster())
 
 
+@pytest.mark.ci
 def test_the_lab_runs_pasted_steps_and_has_keys_for_get_and_the_next_puzzle(tmp_path: Path) -> None:
     first, second, *_ = all_puzzles()
     attempt = Attempt(first)

@@ -253,6 +253,7 @@ def test_every_usage_line_parses_and_has_no_shell_metacharacters() -> None:
 # ------------------------------------------------------------ Rendering
 
 
+@pytest.mark.ci
 def test_displayed_commands_are_never_truncated_and_keep_the_cluster_option() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("ctrl+p")

@@ -239,12 +239,14 @@ def run_steps(
         asyncio.run(run(cluster))
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_a_node_that_missed_a_conflict(monkeypatch: pytest.MonkeyPatch) -> None:
     step = "hints hold; kill n3; put a 1 --via n1; put a 2 --blind --via n2; start n3"
     run_steps(monkeypatch, lambda _: [step], ("",) * 3)
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_a_node_that_lost_its_data(monkeypatch: pytest.MonkeyPatch) -> None:
     run_steps(monkeypatch, lambda _: ["put a 1; flush; stop n1; lose n1; start n1"], ("",))

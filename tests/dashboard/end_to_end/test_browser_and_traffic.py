@@ -103,6 +103,7 @@ def test_keys_are_listed_by_prefix_and_paged(cluster: Cluster, client: Client) -
     run_on(cluster, scenario, read_only=True)
 
 
+@pytest.mark.ci
 def test_a_key_is_inspected_written_and_deleted(cluster: Cluster, client: Client) -> None:
     client.put("cart", "apples", blind=True, via="n1")
     client.put("cart", "pears", blind=True, via="n2")
@@ -131,6 +132,7 @@ def test_a_key_is_inspected_written_and_deleted(cluster: Cluster, client: Client
     run_on(cluster, scenario)
 
 
+@pytest.mark.ci
 def test_a_delete_keeps_a_write_that_the_browser_has_not_seen(
     cluster: Cluster, client: Client
 ) -> None:
@@ -147,6 +149,7 @@ def test_a_delete_keeps_a_write_that_the_browser_has_not_seen(
     run_on(cluster, scenario)
 
 
+@pytest.mark.ci
 def test_text_typed_ahead_of_the_editor_becomes_the_value(cluster: Cluster, client: Client) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.burst(*"bpfast", "enter", *"Dyex", "backspace", *"d", "ctrl+s")
@@ -156,6 +159,7 @@ def test_text_typed_ahead_of_the_editor_becomes_the_value(cluster: Cluster, clie
     run_on(cluster, scenario)
 
 
+@pytest.mark.ci
 def test_an_edit_keeps_the_expiry(
     cluster: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -180,6 +184,7 @@ def test_an_edit_keeps_the_expiry(
     run_on(cluster, scenario)
 
 
+@pytest.mark.ci
 def test_a_ttl_is_shown_set_and_removed(cluster: Cluster, client: Client) -> None:
     client.put("token", "v", ttl_s=30.5 * 86_400 - 60)
 
@@ -206,6 +211,7 @@ def test_a_ttl_is_shown_set_and_removed(cluster: Cluster, client: Client) -> Non
 # ---------------------------------------------------------------- background traffic
 
 
+@pytest.mark.ci
 def test_traffic_counts_failures_and_deletes_only_its_own_keys(
     cluster: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:

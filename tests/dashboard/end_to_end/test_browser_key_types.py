@@ -55,6 +55,7 @@ def test_editing_a_counter_keeps_concurrent_increments(cluster: Cluster, client:
     run_on(cluster, scenario)
 
 
+@pytest.mark.ci
 def test_editing_a_set_changes_only_the_edited_elements(cluster: Cluster, client: Client) -> None:
     client.set_add("tags", "blue", "red", via="n1")
 
@@ -74,6 +75,7 @@ def test_editing_a_set_changes_only_the_edited_elements(cluster: Cluster, client
     run_on(cluster, scenario)
 
 
+@pytest.mark.ci
 def test_a_linearizable_key_is_written_only_at_the_shown_revision(
     cluster: Cluster, client: Client
 ) -> None:
@@ -97,6 +99,7 @@ def test_a_linearizable_key_is_written_only_at_the_shown_revision(
     run_on(cluster, scenario)
 
 
+@pytest.mark.ci
 def test_traffic_on_linearizable_keys_recovers_from_an_unknown_outcome(
     cluster: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:

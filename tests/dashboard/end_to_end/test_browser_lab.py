@@ -135,7 +135,7 @@ class LabTab:
         await self.browser.call("Emulation.setDeviceMetricsOverride", **size)
 
 
-@pytest.mark.ci
+@pytest.mark.ci(even_if_long=True)
 def test_a_first_visit_reaches_the_first_puzzle_with_the_mouse_alone(
     browse: Browse, url: str
 ) -> None:

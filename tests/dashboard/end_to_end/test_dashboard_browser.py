@@ -86,7 +86,7 @@ def serve_dashboard(cluster: Cluster, *options: str) -> Iterator[DashboardServer
         process.stderr.close()
 
 
-@pytest.mark.ci
+@pytest.mark.ci(even_if_long=True)
 def test_browser_shows_the_live_cluster_read_only(browse: Browse, cluster: Cluster) -> None:
     with serve_dashboard(cluster) as server:
 

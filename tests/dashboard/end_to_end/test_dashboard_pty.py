@@ -54,6 +54,7 @@ def shows_all_up(text: str) -> bool:
     return text.count("● up") == 3 and "nodes are up" in text
 
 
+@pytest.mark.ci
 def test_node_and_link_actions_are_displayed_and_undone(cluster: Cluster) -> None:
     with open_dashboard(cluster) as terminal:
         terminal.until(shows_all_up)
@@ -193,6 +194,7 @@ def test_conflicting_options_are_rejected(capsys: pytest.CaptureFixture[str]) ->
     assert "cannot be used together" in capsys.readouterr().err
 
 
+@pytest.mark.ci
 def test_dashboard_is_rejected_if_stderr_is_not_a_terminal(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -38,7 +38,7 @@ def test_every_demo_passes_in_the_dashboard(names: list[str], tmp_path: Path) ->
     play_concurrently(play, names, tmp_path)
 
 
-@pytest.mark.ci
+@pytest.mark.ci(even_if_long=True)
 def test_one_demo_passes_in_the_dashboard(tmp_path: Path) -> None:
     play_concurrently(play, ["partition"], tmp_path)
 

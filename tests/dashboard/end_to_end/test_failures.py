@@ -49,6 +49,7 @@ def test_a_blocked_dashboard_does_not_say_live(tmp_path: Path) -> None:
         terminal.until(lambda text: text.startswith("LIVE") and "out of date" not in text)
 
 
+@pytest.mark.ci
 def test_a_crash_prints_its_traceback_without_local_variables(tmp_path: Path) -> None:
     with start(tmp_path / "release") as terminal:
         terminal.until(lambda text: text.startswith("LIVE"))

@@ -24,6 +24,7 @@ DEFERRED_MODULES = (
 )
 
 
+@pytest.mark.ci
 def test_app_imports_only_what_the_first_frame_needs() -> None:
     code = "import sys, kvctl.dashboard.app; print(*sys.modules)"
     process = subprocess.run(
@@ -47,6 +48,7 @@ def test_early_key_press_waits_for_the_other_pages_to_load() -> None:
     asyncio.run(scenario())
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize(
     "told", [all_up(), [cluster_observation()], []], ids=["up", "silent", "nothing"]
 )

@@ -259,6 +259,7 @@ def test_events_are_received_on_a_host_without_the_node_files(
     watch(remote, scenario)
 
 
+@pytest.mark.ci
 def test_feed_reports_hints_and_quorum_settings(cluster: Cluster) -> None:
     client = cluster.client()
 
@@ -314,6 +315,7 @@ def test_nonexistent_cluster_raises_a_feed_error(cluster: Cluster) -> None:
 EVENT_PREFIX = b'{"at":5,"node":"n1","generation":2,"seq":7,"kind":"k"'
 
 
+@pytest.mark.sample(every=8, ci="all")
 @pytest.mark.parametrize(
     ("line", "fields", "clock"),
     [

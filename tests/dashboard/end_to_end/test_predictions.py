@@ -263,6 +263,7 @@ def run_commands(
         run_app(scenario, open_dashboard(cluster), size=(240, 30))
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_full_disks(monkeypatch: pytest.MonkeyPatch) -> None:
     run_commands(monkeypatch, ["disk n1 n2 n3 --full"])

@@ -28,6 +28,7 @@ def test_no_key_is_lost_next_to_raw_bytes(encoding, chunks, text):
     assert "".join(map(InputDecoder(encoding).decode, chunks)) == text
 
 
+@pytest.mark.ci
 def test_an_ascii_terminal_is_readable_and_can_send_any_byte(tmp_path):
     script = tmp_path / "run.lab"
     script.write_text("put cart日 apples\n", encoding="utf-8")

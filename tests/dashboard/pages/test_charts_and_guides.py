@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import NodeResponse
@@ -69,6 +70,7 @@ def test_load_trends_share_one_scale_per_column() -> None:
     run_dashboard(scenario, *all_up(), *polls, size=(80, 24), clock=lambda: NOW_MS + 5000)
 
 
+@pytest.mark.ci
 def test_load_page_says_that_failures_include_retried_attempts() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("8")
@@ -80,6 +82,7 @@ def test_load_page_says_that_failures_include_retried_attempts() -> None:
     run_dashboard(scenario, *all_up(), size=(80, 24))
 
 
+@pytest.mark.ci
 def test_hints_page_explains_the_selected_queue_and_lists_events() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("4")
@@ -96,6 +99,7 @@ def test_hints_page_explains_the_selected_queue_and_lists_events() -> None:
     run_dashboard(scenario, *all_up(), size=(80, 24))
 
 
+@pytest.mark.ci
 def test_conflicts_page_previews_each_resolution_and_lists_events() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("3")

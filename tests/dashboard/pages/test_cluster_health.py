@@ -48,6 +48,7 @@ def pixel_colors(pane: RingPane) -> Counter[str]:
     return colors
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("size", [(120, 35), (80, 24)], ids=str)
 def test_ring_shows_ownership_in_node_colors_and_dead_nodes_in_gray(size: tuple[int, int]) -> None:
     nodes = [RingNode(name, capacity=2 if name == "n1" else 1) for name in NAMES]

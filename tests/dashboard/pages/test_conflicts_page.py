@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
@@ -79,6 +80,7 @@ def test_resolve_previews_detects_concurrent_changes_and_keeps_edits() -> None:
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
 
+@pytest.mark.ci
 def test_available_resolutions_depend_on_the_listed_siblings() -> None:
     known = (
         with_write_times(CART, NOW_MS - 2000, NOW_MS - 1000),
@@ -143,6 +145,7 @@ def test_bulk_resolve_is_undone_in_one_step() -> None:
     assert [key for _, key, _ in cluster.calls] == [CART.key] * 6, "2 resolves and 4 restores"
 
 
+@pytest.mark.ci
 def test_failed_and_partial_scans_are_shown_on_this_page_only_until_they_recover() -> None:
     class FaultyReader(FakeLookups):
         fails, gaps = True, "no read quorum for 3 of 8 ranges"

@@ -40,6 +40,7 @@ def context_after(*observations: Observation) -> RenderContext:
     return RenderContext(view_after(*observations), NOW_MS, FeedKind.LIVE)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("size", [(80, 24), (120, 35)], ids=str)
 def test_summaries_do_not_take_unknown_for_none(size: tuple[int, int]) -> None:
     claims = ("no keys have siblings", "no pending hints", "converged")
@@ -113,6 +114,7 @@ def test_a_past_outcome_has_its_age_and_no_bar(kind: str, state: str, text: str)
     assert repair_line(repair, NOW_MS, 120).plain == text
 
 
+@pytest.mark.ci
 def test_a_status_message_shows_its_age_until_it_expires() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         bar = dashboard.app.query_one(StatusBar)

@@ -38,6 +38,7 @@ def on_screen(dashboard: Dashboard, text: str) -> bool:
     return any(text in " ".join(line.split()) for line in dashboard.lines)
 
 
+@pytest.mark.ci
 @both_sizes
 def test_partitioned_nodes_are_up_and_marked_with_their_side(size: tuple[int, int]) -> None:
     async def scenario(dashboard: Dashboard) -> None:
@@ -68,6 +69,7 @@ def test_partition_that_no_fault_explains_is_shown_from_gossip() -> None:
     run_dashboard(scenario, *all_up(), *responses)
 
 
+@pytest.mark.ci
 @both_sizes
 def test_slow_links_and_outages_are_listed_with_their_remedies(size: tuple[int, int]) -> None:
     links = tuple(link for name in NAMES[:4] for link in ((name, "n5"), ("n5", name)))
@@ -95,6 +97,7 @@ def test_slow_links_and_outages_are_listed_with_their_remedies(size: tuple[int, 
     run_dashboard(scenario, *all_up(), size=size)
 
 
+@pytest.mark.ci
 def test_read_only_dashboard_suggests_no_remedies() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         assert "partition  A:" in dashboard.text and "heal" not in dashboard.text
@@ -102,6 +105,7 @@ def test_read_only_dashboard_suggests_no_remedies() -> None:
     run_dashboard(scenario, *all_up(), *PARTITION, read_only=True)
 
 
+@pytest.mark.ci
 @both_sizes
 def test_stopped_cluster_shows_nothing_as_up(size: tuple[int, int]) -> None:
     async def scenario(dashboard: Dashboard) -> None:
@@ -116,6 +120,7 @@ def test_stopped_cluster_shows_nothing_as_up(size: tuple[int, int]) -> None:
     run_dashboard(scenario, *busy_cluster(), *stopped, size=size)
 
 
+@pytest.mark.ci
 def test_failed_feed_shows_nothing_as_up_until_it_recovers() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         dashboard.app.monitor.problem = "cluster 'demo' does not exist"
@@ -128,6 +133,7 @@ def test_failed_feed_shows_nothing_as_up_until_it_recovers() -> None:
     run_dashboard(scenario, *all_up())
 
 
+@pytest.mark.ci
 def test_hint_target_across_a_partition_is_unreachable() -> None:
     hints = [{"target": "n4", "count": 3}]
     holder = node_response("n1", NOW_MS, hints=hints, faults=[cut_fault(("n1", "n4"))])
@@ -150,6 +156,7 @@ def test_dead_node_does_not_keep_a_healed_or_expired_fault_alive() -> None:
     assert not view_after(*all_up(), timed, no_response("n1", NOW_MS + 1)).faults
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("names", "shown"), [(NAMES, "client<>*"), (NAMES[:2], "client<>n1 client<>n2")]
 )

@@ -69,6 +69,7 @@ def test_timeline_shows_causal_predecessors_and_filters_by_text() -> None:
     run_dashboard(scenario, *busy_cluster(), *sample_events())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("page", ["6", "7"])
 def test_table_follows_the_newest_row_unless_scrolled_back(page: str) -> None:
     def events(first: int, last: int) -> list[NodeEvent]:
@@ -113,6 +114,7 @@ def test_table_follows_the_newest_row_unless_scrolled_back(page: str) -> None:
     run_dashboard(scenario, *all_up(), *events(1, 60), size=(80, 24), reader=reader)
 
 
+@pytest.mark.ci
 def test_exports_go_to_new_files_and_have_no_external_resources(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -150,6 +152,7 @@ def test_exports_go_to_new_files_and_have_no_external_resources(
     assert (tmp_path / f"{stem}.svg").stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.ci
 def test_logs_are_filtered_by_node_severity_and_text() -> None:
     texts = ("n1 serves", "the disk is slow", "and more about it", "it broke")
     reader = FakeLookups()
@@ -179,6 +182,7 @@ def test_logs_are_filtered_by_node_severity_and_text() -> None:
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
 
+@pytest.mark.ci
 def test_logs_collapse_repeats_into_one_row_with_a_count() -> None:
     def line(number: int, node: str, second: int, text: str) -> LogLine:
         at = f"2026-01-01T10:{second // 60:02}:{second % 60:02}.000Z"
@@ -216,6 +220,7 @@ def test_logs_collapse_repeats_into_one_row_with_a_count() -> None:
     run_dashboard(scenario, *all_up(), reader=reader)
 
 
+@pytest.mark.ci
 def test_logs_use_the_same_time_zone_as_the_timeline(monkeypatch: pytest.MonkeyPatch) -> None:
     reader = FakeLookups()
     reader.lines = log_lines()
@@ -255,6 +260,7 @@ def test_replay_bar_marks_events_and_seeks_on_click() -> None:
     run_dashboard(scenario, feed=feed, size=(61, 20))
 
 
+@pytest.mark.ci
 def test_a_grouped_outage_is_listed_at_its_start() -> None:
     events = [
         event("n1", 1, "member_suspected", at_ms=BEGAN_MS + 100, member="n3"),

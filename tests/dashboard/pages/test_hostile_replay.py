@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
 from kvctl.dashboard.feeds.recorder import FeedRecorder
 from tests.dashboard.dashboard_pilot import NOW_MS, busy_cluster
@@ -22,6 +24,7 @@ def hostile_recording(directory: Path) -> Path:
     return path
 
 
+@pytest.mark.ci
 def test_recorded_keys_cannot_clear_the_screen_or_set_the_window_title(tmp_path: Path) -> None:
     recording = hostile_recording(tmp_path)
     with Terminal(["dashboard", "--replay", str(recording)], columns=80, rows=24) as terminal:

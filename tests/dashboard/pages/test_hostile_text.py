@@ -71,6 +71,7 @@ def hostile_lookups() -> FakeLookups:
     return reader
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize("size", SIZES, ids=str)
 def test_every_page_escapes_hostile_text(size: tuple[int, int]) -> None:

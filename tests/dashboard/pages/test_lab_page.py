@@ -32,6 +32,7 @@ def step_lines(lab: Dashboard) -> list[str]:
     return lab.app.query_one("#lab-told", WrappedText).plain.splitlines()
 
 
+@pytest.mark.ci
 def test_counters_sets_and_ballots_are_not_shown_as_conflicts() -> None:
     run = Run(parse_settings(["linearizable=lock"]))
 
@@ -97,6 +98,7 @@ def test_keys_take_steps_on_every_page_and_can_be_undone() -> None:
     run_in_lab(scenario)
 
 
+@pytest.mark.ci
 def test_dashboard_action_keys_take_or_suggest_a_lab_step() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         for line in ("put a 1 --blind --via n1", "put a 2 --blind --via n2", "settle"):
@@ -122,6 +124,7 @@ def test_dashboard_action_keys_take_or_suggest_a_lab_step() -> None:
     run_in_lab(scenario)
 
 
+@pytest.mark.ci
 def test_held_undo_key_replays_the_run_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -153,6 +156,7 @@ def test_first_undo_after_opening_replays_no_steps(monkeypatch: pytest.MonkeyPat
     assert (run.cluster.steps, repeated) == (2, [])
 
 
+@pytest.mark.ci
 def test_message_list_is_capped_and_the_filter_finds_the_rest(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -174,6 +178,7 @@ def test_message_list_is_capped_and_the_filter_finds_the_rest(
     run_in_lab(scenario)
 
 
+@pytest.mark.ci
 def test_the_events_of_a_long_step_can_be_scrolled_until_the_next_step() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         lab.app.interpreter.run("add n4")
@@ -197,6 +202,7 @@ def test_a_small_screen_shows_the_messages_and_the_steps() -> None:
     run_in_lab(scenario, (80, 24))
 
 
+@pytest.mark.ci
 def test_header_names_the_lab_once() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         assert lab.header.split().count("lab") == 1
@@ -210,6 +216,7 @@ def diagram_lines(lab: Dashboard) -> list[str]:
     return [line.rstrip() for line in lab.app.query_one(SequenceDiagram).plain.splitlines()]
 
 
+@pytest.mark.ci
 def test_the_diagram_draws_messages_and_outages_and_follows_undo() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         for line in ("put k v --via n1", "crash n3", "deliver all", "cut n1 n2,n3", "pause n2"):
@@ -242,6 +249,7 @@ def test_the_diagram_draws_messages_and_outages_and_follows_undo() -> None:
     run_in_lab(scenario)
 
 
+@pytest.mark.ci
 def test_a_small_screen_shows_whole_ballots_and_a_rejection_in_red(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -56,6 +56,7 @@ def test_thirty_nodes_fit_every_screen_size() -> None:
     run_dashboard(scenario, *cluster_observations(THIRTY))
 
 
+@pytest.mark.ci
 def test_ring_labels_all_twelve_nodes_at_every_screen_size() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         for size in ((120, 35), (200, 60), (80, 24)):
@@ -75,6 +76,7 @@ def test_a_horizontal_scroll_bar_does_not_hide_the_only_row_of_the_gossip_matrix
     run_dashboard(scenario, *cluster_observations(tuple(f"n{number}" for number in range(1, 41))))
 
 
+@pytest.mark.ci
 def test_twenty_nodes_are_all_listed() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.until(
@@ -84,6 +86,7 @@ def test_twenty_nodes_are_all_listed() -> None:
     run_dashboard(scenario, *cluster_observations(THIRTY[:20]))
 
 
+@pytest.mark.ci
 def test_dialogs_are_usable_on_a_ten_line_screen() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("X", "i")
@@ -99,6 +102,7 @@ def test_dialogs_are_usable_on_a_ten_line_screen() -> None:
     run_dashboard(scenario, *busy_cluster(), size=(40, 10))
 
 
+@pytest.mark.ci
 def test_the_selected_node_stays_visible_when_the_terminal_shrinks() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("end")
@@ -108,6 +112,7 @@ def test_the_selected_node_stays_visible_when_the_terminal_shrinks() -> None:
     run_dashboard(scenario, *cluster_observations(THIRTY[:12]))
 
 
+@pytest.mark.ci
 def test_partition_dialog_opens_with_the_selected_node_visible() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("end", "X")
@@ -117,6 +122,7 @@ def test_partition_dialog_opens_with_the_selected_node_visible() -> None:
     run_dashboard(scenario, *cluster_observations(THIRTY[:12]), size=(80, 24))
 
 
+@pytest.mark.ci
 def test_tab_makes_room_for_the_requests_beside_twelve_nodes_at_80_columns() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("tab", "tab")

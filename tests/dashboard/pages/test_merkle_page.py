@@ -47,6 +47,7 @@ def tree_marks(dashboard: Dashboard) -> dict[str, str]:
     }
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("size", [(80, 24), (120, 35)], ids=str)
 def test_old_exchange_is_never_shown_as_the_current_state(size: tuple[int, int]) -> None:
     old = [exchange_status("equal", b=b, last_success_ms=NOW_MS - 60_000) for b in ("n2", "n3")]
@@ -71,6 +72,7 @@ def test_old_exchange_is_never_shown_as_the_current_state(size: tuple[int, int])
     run_dashboard(scenario, *observations, reader=merkle_lookups(), size=size)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("size", [(80, 24), (120, 35)], ids=str)
 def test_tree_is_expanded_down_to_the_first_differing_key(size: tuple[int, int]) -> None:
     async def scenario(dashboard: Dashboard) -> None:
@@ -102,6 +104,7 @@ def test_selected_pair_stays_visible_when_unreachable_pairs_sort_above_it() -> N
     run_dashboard(scenario, *all_up(), reader=merkle_lookups(), size=(80, 24))
 
 
+@pytest.mark.ci
 def test_keys_move_the_selection_through_the_tree() -> None:
     reader = merkle_lookups()
 
@@ -135,6 +138,7 @@ def test_keys_move_the_selection_through_the_tree() -> None:
     run_dashboard(scenario, *all_up(), reader=reader, size=(80, 24))
 
 
+@pytest.mark.ci
 def test_running_exchange_shows_its_progress_until_its_initiator_dies() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("5")
@@ -169,6 +173,7 @@ def test_level_that_is_too_wide_keeps_the_expanded_subtree_visible(width: int, c
     assert max(map(len, lines)) <= width
 
 
+@pytest.mark.ci
 def test_tree_follows_a_repair_and_its_undo_in_the_lab() -> None:
     run = Run()
 
@@ -192,6 +197,7 @@ def test_tree_follows_a_repair_and_its_undo_in_the_lab() -> None:
     run_app(scenario, LabApp(run, paints_per_s=0))
 
 
+@pytest.mark.ci
 def test_differing_pairs_sort_first_and_can_be_compared_repaired_and_explained() -> None:
     different = exchange_status("different", a="n3", b="n4")
 

@@ -30,6 +30,7 @@ def test_the_narration_stays_visible_while_long_output_scrolls(size: tuple[int, 
     run_dashboard(scenario, *busy_cluster(), size=size, narration=narration)
 
 
+@pytest.mark.ci
 def test_a_step_about_gossip_shows_the_whole_matrix() -> None:
     narration = Narration()
     narration.page, narration.subject = "overview", "gossip"
@@ -43,6 +44,7 @@ def test_a_step_about_gossip_shows_the_whole_matrix() -> None:
     run_dashboard(scenario, *all_up(), *cut, narration=narration, size=(80, 24))
 
 
+@pytest.mark.ci
 def test_a_click_on_the_hint_continues_the_demo() -> None:
     narration = Narration()
     narration.hint = CONTINUE_HINT

@@ -42,6 +42,7 @@ def test_replicas_have_not_converged_during_a_rebuild() -> None:
     run_dashboard(scenario, *all_up(), rebuilding)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("moved", ["n3", "n1"])
 def test_a_side_keeps_its_letter_from_the_dialog_until_the_heal(moved: str) -> None:
     first = {"n3", "n4", "n5"} ^ {moved}
@@ -79,6 +80,7 @@ def test_enter_opens_the_menu_after_a_click_on_advice() -> None:
     run_dashboard(scenario, *all_up(), *N3_IS_BEHIND)
 
 
+@pytest.mark.ci
 def test_a_dead_node_is_named_in_the_header_and_in_reverse_video() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         assert not dashboard.style_of("5 nodes").reverse
@@ -94,6 +96,7 @@ def test_a_dead_node_is_named_in_the_header_and_in_reverse_video() -> None:
     run_dashboard(scenario, *all_up(), size=(80, 24))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("size", [(60, 24), (120, 35)], ids=str)
 def test_a_remedy_is_never_truncated_and_replaces_the_teaching(size: tuple[int, int]) -> None:
     cut = partitioned(NOW_MS - 1, since_ms=NOW_MS - 5000)
@@ -108,6 +111,7 @@ def test_a_remedy_is_never_truncated_and_replaces_the_teaching(size: tuple[int, 
     run_dashboard(scenario, *all_up(), *roots, DivergenceReport(NOW_MS, NAMES, pairs), size=size)
 
 
+@pytest.mark.ci
 def test_the_ring_shows_a_request_for_a_few_seconds() -> None:
     now_ms = [NOW_MS]
 

@@ -71,6 +71,7 @@ def test_all_five_views_fit_during_a_fault_and_each_summary_opens_its_page(
     run_dashboard(scenario, *observations, size=size, reader=reader)
 
 
+@pytest.mark.ci
 def test_summaries_count_what_they_cannot_list() -> None:
     def holder(name: str) -> Observation:
         hints = [{"target": target, "count": 10} for target in NAMES[:2]]
@@ -86,6 +87,7 @@ def test_summaries_count_what_they_cannot_list() -> None:
     run_dashboard(scenario, *observations, reader=reader)
 
 
+@pytest.mark.ci
 def test_the_overview_scans_only_if_there_are_siblings_and_reports_a_failure() -> None:
     reader = FakeLookups(CART)
 
@@ -109,6 +111,7 @@ def test_the_overview_scans_only_if_there_are_siblings_and_reports_a_failure() -
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
 
+@pytest.mark.ci
 def test_the_first_frame_after_a_page_switch_is_complete(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.settle()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from kvctl.lab.examples import example_text
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import PuzzleProgress
@@ -39,6 +41,7 @@ def test_a_puzzle_is_solved_on_the_dashboard(tmp_path: Path) -> None:
     assert len(progress.solution) == 3
 
 
+@pytest.mark.ci
 def test_a_puzzle_continues_if_nothing_can_be_saved(tmp_path: Path) -> None:
     attempt = Attempt(find_puzzle("two-siblings"))
     app = create_puzzle_app(attempt, PuzzleProgress(tmp_path), paints_per_s=0)
@@ -56,6 +59,7 @@ def test_a_puzzle_continues_if_nothing_can_be_saved(tmp_path: Path) -> None:
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.ci
 def test_the_narrated_intro_survives_a_detour_and_leads_to_the_first_puzzle() -> None:
     script = parse_script(example_text("intro"), "intro")
     app = create_script_app(script, script.run_to_marker(), paints_per_s=0)
@@ -73,6 +77,7 @@ def test_the_narrated_intro_survives_a_detour_and_leads_to_the_first_puzzle() ->
     assert app.chosen_puzzle.number == 1
 
 
+@pytest.mark.ci
 def test_a_puzzle_file_needs_no_hints_or_lesson_and_has_no_successor(tmp_path: Path) -> None:
     file = tmp_path / "two-siblings.lab"
     file.write_text("# [b]Mine\n# Write a key.\ncluster r=1 w=1\nexpect acked(cart) = 1\n")

@@ -49,6 +49,7 @@ def test_hints_page_pushes_holds_and_releases_and_estimates_drain_time() -> None
     run_dashboard(scenario, *busy_cluster(), *observations)
 
 
+@pytest.mark.ci
 def test_table_sorts_by_the_o_key_and_by_heading_clicks() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         table = dashboard.app.query_one("#nodes", SortedTable)

@@ -15,6 +15,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
 )
 
 
+@pytest.mark.ci
 def test_a_killed_node_stays_selected_and_every_page_offers_to_start_it() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.play(("j j K", ("kill", "n3"), "killed n3"))
@@ -32,6 +33,7 @@ def test_a_killed_node_stays_selected_and_every_page_offers_to_start_it() -> Non
     run_dashboard(scenario, *busy_cluster(), *sample_events(), size=(80, 24))
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=3)
 @pytest.mark.parametrize("page", "128")
 def test_filtering_a_list_of_nodes_selects_the_highlighted_node(page: str) -> None:
@@ -44,6 +46,7 @@ def test_filtering_a_list_of_nodes_selects_the_highlighted_node(page: str) -> No
     run_dashboard(scenario, *busy_cluster())
 
 
+@pytest.mark.ci
 def test_a_key_is_confirmed_if_the_selected_node_drops_out_of_the_list() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("G", "slash")
@@ -59,6 +62,7 @@ def test_a_key_is_confirmed_if_the_selected_node_drops_out_of_the_list() -> None
     run_dashboard(scenario, *all_up())
 
 
+@pytest.mark.ci
 def test_a_confirmation_names_its_action_and_lasts_only_while_it_applies() -> None:
     question = "kill n2?  the highlighted row is about n3; press K again to confirm"
 
@@ -72,6 +76,7 @@ def test_a_confirmation_names_its_action_and_lasts_only_while_it_applies() -> No
     run_dashboard(scenario, *busy_cluster())
 
 
+@pytest.mark.ci
 def test_a_confirmation_dialog_follows_the_cluster_and_closes_when_its_node_dies() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("K")
@@ -84,6 +89,7 @@ def test_a_confirmation_dialog_follows_the_cluster_and_closes_when_its_node_dies
     run_dashboard(scenario, *all_up(), no_response("n2", NOW_MS))
 
 
+@pytest.mark.ci
 def test_filtering_any_other_list_keeps_the_selected_node() -> None:
     versions = (SiblingVersion(("n1", 1), "red"), SiblingVersion(("n3", 1), "blue"))
     scan = ConflictScan(NOW_MS, (KeyConflict("color", (("n1", 1), ("n3", 1)), versions),))
@@ -99,6 +105,7 @@ def test_filtering_any_other_list_keeps_the_selected_node() -> None:
     run_dashboard(scenario, *busy_cluster(), *sample_events(), scan)
 
 
+@pytest.mark.ci
 def test_the_merkle_page_follows_a_repair_until_the_user_picks_a_pair() -> None:
     async def repair(dashboard: Dashboard, peer: str, at_ms: int) -> None:
         row = {"a": "n4", "b": peer, "state": "repairing", "finished": False, "leaves_differing": 9}

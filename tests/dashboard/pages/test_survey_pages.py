@@ -94,6 +94,7 @@ def run(scenario: Callable[[Dashboard], Awaitable[None]], *, is_local: bool) -> 
     run_app(scenario, app, (80, 24), cluster)
 
 
+@pytest.mark.ci
 def test_pages_show_known_values_and_a_dash_for_unknown_ones() -> None:
     expected = {
         "1": (r"n1 +● up +33.3% +102 +[_/\\] +2 +50\b", r"n3 +○ down +33.3% +77 +_ +- +-"),
@@ -130,6 +131,7 @@ def test_faults_are_refused_on_a_cluster_given_by_url() -> None:
     run(scenario, is_local=False)
 
 
+@pytest.mark.ci
 def test_a_kill_that_loses_the_quorum_needs_confirmation_on_a_local_cluster() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("K")

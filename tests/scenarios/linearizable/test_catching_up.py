@@ -176,6 +176,7 @@ def test_ring_change_does_not_apply_a_proposed_write_again():
     assert cluster.read("n2") == b"b"
 
 
+@pytest.mark.ci
 def test_reads_do_not_switch_before_a_new_replica_knows_every_chosen_value():
     """Under R=1 and W=3, a plain key could catch up from n2 alone."""
     cluster = PaxosCluster(4, quorum=READ_ONE)

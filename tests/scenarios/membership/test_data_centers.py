@@ -182,6 +182,7 @@ def cluster_with_hint_overflow() -> tuple[SimulatedCluster, list[str]]:
     return cluster, keys
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_dc_hints_over_limit_are_counted_and_repaired() -> None:
     cluster, keys = cluster_with_hint_overflow()
@@ -195,6 +196,7 @@ def test_dc_hints_over_limit_are_counted_and_repaired() -> None:
     )
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_splitting_dc_hints_into_node_hints_stays_within_limit() -> None:
     cluster, keys = cluster_with_hint_overflow()

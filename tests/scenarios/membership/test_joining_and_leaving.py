@@ -50,6 +50,7 @@ def test_force_removed_node_is_rejected_when_it_returns() -> None:
     assert values(cluster.get("n1", "k", r=3)) == ["v"]
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize("nodes", [2, 3, 4])
 def test_decommission_keeps_the_writes_that_only_the_leaving_node_has(nodes: int) -> None:
     """A write with W=1 whose hints have expired has only one copy until the next repair."""
@@ -84,6 +85,7 @@ def cluster_with_two_keys_only_on_n3(n: int) -> tuple[SimulatedCluster, str, str
     return cluster, first, second
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("n", [1, 2])
 def test_decommission_keeps_the_intact_records_of_a_corrupt_range(n: int) -> None:
     cluster, corrupt, intact = cluster_with_two_keys_only_on_n3(n)
@@ -266,6 +268,7 @@ def test_minority_continues_after_forced_removal() -> None:
         assert values(cluster.get("n2", key, r=2)) == ["v"]
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize(("lost", "admitted"), [((), ("n1", "n2")), (("n1",), ("n2",))])
 def test_operator_can_admit_or_remove_new_disks_without_quorum(

@@ -75,6 +75,7 @@ def test_quick_restart_does_not_mark_node_down():
     assert not event_pairs(cluster, "member_down") and all_up(cluster)
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("nodes", "pairs"),
@@ -102,6 +103,7 @@ def test_partial_partition_never_marks_node_down(nodes, pairs):
     assert cluster.run_until(lambda: all_up(cluster), 5)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("nodes", "side"), [(3, {"n3"}), (5, {"n1", "n2"})])
 def test_each_side_of_partition_needs_two_observers_to_mark_down(nodes, side):
     cluster = healthy_cluster(nodes)
@@ -140,6 +142,7 @@ def test_resumed_node_suspects_no_peer_and_is_marked_up(paused_s):
     assert [fields for source, kind, fields in cluster.events if kind == "was_stalled"]
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_two_second_pauses_never_mark_node_down():
     cluster = healthy_cluster(5, seed=7)

@@ -57,6 +57,7 @@ def begin_and_stall_second_step(cluster, members, change):
     return plan
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize("has_changed", [False, True])
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_force_removal_frees_a_wiped_node_that_waits_for_the_lost_one(up, nodes, has_changed):
@@ -197,6 +198,7 @@ def test_joining_node_can_be_force_removed(up):
     assert members.config.names == ("n1", "n2", "n3")
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize(
     ("nodes", "added", "removed"), [(3, 3, ""), (1, 2, ""), (6, 0, "n4,n5,n6")]
 )
@@ -215,6 +217,7 @@ def test_cancel_undoes_the_completed_steps(up, nodes, added, removed):
     assert cluster.read("n1") == b"v"
 
 
+@pytest.mark.ci
 def test_change_that_the_nodes_abandon_partway_can_be_canceled_later(up):
     cluster, members = up(3)
     change = bootstrap_request(members.config, count=3)

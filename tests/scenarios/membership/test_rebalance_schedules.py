@@ -197,6 +197,7 @@ def tombstone_gc_queries_only_replicas(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(TombstoneGC, "_must_confirm", replicas_only)
 
 
+@pytest.mark.sample(every=5, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "schedule",

@@ -117,6 +117,7 @@ def test_one_differing_key_in_twenty_thousand_costs_few_kilobytes():
     assert [[key for key, _, _ in copies] for copies in moved] == [[b"key000007"]]
 
 
+@pytest.mark.sample(every=6, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("partitions", "at_n1", "at_n2"),

@@ -97,6 +97,7 @@ def reaped_count(cluster):
     return sum(event["count"] for event in events(cluster, "tombstone_reaped"))
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_a_backlog_is_reaped_in_one_pause_instead_of_one_per_batch(monkeypatch):
     monkeypatch.setattr(tombstone_gc, "SLICE_KEYS", 32)  # Most slices are within one range.

@@ -90,6 +90,7 @@ def test_rebuilding_node_never_reports_missing_key_as_absent(cluster, via):
     assert failure_kind(cluster.scan(via)) == FailureKind.UNAVAILABLE
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("disk_is_lost", [False, True])
 def test_read_without_authoritative_replicas_suggests_working_fix(cluster, disk_is_lost):
     cluster.kill("n3")
@@ -136,6 +137,7 @@ def test_blocking_read_stays_monotonic_after_disk_loss():
     assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["new"]
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_merkle_trees_match_recomputation_after_mixed_workload():
     cluster = SimulatedCluster(

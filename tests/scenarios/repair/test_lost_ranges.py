@@ -43,6 +43,7 @@ def restore_in_turn(cluster, images):
         await_healthy(cluster)
 
 
+@pytest.mark.ci
 @pytest.mark.sample("wipe")
 @pytest.mark.parametrize("then", [None, restart, wipe])
 def test_disks_that_are_restored_one_at_a_time_keep_their_keys(then):
@@ -71,6 +72,7 @@ def test_loss_moves_with_its_range():
     assert stored_keys(cluster) == KEYS
 
 
+@pytest.mark.ci
 def test_backup_from_after_a_loss_resurrects_no_key():
     cluster = make_cluster(5, partitions=8)
     images = lose_all_replicas(cluster)

@@ -63,6 +63,7 @@ def await_healthy(cluster: SimulatedCluster) -> None:
     cluster.run_for(5)
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize(
     ("old_disks", "since", "expected"),
     [
@@ -310,6 +311,7 @@ def test_lost_disk_check_response_is_requested_again():
     assert not any(any(records_on_all_nodes(cluster, key)) for key in keys)
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize("founders", [1, 2])
 def test_stale_disks_of_all_founders_do_not_form_separate_cluster(founders: int) -> None:

@@ -304,6 +304,7 @@ def test_witness_whose_range_moves_away_during_the_disk_check_clears_nothing():
     assert stored_keys(cluster) == []
 
 
+@pytest.mark.ci
 def test_rollback_that_is_detected_late_keeps_the_writes_that_it_has_acknowledged():
     cluster = make_cluster(3, partitions=1)
     (image,) = backup_disks(cluster, "n2").values()

@@ -62,6 +62,7 @@ def test_tombstone_is_reaped_on_all_replicas_only_after_grace_period():
     assert sum(event["count"] for event in events(cluster, "tombstone_reaped")) == 3
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [ReapQuestion, ReapAnswer, ReapOrder, ReapDone])
 def test_lost_gc_message_aborts_attempt_and_key_stays_deleted(kind):
@@ -144,6 +145,7 @@ def test_record_in_flight_during_first_query_is_superseded_by_tombstone():
     assert is_reaped(cluster, "k")
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_tombstone_is_kept_while_non_replica_has_old_record():
     """A tombstone is kept while a non-replica has an older record of the key.

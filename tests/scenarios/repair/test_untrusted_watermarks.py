@@ -127,6 +127,7 @@ def test_reap_outranks_a_consent_mark_that_only_one_member_has(cluster, name):
     assert events(cluster, "forgotten_copies_dropped")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("restarts", [False, True])
 def test_consent_that_a_rolled_back_disk_gives_later_does_not_hide_a_missed_reap(cluster, restarts):
     cluster.put("n1", "k", "v", w=3)

@@ -237,6 +237,7 @@ def test_requests_in_batch_keep_their_own_deadlines(
     assert deadlines_ms == {ReplicaGets: latest_ms, ReplicaPuts: latest_ms}
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=5)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))

@@ -292,6 +292,7 @@ WRITES = {
 }
 
 
+@pytest.mark.sample(every=8, ci="all")
 @pytest.mark.parametrize(("kind", "write"), WRITES.values(), ids=WRITES)
 def test_any_write_prunes_the_clock_on_every_replica(cluster, kind, write):
     load(cluster, LIMIT + 5, kind=kind)

@@ -29,6 +29,7 @@ def store(driver):
     return client
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize(
     ("nodes", "linearizable", "options"),
     [(3, (), {}), (3, (), {"repair": "blocking"}), (6, (), {"via": "n1"}), (3, ("k",), {})],

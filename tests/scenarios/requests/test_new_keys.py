@@ -283,6 +283,7 @@ PUTS = st.lists(
 )
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 @given(frames=st.lists(PUTS, min_size=1, max_size=5))

@@ -152,6 +152,7 @@ def run_seed(seed: int) -> Counter[str]:
     return run.checked
 
 
+@pytest.mark.ci
 def test_every_relation_between_writes_is_the_one_that_the_run_recorded() -> None:
     checked = sum(map(run_seed, range(4)), Counter())
     assert checked.keys() == {OWN, SEEN, SHARED, UNSEEN, "epochs"}

@@ -58,6 +58,7 @@ def test_stored_hints_are_told_apart_from_the_writes_that_share_them(counts, exp
     assert describe_events(events) == f"n1 {expected}"
 
 
+@pytest.mark.ci
 def test_event_templates_use_only_fields_that_nodes_emit() -> None:
     fields = recorded_events()
     for kind, template in EVENT_KINDS.items():

@@ -96,6 +96,7 @@ def test_causes_and_node_order_reach_exactly_the_happened_before_set(
         assert reached == happened_before
 
 
+@pytest.mark.ci
 @given(runs(), st.integers(1, 5))
 def test_shiviz_clocks_start_at_one_and_refer_only_to_logged_events(
     events: list[NodeEvent], kept: int
@@ -134,6 +135,7 @@ def test_formatted_clock_separates_generation_from_counter() -> None:
     assert format_trace_clock({"n2": 3, "n1": GENERATION_STRIDE + 7}) == "n1:7 (gen 2) n2:3"
 
 
+@pytest.mark.ci
 @given(runs(), st.randoms(use_true_random=False), st.lists(st.integers(0, 9), min_size=3))
 def test_causal_sort_never_puts_an_event_before_its_cause(
     events: list[NodeEvent], random: Random, times: list[int]

@@ -143,6 +143,7 @@ def test_oscillation_faster_than_the_cooldown_causes_at_most_one_change() -> Non
     assert len(simulation.changes) <= 1
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "load",

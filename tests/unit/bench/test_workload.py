@@ -47,6 +47,7 @@ def alter_gets(cluster: ScriptedCluster, alter: Alter) -> None:
     cluster.script(respond)
 
 
+@pytest.mark.sample(every=6, ci="all")
 @pytest.mark.parametrize("workload", ["put", "get", "mixed"])
 @pytest.mark.parametrize("put_kind", ["overwrite", "blind"])
 def test_correct_store_produces_no_errors(

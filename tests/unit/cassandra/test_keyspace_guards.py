@@ -208,6 +208,7 @@ def is_guarded(servers, name):
     return True
 
 
+@pytest.mark.sample(every=14, ci="all")
 @pytest.mark.parametrize("is_up", [True, False])
 @pytest.mark.parametrize(
     ("options", "expected"),

@@ -45,6 +45,7 @@ def test_single_copy_store_violates_no_guarantee(workload: str, seed: int) -> No
     assert verdict.violations == ()
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(seed=st.integers(0, 1 << 32))
@@ -59,6 +60,7 @@ def test_final_read_of_an_overwritten_value_is_a_lost_write(seed: int) -> None:
     assert expected <= {violation.guarantee for violation in violations}
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize("workload", ["set", "cart", "append", "counter"])
 @settings(max_examples=20, deadline=None)

@@ -42,6 +42,7 @@ def test_operations_pair_invocations_with_completions_or_stay_open() -> None:
     assert read.precedes(incomplete)
 
 
+@pytest.mark.sample(every=9, ci="all")
 @pytest.mark.parametrize(
     ("content", "problem"),
     [

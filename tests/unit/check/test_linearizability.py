@@ -96,6 +96,7 @@ def compare_with_brute_force(workload: str, histories: Iterable[History]) -> dic
     return counts
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize("each_value_once", [False, True])
 def test_search_agrees_with_brute_force_on_registers(
@@ -120,6 +121,7 @@ def test_search_agrees_with_brute_force_on_compare_and_swap(
     assert min(compare_with_brute_force("register", histories).values()) > 30
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("workload", "changes"),
@@ -133,6 +135,7 @@ def test_search_agrees_with_brute_force_on_collections(workload: str, changes: l
     assert min(compare_with_brute_force(workload, histories).values()) > 30
 
 
+@pytest.mark.sample(every=6, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize("workload", sorted(MODELS))
 @settings(max_examples=20, deadline=None)
@@ -199,6 +202,7 @@ def test_exhausted_search_budget_gives_an_unknown_verdict() -> None:
     assert "state limit" in verdict.why
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_ten_thousand_operations_are_checked_within_the_budget() -> None:
     history = SingleCopyStore(random.Random(5), "register", clients=20, keys=100).run(10_000)
@@ -207,6 +211,7 @@ def test_ten_thousand_operations_are_checked_within_the_budget() -> None:
     assert verdict.result is Result.VALID
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_large_set_is_checked_with_few_small_states() -> None:
     """This test uses Jepsen's usual set workload, which adds to one key and then reads it."""

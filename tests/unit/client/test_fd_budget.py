@@ -28,6 +28,7 @@ def use_up_descriptors():
 """
 
 
+@pytest.mark.ci
 def test_soft_limit_is_raised_for_a_client_per_thread(cluster: ScriptedCluster) -> None:
     program = """
 clients = [Client(config, keys) for _ in range(16)]
@@ -37,6 +38,7 @@ with ThreadPoolExecutor(16) as pool:
     assert run(cluster, LIMITED.format(hard=1024) + program) == "16\n"
 
 
+@pytest.mark.ci
 def test_clients_beyond_the_hard_limit_fail_cleanly_until_others_are_closed(
     cluster: ScriptedCluster,
 ) -> None:
@@ -68,6 +70,7 @@ print(use_every_node(client))
     assert run(cluster, LIMITED.format(hard=1024) + program) == "True\n"
 
 
+@pytest.mark.ci
 def test_put_that_finds_no_free_descriptor_is_never_sent(cluster: ScriptedCluster) -> None:
     program = """
 client, other = Client(config, keys), AsyncClient(config, keys)

@@ -72,6 +72,7 @@ print(open_sockets())
     assert run(cluster, program).split() == ["v", "0", "3", "0"]
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize("is_daemon", [False, True])
 def test_client_left_open_by_a_thread_does_not_block_exit(
@@ -94,11 +95,13 @@ print("end")
     assert run(cluster, program) == "end\n"
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_open_client_does_not_block_exit(cluster: ScriptedCluster) -> None:
     assert run(cluster, 'client = used_client()\nclient.itself = client\nprint("end")') == "end\n"
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_client_reconnects_in_a_forked_child(cluster: ScriptedCluster) -> None:
     program = """
@@ -121,6 +124,7 @@ print(status, *(client.get(f"child{child}").value.decode() for child in range(2)
     assert len(set(sequences)) < len(sequences)
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_forked_child_does_not_wait_for_its_parents_requests(
     cluster: ScriptedCluster,
@@ -146,6 +150,7 @@ print(*(request.error for request in requests))
     ]
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_sockets_close_after_an_interrupt_at_any_point(cluster: ScriptedCluster) -> None:
     """Cleanup runs while the traceback still references partially constructed sockets."""

@@ -40,6 +40,7 @@ async def finish(result: object) -> None:
         result.get("k").wait()
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize("kind", ["Client", "AsyncClient", "Batch"])
 def test_a_wrong_type_is_accepted_or_reported_clearly(cluster: ScriptedCluster, kind: str) -> None:
     required = {**REQUIRED, "context": cluster.client().get("k").context}

@@ -23,6 +23,7 @@ def modules_after(statement: str) -> set[str]:
     return set(result.stdout.split())
 
 
+@pytest.mark.sample(every=7, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "unwanted"),

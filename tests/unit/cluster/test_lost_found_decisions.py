@@ -72,6 +72,7 @@ def recover(copies: list[Copy], read: StoredObject, held: StoredObject | None = 
     return merge_objects(held, written)
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_newest_copy_is_restored_once_in_any_order(kind: str) -> None:
     for seed in range(100):

@@ -135,6 +135,7 @@ def test_failure_before_the_dashboard_starts_closes_it_and_is_raised() -> None:
         run_with_app(NarrationOnlyApp(), runner, narration, DashboardReporter(narration, SCENARIO))
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_a_command_in_a_subprocess_records_its_result() -> None:
     with recording() as recorded:

@@ -35,6 +35,7 @@ def test_a_demo_that_the_lab_cannot_simulate_is_rejected(name: str) -> None:
     assert "omit --lab" in result.stderr
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=4)
 @pytest.mark.parametrize("name", DEMOS)
 def test_demo_passes_in_the_lab(name: str) -> None:
@@ -123,6 +124,7 @@ def test_a_saved_context_appears_as_a_shell_variable() -> None:
     assert not any('"context"' in line for line in lines)
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize(
     "line",
     [

@@ -57,6 +57,7 @@ def run_and_check(target: MemoryTarget, workload: str, **options: Any) -> tuple[
     return history, check(history, WORKLOADS[workload].model, promised=target.guarantees)
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(("loses_every", "result"), [(0, Result.VALID), (9, Result.INVALID)])

@@ -56,6 +56,7 @@ def test_the_page_explains_a_violation_that_does_not_affect_the_verdict() -> Non
     assert "not required" not in strict
 
 
+@pytest.mark.ci
 def test_diagram_shows_the_replicas_of_each_operation() -> None:
     """Only the SVG's labels are checked. The arrows need visual inspection."""
     routes = {1: ("n4", ("n4", "n5")), 3: ("n1", ("n1", "n2"))}
@@ -72,6 +73,7 @@ def test_diagram_shows_the_replicas_of_each_operation() -> None:
         assert re.findall(r">(n\d)<", svg) == expected
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.usefixtures("no_earlier_garbage")
 @pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("value", ["$a_b_c$", "$5-$6", "日本"])
@@ -104,6 +106,7 @@ def test_report_size_is_bounded_for_many_rejected_operations(
     assert sizes[1] < 2 * sizes[0]
 
 
+@pytest.mark.ci
 def test_empty_history_has_a_report() -> None:
     verdict = check(History([]), "register", promised=["recency"])
     assert "The history contains no operations." in render_report(

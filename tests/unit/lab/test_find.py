@@ -19,6 +19,7 @@ def holds(assertion: Assertion, run: Run) -> bool:
     return assertion.evaluate(run.cluster).holds
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize(
     ("claim", "settings"),
@@ -43,6 +44,7 @@ def test_search_finds_a_minimal_run(claim: str, settings: str) -> None:
         )
 
 
+@pytest.mark.ci
 def test_same_seed_finds_the_same_run() -> None:
     assertion, settings = parse_assertion("siblings(cart) > 1"), parse_settings(["seed=2"])
     first, second = (find(assertion, settings, runs_max=50) for _ in range(2))
@@ -82,6 +84,7 @@ def test_minimize_keeps_only_the_required_items() -> None:
     assert len(attempts) < 64
 
 
+@pytest.mark.ci
 def test_shrinking_merges_waits_into_one_step() -> None:
     steps = ["pause n3", *["where cart", "time 100ms"] * 80]
     assertion = parse_assertion("down(n3)")

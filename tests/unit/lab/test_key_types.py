@@ -42,6 +42,7 @@ def test_every_paxos_message_is_labeled_with_its_ballot() -> None:
     assert "n1 has 2 of 2 required promises" in run.history[2].events
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize(
     ("script", "claim", "holds", "why"),
     [

@@ -7,6 +7,7 @@ from pathlib import Path
 from random import Random
 
 import mmh3
+import pytest
 
 from kvctl.lab.browser import murmur3
 
@@ -36,6 +37,7 @@ for command in ("heal", "partition n1 n2,n3", "node add", "merkle n1 n2", "hando
 """
 
 
+@pytest.mark.ci
 def test_the_lab_needs_no_sockets_processes_or_posix_modules() -> None:
     command = [sys.executable, "-c", USE_THE_LAB]
     done = subprocess.run(command, capture_output=True, text=True, check=False)

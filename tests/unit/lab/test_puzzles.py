@@ -15,6 +15,7 @@ from kvctl_node.errors import StoreError
 PUZZLES = all_puzzles()
 
 
+@pytest.mark.sample(every=5, ci="all")
 @pytest.mark.parametrize("puzzle", PUZZLES, ids=lambda puzzle: puzzle.name)
 def test_reference_solution_solves_the_puzzle(puzzle: Puzzle) -> None:
     attempt = Attempt(puzzle)

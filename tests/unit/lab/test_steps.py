@@ -78,6 +78,7 @@ def test_node_that_crashes_before_replying_has_stored_the_write() -> None:
     assert nodes["n1"].hints == {"n2": ["cart"]}
 
 
+@pytest.mark.sample(every=13, ci="all")
 @pytest.mark.parametrize(
     ("text", "prepared"),
     [*((example_text(name), 5) for name in EXAMPLES), (CRASH, 0), (CRASH, 5), (CRASH, 999)],
@@ -94,6 +95,7 @@ def test_undone_steps_can_be_redone(text: str, prepared: int) -> None:
     assert dump_run(run) == before
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_adding_and_removing_a_node_under_load_loses_no_keys() -> None:
     run = Run(parse_settings(["partitions=8"]))
@@ -270,6 +272,7 @@ def test_invalid_redo_step_stays_on_the_redo_stack() -> None:
         parse_script("put cart a\nhere\nfly\n").run_to_marker()
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize(
     ("text", "message", "hint"),
     [

@@ -55,6 +55,7 @@ def test_the_api_reference_lists_every_public_name_and_no_internal_member() -> N
     assert "begin_anew" not in page
 
 
+@pytest.mark.ci
 def test_every_public_name_has_its_own_entry() -> None:
     names = [name for name in kvctl.__all__ if name != "__version__"]
     entries = {name: section_text(f"python {name}") or "" for name in names}
@@ -92,6 +93,7 @@ def test_every_reference_to_a_json_schema_resolves() -> None:
     assert [name for name in references if section_text(name) is None] == []
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=4)
 @pytest.mark.parametrize("name", sorted(topics().keys() - {"python"}))  # It has no wide tables.
 def test_no_table_is_truncated_at_80_columns(name: str) -> None:

@@ -202,6 +202,7 @@ def test_each_start_exceeds_all_known_generations(
     assert epochs[2] == epochs[1]
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_node_process_serves_requests_and_stops_cleanly_on_sigterm(home: Home) -> None:
     process = subprocess.Popen(

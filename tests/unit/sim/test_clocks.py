@@ -153,6 +153,7 @@ def test_pause_across_a_minute_boundary_is_found_and_replayed() -> None:
         simulate(count, replay=report.split('"')[-2])
 
 
+@pytest.mark.ci
 def test_long_sleep_fits_the_default_limits_and_costs_few_turns() -> None:
     @kvctl.simulate(runs=1, linearizable=["lock"])
     def test(sim, seconds):

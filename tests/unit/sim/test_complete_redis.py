@@ -36,6 +36,7 @@ def after(seconds, function):
     return lambda: (time.sleep(seconds), function())[1]
 
 
+@pytest.mark.sample(every=8, ci="all")
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize(
     ("wait", "wake"),
@@ -154,6 +155,7 @@ def test_replies_are_the_same_on_replay_and_in_another_process(request):
     assert other.decode().strip() == str([first, replayed])
 
 
+@pytest.mark.sample(every=8, ci="all")
 @pytest.mark.parametrize(
     ("use", "reason"),
     [
@@ -178,6 +180,7 @@ def test_what_the_server_lacks_fails_the_test_even_if_swallowed(use, reason, mon
         values(swallow)
 
 
+@pytest.mark.sample(every=5, ci="all")
 @pytest.mark.parametrize(
     ("options", "first", "hint"),
     [
@@ -202,6 +205,7 @@ def test_without_fakeredis_the_gateway_says_how_to_install_it(monkeypatch):
     assert "pip install 'kvctl[simulate]'" in failure.value.hint
 
 
+@pytest.mark.ci
 def test_a_parameter_that_may_not_expect_a_client_is_reported():
     with pytest.warns(RuntimeWarning, match="`ttl`"):
         assert values(lambda ttl=None: store.set("k", 1) and ttl.get("k").value)[0] == b"1"
@@ -256,6 +260,7 @@ def test_code_in_a_new_context_stays_in_the_simulator():
     assert simulate(lambda: contextvars.Context().run(kvctl.connect).put("k", "v"))[0].ok
 
 
+@pytest.mark.ci
 def test_a_warm_up_is_allowed_and_its_failure_replays():
     version = functools.cache(lambda: store.info()["redis_version"])
 

@@ -16,6 +16,7 @@ async def write(client):
     await client.put("k", "v")
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_race_inside_gather_is_found_and_its_fix_passes() -> None:
     @kvctl.simulate(linearizable=[""], runs=8)

@@ -78,6 +78,7 @@ def session_is_read(sim):
     assert not outcome.ok or outcome.value == 1
 
 
+@pytest.mark.ci
 def test_a_failure_that_needs_an_unlisted_outage_is_one_note(search):
     note = search(no_crash_means_success)
     assert re.search(r"no_crash_means_success:\n.*\n.*test_notes.py:\d+: AssertionError", note)
@@ -87,6 +88,7 @@ def test_a_failure_that_needs_an_unlisted_outage_is_one_note(search):
             search(no_crash_means_success, **options)
 
 
+@pytest.mark.sample(every=7, ci="all")
 @pytest.mark.parametrize(
     "function",
     [
@@ -135,6 +137,7 @@ def test_the_search_goes_on_after_a_note(search, capsys):
     assert ":outage:" in capsys.readouterr().err
 
 
+@pytest.mark.ci
 def test_a_failure_that_the_control_run_discards_is_a_note(search):
     note = search(session_is_read, faults=["app-pause"])
     assert re.search(r"test_notes.py:\d+: TypeError", note)
@@ -161,6 +164,7 @@ def test_noisy(sim):
 """
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("workers", ["0", pytest.param("1", marks=pytest.mark.long)])
 def test_pytest_lists_the_notes_and_shows_the_output_of_one_run(workers, tmp_path):
     (tmp_path / "test_project.py").write_text(PROJECT)

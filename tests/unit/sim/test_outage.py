@@ -38,6 +38,7 @@ def test_an_explicit_list_of_faults_has_no_outage():
     assert not any(outcome.error for outcome in outcomes)
 
 
+@pytest.mark.sample(every=12, ci="all")
 @pytest.mark.parametrize("server", [True, "gateway"])
 @pytest.mark.parametrize(("delay", "count"), [("", None), (":+0.0001s", b"1")])
 @pytest.mark.parametrize(
@@ -78,6 +79,7 @@ def test_an_outage_does_not_exhaust_the_steps_of_a_loop_without_a_backoff():
     assert simulate(client.ping, redis=True, replay="0 1.1:outage:12s", steps_max=100)[0].ok
 
 
+@pytest.mark.ci
 def test_an_idle_subscriber_loses_its_connection_and_a_message():
     def listen():
         pubsub = store.pubsub(ignore_subscribe_messages=True)

@@ -19,6 +19,7 @@ from tests.support.buggy_programs import PROGRAMS, search
 from tests.support.simulated import simulate, write
 
 
+@pytest.mark.ci
 @pytest.mark.sample("lost-update", "double-charge")
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PROGRAMS)
@@ -118,6 +119,7 @@ cached_client = functools.cache(kvctl.connect)
 numbers = itertools.count()
 
 
+@pytest.mark.sample(every=9, ci="all")
 @pytest.mark.parametrize(
     ("function", "options", "message"),
     [
@@ -207,6 +209,7 @@ def test_a_search_frees_its_runs_as_it_goes_and_restores_the_collector() -> None
     assert gc.isenabled()
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_lease_can_expire_before_its_holder_uses_an_external_resource() -> None:
     @kvctl.simulate(linearizable=["lock"], faults=["app-pause"])

@@ -32,12 +32,14 @@ EVIDENCE = {
 }
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_default_settings_find_the_bug(name):
     assert re.search(EVIDENCE[name], search(name))
 
 
+@pytest.mark.ci
 def test_a_pause_outlasts_a_lease_on_the_gateway():
     assert "SET total 1 -> OK" in search("expired_lock", server="gateway")
 
@@ -50,6 +52,7 @@ def test_a_takeover_and_a_late_start_replay(name):
     assert replayed.splitlines()[-1].split() == failure.split()
 
 
+@pytest.mark.ci
 def test_sleeps_still_order_functions():
     def slow():
         for _ in range(10):
@@ -62,12 +65,14 @@ def test_sleeps_still_order_functions():
     simulate(slow, lambda: store.set("k", 1), redis=True, faults=[], runs=12)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("runs", [8, pytest.param(500, marks=pytest.mark.long)])
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_the_corrected_program_passes(name, runs):
     assert search(name, fixed=True, runs=runs) is None
 
 
+@pytest.mark.sample(every=6, ci="all")
 @pytest.mark.parametrize("pool", ["ConnectionPool", "BlockingConnectionPool"])
 @pytest.mark.parametrize(
     "url",
@@ -86,6 +91,7 @@ def test_each_function_has_its_own_pool_whatever_the_url(url, pool, tmp_path):
     assert sorted(outcome.value for outcome in outcomes[:4]) == [1, 2, 3, 4]
 
 
+@pytest.mark.sample(every=10, ci="all")
 @pytest.mark.parametrize(
     ("use", "reason"),
     [
@@ -132,6 +138,7 @@ def test_real_network_io_is_denied():
     assert "redis=True" not in failure.value.hint
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=2)
 @BOTH_SERVERS
 @pytest.mark.parametrize("is_transaction", [True, False])
@@ -157,6 +164,7 @@ def test_watch_notices_a_key_that_was_created_and_deleted(server):
     simulate(watch, redis=server)
 
 
+@pytest.mark.ci
 @BOTH_SERVERS
 def test_expiry_and_cancellation_follow_simulated_time(server):
     async def wait():
@@ -172,6 +180,7 @@ def test_expiry_and_cancellation_follow_simulated_time(server):
     simulate(wait, redis=server)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("fault", "errors"),
     [

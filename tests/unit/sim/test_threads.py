@@ -144,6 +144,7 @@ LOCKS = {
 }
 
 
+@pytest.mark.sample(every=8, ci="all")
 @pytest.mark.parametrize("name", LOCKS)
 def test_a_lock_can_be_held_across_a_request(name):
     @kvctl.simulate(runs=1, stall_s=2)

@@ -36,6 +36,7 @@ def audit():
     assert sum(int(balance or 0) for balance in store.mget("a", "b")) == 0
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize(
     ("first", "limit_s"),
     [(busy, 0.1), (lambda: time.sleep(30), 0.1), (lambda: time.sleep(0.04) or busy(), 0.02)],
@@ -60,6 +61,7 @@ def test_an_idle_thread_does_not_hide_a_race():
     assert "no faults" in report_of(lambda: transfer(start_idle_thread), audit, faults=[])
 
 
+@pytest.mark.ci
 def test_a_pause_reaches_a_point_that_is_too_late_for_a_start():
     def poll():
         for _ in range(4):
@@ -72,6 +74,7 @@ def test_a_pause_reaches_a_point_that_is_too_late_for_a_start():
     assert "The replayed run" in report_of(*functions, replay=report.split('"')[-2], runs=1)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("server", [True, "gateway"])
 def test_a_pause_spares_a_plain_key_of_the_function(server):
     def use():
@@ -88,6 +91,7 @@ def test_a_pause_spares_a_plain_key_of_the_function(server):
     test()
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize(
     "acquire",
     [
@@ -109,11 +113,13 @@ def test_a_pause_outlasts_a_lease_however_it_was_taken(acquire):
     assert "pause_s_max=12" in report_of(work, work, faults=["app-pause"])
 
 
+@pytest.mark.ci
 def test_a_report_names_the_option_that_rules_out_its_long_pause():
     assert "pause_s_max=12" in search("expired_between_reads")
     assert search("expired_between_reads", pause_s_max=12, runs=40) is None
 
 
+@pytest.mark.ci
 def test_a_race_with_an_expiry_is_found_beside_a_key_that_the_test_relies_on():
     def greet():
         assert store.get("settings") and store.get("settings") and store.get("settings")
@@ -140,6 +146,7 @@ def test_a_race_with_the_expiry_of_an_own_key_is_found_once_it_has_been_read():
     assert "INCRBY n 1 -> 1" in report_of(count, faults=["app-pause"])
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize("other_ttl_s", [80, 100, 130])
 def test_a_function_may_rely_on_its_own_keys_however_often_it_reads_them(other_ttl_s):
     def use():
@@ -158,6 +165,7 @@ def test_a_function_may_rely_on_its_own_keys_however_often_it_reads_them(other_t
     test()
 
 
+@pytest.mark.ci
 def test_an_explicit_limit_lets_pauses_outlast_a_key_that_the_test_relies_on():
     def use():
         store.set("k", 1, ex=60)
@@ -179,6 +187,7 @@ def greet_after_another_write():
     assert not store.exists("session") or store.get("session")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("function", [count_after_creating, greet_after_another_write])
 def test_an_explicit_limit_spares_no_key(function):
     @kvctl.simulate(redis=True, faults=["app-pause"], pause_s_max=300)
@@ -190,6 +199,7 @@ def test_an_explicit_limit_spares_no_key(function):
         test()
 
 
+@pytest.mark.ci
 def test_pauses_spare_a_key_once_the_test_is_known_to_rely_on_it():
     def read_twice():
         values = store.get("settings"), store.get("settings")
@@ -206,6 +216,7 @@ def test_pauses_spare_a_key_once_the_test_is_known_to_rely_on_it():
     assert misses.count(2) == 1, "one control, in which the key expires before both reads"
 
 
+@pytest.mark.ci
 def test_a_refused_request_does_not_make_a_lease_of_a_rate_limit():
     script = """
         if tonumber(redis.call('get', KEYS[1]) or 0) >= 1 then return 0 end

@@ -69,6 +69,7 @@ def test_a_watch_of_several_keys_replays(monkeypatch):
     assert simulate(lambda: store.transaction(lambda pipe: None, "a", "b"), redis=True)[0].ok
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.usefixtures("future_versions")
 @pytest.mark.parametrize(
     "name",

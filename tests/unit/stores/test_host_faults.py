@@ -56,6 +56,7 @@ def write(engine: SqliteStorageEngine, turns: int) -> None:
         engine.commit()
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize("damage", [None, flip_bit, truncate_log])
 def test_disk_is_unverified_after_a_crash_only_if_it_is_corrupt(

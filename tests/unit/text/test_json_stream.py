@@ -98,6 +98,7 @@ def test_json_dumps_output_round_trips(
     assert [item for _, item in parse_stream(written.encode(encoding), 1 << 20)] == objects
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @given(st.lists(OBJECTS, min_size=2, max_size=4), st.data())
 def test_truncated_line_does_not_affect_other_lines(

@@ -54,6 +54,7 @@ def test_characters_of_ambiguous_width_are_escaped(text: str, shown: str) -> Non
     assert stabilize_width(text) == shown
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize("stride", sizes(64, long=1))
 def test_width_of_every_unescaped_character_is_consistent(stride: int) -> None:

@@ -50,6 +50,7 @@ FIXABLE: list[tuple[str, Callable[[ClusterDirectory], object]]] = [
 ]
 
 
+@pytest.mark.sample(every=11, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize(("kind", "harm"), FIXABLE, ids=[kind for kind, _ in FIXABLE])
 def test_fix_repairs_safe_problems_without_deleting_files(

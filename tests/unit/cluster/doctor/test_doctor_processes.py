@@ -215,6 +215,7 @@ def test_overdue_resume_is_carried_out(home: Path, shop: ClusterDirectory, spawn
     assert process_state(run.identity) is ProcessState.RUNNING
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_overdue_expiry_stops_the_cluster_and_its_sidecars(
     home: Path, shop: ClusterDirectory, spawn: Spawn, tmp_path: Path

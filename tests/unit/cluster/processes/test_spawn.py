@@ -23,6 +23,7 @@ from tests.support.waiting import DEADLINE_S
 EXIT_REPORT = b'{"code":74,"message":"The disk is full."}'
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("no_earlier_garbage")
 def test_detached_process_causes_no_resource_warning(tmp_path: Path) -> None:
     with warnings.catch_warnings(record=True) as warned:

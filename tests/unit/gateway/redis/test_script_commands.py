@@ -153,6 +153,7 @@ def test_a_transaction_caches_its_scripts_in_order(gateway: MemoryGateway) -> No
     assert replies.endswith("*3 -NOSCRIPT No matching script. Please use EVAL. :7 :7")
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_a_failed_worker_fails_one_script_and_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     pytest.importorskip("lupa")

@@ -133,6 +133,7 @@ def test_frame_encoding_is_stable() -> None:
     assert len(set(tags)) == len(tags), "message tags must be unique"
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @given(message_lists(REPLIES))
 def test_batched_replies_expand_to_one_per_request(replies: list) -> None:
@@ -216,6 +217,7 @@ def test_declared_length_does_not_drive_allocation(header: bytes, place: bytes) 
         assert peak < 1_000_000
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("examples", sizes(100, long=400))

@@ -32,6 +32,7 @@ def recorded_events() -> dict[str, set[str]]:
     return {kind: {"*"} for kind in mentioned} | fields_by_kind
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_catalog_lists_exactly_the_recorded_events() -> None:
     assert recorded_events().keys() == EVENT_KINDS.keys()

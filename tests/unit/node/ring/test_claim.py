@@ -80,6 +80,7 @@ def changes(draw: st.DrawFn, servers: list[RingNode], n: int) -> tuple[list[Ring
     return changed, n
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @PROPERTY_SETTINGS
 @given(clusters(), partition_counts, st.data())
@@ -96,6 +97,7 @@ def test_placement_stays_valid_across_topology_changes(
         assert_valid_placement(rows, nodes, n)
 
 
+@pytest.mark.sample(every=9, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize("zone_count", [0, 3, 5])
 @pytest.mark.parametrize("count", [5, 10, 30])

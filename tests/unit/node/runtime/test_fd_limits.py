@@ -63,6 +63,7 @@ def test_low_soft_limit_is_raised_to_hard_limit() -> None:
     ), "high enough already"
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_connection_limit_is_capped_by_hard_limit() -> None:
     program = (
@@ -89,6 +90,7 @@ def test_low_hard_limit_error_names_required_count(
     check_hard_limit(1_000_000, "n1")
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_node_reports_low_fd_limit_before_opening_storage(tmp_path: Path) -> None:
     home = Home(tmp_path)

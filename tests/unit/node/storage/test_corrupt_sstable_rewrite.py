@@ -75,6 +75,7 @@ def zero_page(seed):
     return corrupt
 
 
+@pytest.mark.sample(every=7, ci="all")
 @pytest.mark.parametrize(
     ("corrupt", "lost"),
     [

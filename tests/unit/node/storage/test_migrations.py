@@ -114,6 +114,7 @@ def test_migration_preserves_values_siblings_tombstones_and_hints(
     assert all(found.issuperset(known[key]) for key, found in values.items())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("data_format", [6, 7])
 def test_recent_format_is_opened_in_place_and_becomes_current_with_the_first_commit(
     nodes: Path, data_format: int
@@ -157,6 +158,7 @@ def read_legacy_hints(home: Path) -> dict[str, set[bytes]]:
     return {target: keys for target, keys in hinted.items() if keys}
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_migration_resumes_after_kill_at_any_step(nodes: Path, tmp_path: Path) -> None:
     steps: list[int] = []
@@ -293,6 +295,7 @@ def test_unreadable_page_does_not_affect_records_on_other_pages(nodes: Path) -> 
     assert [key for key in unreadable if key not in page] == []
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize("data_format", [5])
 def test_hint_migration_uses_bounded_memory(nodes: Path, monkeypatch: pytest.MonkeyPatch) -> None:

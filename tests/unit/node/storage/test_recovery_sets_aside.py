@@ -198,6 +198,7 @@ def test_a_commit_that_a_crash_tore_is_no_loss(tmp_path: Path) -> None:
     assert LostFound(tmp_path / "n1").entries() == []
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["data.sqlite", "sstables/00000001.sqlite"])
 def test_one_bad_byte_anywhere_costs_at_most_its_page(
@@ -225,6 +226,7 @@ def write_old_and_new(directory: Path) -> Path:
     return max((directory / "sstables").iterdir())
 
 
+@pytest.mark.sample(every=3, ci="all")
 @pytest.mark.parametrize("offset", [0, 16, 100], ids=["magic", "page-size", "schema"])
 def test_a_corrupt_first_page_costs_no_record(tmp_path: Path, offset: int) -> None:
     newest = write_old_and_new(tmp_path)
@@ -237,6 +239,7 @@ def test_a_corrupt_first_page_costs_no_record(tmp_path: Path, offset: int) -> No
         assert engine.tables.unlisted_files() == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("offset", [0, 100], ids=["magic", "schema"])
 def test_a_corrupt_first_page_and_record_cost_that_record(tmp_path: Path, offset: int) -> None:
     newest = write_old_and_new(tmp_path)
@@ -271,6 +274,7 @@ def test_a_corrupt_first_page_is_no_loss_while_the_disk_lacks_space(tmp_path: Pa
         assert engine.tables.unlisted_files() == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("has_index", [True, False])
 def test_a_hole_hides_other_keys_only_without_an_index_and_they_are_set_aside(
     tmp_path: Path, has_index: bool

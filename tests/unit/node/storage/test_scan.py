@@ -108,6 +108,7 @@ def test_corrupt_key_index_hides_no_keys(tmp_path, table, statement):
 KEYS = st.lists(st.sampled_from(b"a\x00\xff"), min_size=1, max_size=4).map(bytes)
 
 
+@pytest.mark.ci
 @given(st.dictionaries(KEYS, st.integers(0, 3), max_size=30), KEYS)
 def test_key_index_returns_exactly_keys_with_prefix(partition_of, prefix):
     sort_keys = sorted(encode_sort_key(partition, key) for key, partition in partition_of.items())

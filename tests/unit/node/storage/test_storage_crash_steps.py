@@ -91,6 +91,7 @@ def contents(engine: StorageEngine) -> tuple[list[StoredEntry], list[HintedKey]]
     return found, list(engine.hints.page("n2", 0, 1000))
 
 
+@pytest.mark.sample(every=7, ci="all")
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.parametrize("point", list(CrashPoint))

@@ -154,6 +154,7 @@ def test_invalid_database_file_is_rejected(store: Path, harm: Callable[[bytes], 
         open_engine(store)
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize("samples", sizes(60, long=300))
 def test_flipped_bit_is_harmless_or_detected(store: Path, samples: int) -> None:

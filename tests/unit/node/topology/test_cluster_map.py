@@ -49,6 +49,7 @@ def test_transitions_are_legal_and_documents_round_trip(maps: list[ClusterMap]) 
         assert transition_error(before, after) == ""
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @PROPERTY_SETTINGS
 @given(chains(), st.data())
@@ -84,6 +85,7 @@ def test_tampered_transition_is_illegal(maps: list[ClusterMap], data: st.DataObj
     assert tampered == after or is_joiner or transition_error(before, tampered)
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @PROPERTY_SETTINGS
 @given(chains(), st.data())

@@ -57,6 +57,7 @@ def test_cut_drops_messages_only_in_its_direction() -> None:
     assert [report.hits for report in (*outward.reports(), *inward.reports())] == [3, 4]
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize(("effect", "copies"), [("loss", 0), ("duplicate", 2)])
 @settings(max_examples=25, deadline=None)

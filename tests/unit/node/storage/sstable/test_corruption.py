@@ -78,6 +78,7 @@ def test_fd_exhaustion_is_not_treated_as_corruption(tmp_path: Path) -> None:
     assert count_read_errors(table) == 0
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_flipped_bit_gives_correct_result_or_error(tmp_path: Path) -> None:
     table = make_table(tmp_path)

@@ -164,6 +164,7 @@ def check_rewritten(engine: SqliteStorageEngine, before: Collection[int]) -> Non
     assert not set(lost).intersection(before)
 
 
+@pytest.mark.ci
 @pytest.mark.sample(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(9))
@@ -215,6 +216,7 @@ def test_table_stays_quarantined_until_all_lost_ranges_are_discarded(tmp_path: P
     engine.close()
 
 
+@pytest.mark.ci
 def test_further_corruption_requires_another_discard(tmp_path: Path) -> None:
     path = write_two_tables(tmp_path)
     corrupt_block(path, 1201)
@@ -270,6 +272,7 @@ def test_discard_needs_only_space_for_corrupt_table(tmp_path: Path) -> None:
     engine.close()
 
 
+@pytest.mark.ci
 @pytest.mark.slow
 def test_intact_tables_compact_while_rewrite_lacks_disk_space(tmp_path: Path) -> None:
     path = write_two_tables(tmp_path)
