@@ -25,7 +25,7 @@ def commands(cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch) -> Callabl
     return warns
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.parametrize("is_converged", [False, True])
 def test_wiping_stopped_nodes_in_turn_warns_only_of_the_last_copy(
     is_converged: bool, monkeypatch: pytest.MonkeyPatch

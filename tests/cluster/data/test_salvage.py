@@ -150,7 +150,7 @@ def test_revisions_keep_growing_after_the_only_replica_loses_its_database_or_log
     assert LostFound(cluster.directory.path).entries()
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.parametrize("link", ["nodes/n1", "nodes"])
 def test_an_unmounted_disk_is_not_a_loss(
     link: str, cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
