@@ -11,8 +11,9 @@ Suggested reading order:
   class for dialogs.
 * `feeds`: live and recorded sources of observations. `feed_consumer` runs one and maintains the
   view, `painter` draws the view, and `status_messages` shows messages.
-* `stall_watchdog`: marks the screen as out of date when drawing stops. `termination` turns SIGTERM
-  and SIGHUP into a normal quit. `terminal_encoding` handles terminals that do not use UTF-8.
+* `stall_watchdog`: marks the screen as out of date when drawing stops. `termination` turns SIGTERM,
+  SIGHUP and a closed terminal into a normal quit. `terminal_encoding` handles terminals that do not
+  use UTF-8.
 * `themes`: the dark and light themes, and their variants for 16 colors.
 * `platform`: detects the browser, which lacks threads and signals.
 * `navigator`: page switching and filters. `menus` opens the context menu and the help.

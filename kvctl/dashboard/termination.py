@@ -1,8 +1,9 @@
-"""Handling of SIGTERM and SIGHUP as a normal quit, which restores the terminal, and of SIGCONT."""
+"""Handling of SIGTERM, SIGHUP and a closed terminal as a normal quit, and of SIGCONT."""
 
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import signal
 import threading
@@ -10,44 +11,107 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import FrameType
+from typing import IO
 
 _OUTPUTS = (1, 2)
+_CHECK_INTERVAL_S = 0.5
+"""How often to check whether the terminal has closed."""
 _LOCAL_MODES = 3
 """The index of `c_lflag` in the result of `tcgetattr`."""
 
 
 @contextmanager
 def quit_on_termination(exit_app: Callable[[], object]) -> Iterator[None]:
-    """Call `exit_app` in the running event loop on SIGTERM or SIGHUP.
+    """Call `exit_app` in the running event loop on SIGTERM or SIGHUP, or when the terminal closes.
 
     A second SIGTERM ends the process at once, and a signal that is ignored, as under `nohup`, stays
-    ignored.
+    ignored. A terminal can close without a signal, as it does under a script that traps SIGHUP.
     """
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
     loop = asyncio.get_running_loop()
     terminals = [descriptor for descriptor in _OUTPUTS if os.isatty(descriptor)]
 
     def handle(number: int, frame: FrameType | None) -> None:
         if number == signal.SIGTERM:
             signal.signal(number, signal.SIG_DFL)
-        for descriptor in terminals:
-            if not os.isatty(descriptor):  # The terminal has been closed, so writes would fail.
-                with Path(os.devnull).open("wb") as null:
-                    os.dup2(null.fileno(), descriptor)
-                # A hangup also sends SIGCONT, on which Textual would start a second input thread.
-                signal.signal(signal.SIGCONT, lambda *_: None)
+        _detach_from_closed(terminals)
         loop.call_soon_threadsafe(exit_app)
 
-    is_main_thread = threading.current_thread() is threading.main_thread()
+    async def watch_terminal() -> None:
+        while not _detach_from_closed(terminals):
+            await asyncio.sleep(_CHECK_INTERVAL_S)
+        exit_app()
+
     before = {
         number: signal.signal(number, handle)
         for number in (signal.SIGTERM, signal.SIGHUP)
-        if is_main_thread and signal.getsignal(number) is not signal.SIG_IGN
+        if signal.getsignal(number) is not signal.SIG_IGN
     }
+    watcher = loop.create_task(watch_terminal())
+    try:
+        with _tolerate_closed_output():
+            yield
+    finally:
+        watcher.cancel()
+        _detach_from_closed(terminals)
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def _detach_from_closed(terminals: list[int]) -> bool:
+    """Redirect the outputs whose terminal has closed to /dev/null. Return True if there are any."""
+    closed = [descriptor for descriptor in terminals if not os.isatty(descriptor)]
+    for descriptor in closed:
+        with Path(os.devnull).open("wb") as null:
+            os.dup2(null.fileno(), descriptor)
+        # A hangup also sends SIGCONT, on which Textual would start a second input thread.
+        signal.signal(signal.SIGCONT, lambda *_: None)
+    return bool(closed)
+
+
+class _TerminalOutput:
+    """A stream that discards its output once the terminal has closed."""
+
+    def __init__(self, stream: IO[str]) -> None:
+        self._stream = stream
+        self.fileno = stream.fileno
+
+    def write(self, text: str) -> None:
+        with _ignore_hangup():
+            self._stream.write(text)
+
+    def flush(self) -> None:
+        with _ignore_hangup():
+            self._stream.flush()
+
+
+@contextmanager
+def _ignore_hangup() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in (errno.EIO, errno.ENXIO):
+            raise
+
+
+@contextmanager
+def _tolerate_closed_output() -> Iterator[None]:
+    """Keep Textual's output thread alive if it writes to the terminal just after that has closed.
+
+    Without the thread, its bounded queue would fill up and block the event loop for good.
+    """
+    from textual.drivers import linux_driver  # noqa: PLC0415 - not in a browser
+
+    # The driver offers no hook to replace its output stream.
+    names = vars(linux_driver)
+    writer_thread = names["WriterThread"]
+    names["WriterThread"] = lambda stream: writer_thread(_TerminalOutput(stream))
     try:
         yield
     finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+        names["WriterThread"] = writer_thread
 
 
 def ignore_needless_resumes() -> None:

@@ -135,10 +135,14 @@ class Terminal:
         position = f"\x1b[<{button};{lines[y].index(text) + len(text) // 2 + 1};{y + 1}"
         self.press(f"{position}M{position}m")
 
-    def hang_up(self) -> None:
-        """Close the terminal and send SIGHUP and SIGCONT, as closing its window does."""
+    def close_silently(self) -> None:
+        """Close the terminal without a signal, as under a script that traps SIGHUP."""
         with Path(os.devnull).open("rb") as null:
             os.dup2(null.fileno(), self._master)
+
+    def hang_up(self) -> None:
+        """Close the terminal and send SIGHUP and SIGCONT, as closing its window does."""
+        self.close_silently()
         self.process.send_signal(signal.SIGHUP)
         self.process.send_signal(signal.SIGCONT)
 

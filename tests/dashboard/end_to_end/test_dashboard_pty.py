@@ -9,6 +9,7 @@ import re
 import signal
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -28,6 +29,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
 
 COLOR = re.compile(rb"\x1b\[[0-9;:]*\b(?:3[0-8]|4[0-8]|9[0-7]|10[0-7])[;:m]")
 """Any SGR color sequence: 30-38, 40-48, 90-97 or 100-107."""
+ENTER_ALTERNATE_SCREEN = b"\x1b[?1049h"
 LEAVE_ALTERNATE_SCREEN = b"\x1b[?1049l"
 SHOW_CURSOR = b"\x1b[?25h"
 
@@ -126,12 +128,53 @@ def test_a_termination_signal_is_a_normal_quit(cluster: Cluster, name: str) -> N
     assert traffic_keys(cluster) == []
 
 
-def test_closing_the_terminal_deletes_the_traffic_keys(cluster: Cluster) -> None:
+@pytest.mark.parametrize(
+    "close", [Terminal.close_silently, pytest.param(Terminal.hang_up, marks=pytest.mark.long)]
+)
+def test_closing_the_terminal_deletes_the_traffic_keys(
+    cluster: Cluster, close: Callable[[Terminal], None]
+) -> None:
     with open_dashboard(cluster) as terminal:
         start_traffic(terminal, cluster)
-        terminal.hang_up()
+        close(terminal)
         terminal.process.wait(DEADLINE_S)
     assert traffic_keys(cluster) == []
+
+
+@pytest.mark.long
+def test_lab_quits_when_its_terminal_closes_without_a_signal(tmp_path: Path) -> None:
+    with Terminal(["lab"], environment={"KVCTL_HOME": str(tmp_path)}) as terminal:
+        terminal.until(lambda text: "n3" in text)
+        terminal.close_silently()
+        terminal.process.wait(DEADLINE_S)
+
+
+@pytest.mark.long
+def test_app_quits_although_it_draws_a_lot_after_its_terminal_has_closed() -> None:
+    program = """
+import os, time
+from textual.app import App
+from kvctl.dashboard.termination import quit_on_termination
+
+class Flood(App):
+    async def run_async(self, **options):
+        with quit_on_termination(self.exit):
+            await super().run_async(**options)
+
+    def on_key(self):
+        self._driver.write("waiting")
+        while os.isatty(2):
+            time.sleep(0.01)
+        for _ in range(1000):  # This is more than Textual's output queue holds.
+            self._driver.write("x" * 100)
+
+Flood().run()
+"""
+    with Terminal([program], program=[sys.executable, "-c"]) as terminal:
+        terminal.until(lambda _: ENTER_ALTERNATE_SCREEN in terminal.output)
+        terminal.until(lambda text: terminal.press("x") or "waiting" in text)
+        terminal.close_silently()
+        terminal.process.wait(DEADLINE_S)
 
 
 @pytest.fixture
