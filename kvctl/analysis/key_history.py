@@ -13,6 +13,7 @@ event files. The history points out such gaps.
 
 from __future__ import annotations
 
+import heapq
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -25,8 +26,10 @@ from kvctl.analysis.write_clock import Dot, Numbering, WriteClock, clock_of_span
 from kvctl_node.causality.causal_context import split_actor
 from kvctl_node.protocol.events import NodeEvent
 
+_EVENT_FIELDS = {"is_sure": "sure", "is_retry": "retry", "versions": "siblings"}
 
-class Write(WriteClock, frozen=True, kw_only=True, rename={"is_sure": "sure", "is_retry": "retry"}):
+
+class Write(WriteClock, frozen=True, kw_only=True, rename=_EVENT_FIELDS):
     """A stored put or delete and its vector clock, as reported by a `key_written` event."""
 
     at_ms: int
@@ -51,6 +54,8 @@ class Write(WriteClock, frozen=True, kw_only=True, rename={"is_sure": "sure", "i
     """The primary replicas that the coordinator could not reach."""
     is_sure: bool = True
     """Whether the write was acknowledged. If not, the client got an indeterminate outcome."""
+    versions: int | None = None
+    """The number of unexpired versions that the coordinator held after the write."""
 
     def renumbered(self, numbering: Numbering) -> Write | None:
         """Return the write with its counters in `numbering`, or None if it is not part of it."""
@@ -80,11 +85,6 @@ class WriteEffect(NamedTuple):
 
 
 _PLAIN_MODES = ("overwrite", "blind", "context")
-_CLIENT_REASONS = {
-    "blind": "The client used --blind, so the write did not replace any existing versions.",
-    "context": "The client sent a stale causal context.",
-}
-"""The explanation for each write mode in which the client itself caused the siblings."""
 _UPDATE_EFFECTS = {
     "increment": ", which added to its subtotal",
     "add": ", which added elements to the set",
@@ -252,7 +252,11 @@ def _write_facts(effect: WriteEffect) -> Iterator[str]:
     if siblings := [other for other in effect.siblings if other.how != "update"]:
         kept = "both" if len(siblings) == 1 else f"all {len(siblings) + 1}"
         unseen = " or ".join(format_dot(other.dot) for other in siblings)
-        yield f"{subject} had not seen {unseen}, so {kept} are kept as siblings."
+        is_unproven = write.versions is not None and write.versions <= len(siblings)
+        condition = (
+            " once they meet, unless a version has expired or is lost" if is_unproven else ""
+        )
+        yield f"{subject} had not seen {unseen}, so {kept} are kept as siblings{condition}."
         yield from _explain_concurrency(write, siblings)
     for other in effect.siblings:
         if other.how == "update":
@@ -266,17 +270,25 @@ def _acknowledgment_facts(write: Write, noun: str) -> Iterator[str]:
     for holder, primary in sorted(write.hinted.items()):
         yield f"{holder} acted as a fallback node for {primary} and stored a hint."
     if not write.is_sure:
-        yield f"The {noun} did not reach a quorum in time, so its outcome is unknown to the client."
+        yield f"{write.node} could not confirm the {noun}, and replied that the outcome is unknown."
 
 
 def _explain_concurrency(write: Write, others: Sequence[Write]) -> list[str]:
-    """Explain why `write` had not seen `others`: the write mode, a network cut or a race."""
+    """Explain why `write` had not seen `others`, as far as the events show."""
+    unseen = " or ".join(format_dot(other.dot) for other in others)
+    if write.how == "blind":
+        return ["The client used --blind, so the write did not replace any existing versions."]
+    if write.how == "context":
+        return [f"The causal context that the client sent did not cover {unseen}."]
     if write.how != "overwrite":
-        return [_CLIENT_REASONS[write.how]] if write.how in _CLIENT_REASONS else []
-    if write.away and write.node in write.hinted:
-        return [f"{write.node} could not read from enough primary replicas at the time."]
+        return []
     cuts = [_describe_cut(write, other) or _describe_cut(other, write) for other in others]
-    return [*dict.fromkeys(filter(None, cuts))] or ["The writes were in flight at the same time."]
+    if any(cuts) or not write.is_sure:  # An unconfirmed write may have failed to replace them.
+        return [*dict.fromkeys(filter(None, cuts))]
+    return [
+        f"Either the writes overlapped in time, or the replicas that {write.node} read did not "
+        f"have {unseen}."
+    ]
 
 
 def _describe_cut(write: Write, other: Write) -> str:
@@ -306,6 +318,18 @@ _REPLICATION_KINDS = frozenset(
 def describe_replication_event(event: NodeEvent) -> str:
     """Describe an event that affected the key's replicas, or return "" for any other event."""
     return f"{describe_events([event])}." if event.kind in _REPLICATION_KINDS else ""
+
+
+def history_entries(events: Sequence[NodeEvent]) -> list[tuple[int, str]]:
+    """Return the time and description of each of one key's writes and replication events.
+
+    Entries are in time order, except that writes keep their causal order if clocks disagree.
+    """
+    writes = [(effect.write.at_ms, describe_write(effect)) for effect in trace_history(events)]
+    others = [
+        (event.at_ms, text) for event in events if (text := describe_replication_event(event))
+    ]
+    return list(heapq.merge(writes, others, key=lambda entry: entry[0]))
 
 
 def format_dot(dot: Dot) -> str:

@@ -191,8 +191,8 @@ def _explain_suspicion(
 ) -> Iterator[str]:
     """Explain when and why `viewers` marked `members` as suspect or down."""
     if timeline := describe_suspicion_times(members, viewers, suspicions):
-        verb = "has" if len(members) == 1 else "have"
-        yield f"{join_with_and(members)} {verb} been {timeline}."
+        subject = members[0] if len(members) == 1 else "At least one of them"
+        yield f"{subject} has been {timeline}."
     yield from explain_suspicion_causes(members, viewers, status, status.in_force)
 
 
@@ -201,6 +201,8 @@ def read_suspicion_events(directory: ClusterDirectory, viewers: Iterable[str]) -
     events_by_pair: dict[tuple[str, str], list[NodeEvent]] = {}
     for event in read_events(directory, viewers, containing=b'"member_'):
         events = events_by_pair.setdefault((event.node, str(event.fields.get("member"))), [])
+        if event.kind == "member_suspected":  # The member is no longer down, if it was.
+            events[:] = [earlier for earlier in events if earlier.kind != "member_down"]
         if event.kind in _STATE_BY_EVENT:
             events.append(event)
         elif event.kind == "member_alive":

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
@@ -113,14 +113,19 @@ def where(
         run.out.result(placements[0], Table.from_items(placements, columns, title))
     _warn_of_unavailable_keyspaces(run)
     sees_liveness = snapshot.is_live and Capability.GOSSIP in run.engine.capabilities
+    if has_fallbacks and unreachable:
+        _note_unused_fallbacks(run, placements)
     if has_fallbacks and sees_liveness and is_table and not run.out.quiet:
-        _note_unreachable(
-            run, {replica for placement in placements for replica in placement.primaries}
-        )
+        _note_unreachable(run, placements)
     if explain:
-        level = config.level if config.centers else ""
+        ring_map, level = snapshot.partition_map, config.level if config.centers else ""
         for key in keys:
-            run.out.explain(explain_placement(snapshot.partition_map, key, config.quorum, level))
+            is_linearizable = key.decode().startswith(config.linearizable)
+            run.out.explain(
+                explain_placement(
+                    ring_map, key, config.quorum, level, is_linearizable=is_linearizable
+                )
+            )
 
 
 def _warn_of_unavailable_keyspaces(run: Invocation) -> None:
@@ -132,15 +137,25 @@ def _warn_of_unavailable_keyspaces(run: Invocation) -> None:
             run.out.warn(describe_unavailable(outage))
 
 
-def _note_unreachable(run: Invocation, replicas: set[str]) -> None:
-    """Note which replicas are not responding. The ring lists them regardless of liveness."""
-    unreachable = sorted(
-        replicas.intersection(run.engine.config.names) - run.engine.gossip().keys()
-    )
-    if unreachable:
-        command = f"kvctl where KEY --without {','.join(unreachable)}"
+def _note_unused_fallbacks(run: Invocation, placements: Sequence[PlaceDocument]) -> None:
+    """Note if requests would not use the fallback nodes that `--without` shows."""
+    config = run.engine.config
+    if any(placement.key.startswith(config.linearizable) for placement in placements):
+        run.out.note_if_table("linearizable keys never use fallback nodes")
+    if config.quorum.mode == "strict":
         run.out.note_if_table(
-            f"no response from {', '.join(unreachable)}; run `{command}` to see the fallback nodes"
+            "the quorum mode is strict, so only a request with `--mode sloppy` uses fallback nodes"
+        )
+
+
+def _note_unreachable(run: Invocation, placements: Sequence[PlaceDocument]) -> None:
+    """Note which listed nodes are not responding. The ring lists them regardless of liveness."""
+    silent = set(run.engine.config.names) - run.engine.gossip().keys()
+    if any(silent.intersection(placement.primaries) for placement in placements):
+        names = sorted(silent)  # A silent fallback node cannot replace a replica either.
+        command = f"kvctl where KEY --without {','.join(names)}"
+        run.out.note_if_table(
+            f"no response from {', '.join(names)}; run `{command}` to see the fallback nodes"
         )
 
 

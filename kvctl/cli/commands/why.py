@@ -9,23 +9,19 @@ from msgspec.structs import replace
 
 from kvctl.analysis.diagrams.space_time import format_local_time, timeline_text
 from kvctl.analysis.event_format import join_with_and
-from kvctl.analysis.key_history import (
-    WriteEffect,
-    describe_replication_event,
-    describe_write,
-    format_dot,
-    trace_history,
-)
+from kvctl.analysis.key_history import WriteEffect, format_dot, history_entries, trace_history
 from kvctl.analysis.typed_values import explain_parts
 from kvctl.cli.commands.logs import mentions_key
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.render.siblings import describe_dot, format_sibling, is_tombstone
 from kvctl.client.arguments import check_key
+from kvctl.client.results import GetResult, stored_object
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.processes.logs import read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
+from kvctl.text.plural import pluralize
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.events import NodeEvent
 
@@ -61,7 +57,8 @@ def why(
         _print_history(run, key, history, events)
     if not events:
         run.out.note(
-            "no events found for this key; it may never have been written, or not recently"
+            "no events found for this key; it may never have been written, but nodes log only a "
+            "sample of writes under load, and delete old events"
         )
         if text in names:
             run.out.note(f"hint: {text} is a node; run `kvctl gossip --explain` to see its state")
@@ -88,11 +85,7 @@ def _write_document(entry: WriteEffect) -> WriteDocument:
 def _print_history(
     run: Invocation, key: bytes, history: list[WriteEffect], events: list[NodeEvent]
 ) -> None:
-    lines = [(entry.write.at_ms, describe_write(entry)) for entry in history]
-    lines += [
-        (event.at_ms, text) for event in events if (text := describe_replication_event(event))
-    ]
-    for at_ms, text in sorted(lines, key=lambda line: line[0]):
+    for at_ms, text in history_entries(events):
         _print_entry(run, format_local_time(at_ms), text.split("\n"))
     _print_entry(run, "now", _describe_current_state(run, key))
     if history and history[-1].write.how not in ("paxos", "update"):
@@ -118,10 +111,8 @@ def _describe_current_state(run: Invocation, key: bytes) -> Iterator[str]:
         f"{format_dot(sibling.dot)} = {format_sibling(run.out, sibling)}"
         for sibling in result.siblings
     ]
-    if not result.found and is_tombstone(result):
-        yield "The key is deleted; its replicas hold a tombstone."
-    elif not result.found:
-        yield "The key was not found on its replicas."
+    if not result.found:
+        yield _describe_absence(result)
     elif result.revision:
         yield f"The key has revision {result.revision}: {run.out.format_value(result.value)}"
     elif result.type in ("counter", "set"):
@@ -131,9 +122,30 @@ def _describe_current_state(run: Invocation, key: bytes) -> Iterator[str]:
         yield f"The key has one version: {versions[0]}"
     else:
         yield f"The key has {len(versions)} siblings: {', '.join(versions)}"
-    unreachable = (result.explanation or {}).get("unreachable", [])
-    if unreachable and result.revision is None:  # A majority decides a linearizable key.
+    if result.revision is None:  # A majority decides a linearizable key.
+        yield from _describe_unread(result)
+
+
+def _describe_absence(result: GetResult) -> str:
+    """Say why a read with `explain` found no value, as far as its responses show."""
+    if result.revision is not None:
+        return "The key has no value: it was deleted, has expired or was never written."
+    if stored_object(result).siblings:
+        return "The key is deleted; the newest version that the read found is a tombstone."
+    if is_tombstone(result):  # A record remains, but the read hid all of its versions.
+        return "The key has expired."
+    return f"The key was not found on {join_with_and(sorted(result.replied))}."
+
+
+def _describe_unread(result: GetResult) -> Iterator[str]:
+    """Name the primary replicas whose records a read with `explain` did not include."""
+    explanation = result.explanation or {}
+    unread = [node for node in explanation["primaries"] if node not in explanation["answers"]]
+    if unreachable := [node for node in unread if node in explanation["unreachable"]]:
         yield f"{join_with_and(unreachable)} could not be reached and may hold other versions."
+    if others := len(unread) - len(unreachable):
+        replicas = pluralize(others, "reachable replica")
+        yield f"The read did not include {replicas}, which may hold other versions."
 
 
 def _print_timeline(run: Invocation, events: list[NodeEvent], names: Sequence[str]) -> None:

@@ -10,12 +10,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from kvctl.analysis.event_format import join_with_and
 from kvctl.cluster.hint_states import REMEDIES, HintState
-from kvctl.schemas.cluster import GossipDocument, RingDocument
+from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
+from kvctl.text.write_waits import MISSED_WRITE, describe_waits
 from kvctl_node.config import QuorumConfig
+from kvctl_node.config.data_centers import majority
 from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import hash_of
@@ -28,9 +30,6 @@ _LEAF_COST_BYTES_MAX = 3000
 
 
 _QUORUM_BY_LEVEL = {
-    "": "A write waits for W={w} of the replicas, and a read waits for R={r}.",
-    "quorum": "A write waits for W={w} of the replicas, and a read waits for R={r}. "
-    "Replicas in any data center count toward these quorums.",
     "local": "Reads and writes wait for a majority of the replicas in one data center.",
     "each": "A write waits for a majority of the replicas in every data center, and a read waits "
     "for a majority in one data center.",
@@ -38,7 +37,12 @@ _QUORUM_BY_LEVEL = {
 
 
 def explain_placement(
-    ring: PartitionMap, key: bytes, quorum: QuorumConfig, level: str = ""
+    ring: PartitionMap,
+    key: bytes,
+    quorum: QuorumConfig,
+    level: str = "",
+    *,
+    is_linearizable: bool = False,
 ) -> Iterator[str]:
     """Explain step by step how a key maps to its replicas.
 
@@ -50,24 +54,51 @@ def explain_placement(
     yield f"1. Key {name!r} hashes to token {position:#018x} (MurmurHash3, on a ring of 2^64)."
     yield f"2. The token falls in range {partition}, one of {ring.partitions} equal token ranges."
     yield f"3. The preference list for range {partition} is {', '.join(primaries)}{others}."
-    yield f"   The key is stored on the first N={ring.n} nodes on the list (its primary replicas)."
+    yield f"   The key belongs on the first N={ring.n} nodes on the list (its primary replicas)."
     yield "4. Ranges are assigned in advance to give each node a fair share (see `kvctl ring`)."
     yield (
         "   The replicas of a range are on different nodes, and in different zones if there are "
         "enough zones."
     )
-    yield "   Every node knows the same preference lists, so any node can accept a request."
-    yield f"5. {_QUORUM_BY_LEVEL[level].format(w=quorum.w, r=quorum.r)}"
+    yield "   Nodes share the preference lists by gossip, so any node can accept a request."
+    if is_linearizable:
+        yield (
+            f"5. The key is linearizable, so every request waits for a majority of its primary "
+            f"replicas ({majority(ring.n)}), whatever R and W are."
+        )
+        yield "6. A linearizable key never uses fallback nodes."
+        return
+    first, *rest = _describe_key_waits(quorum, level)
+    yield f"5. {first}"
+    yield from (f"   {sentence}" for sentence in rest)
+    yield from _explain_fallbacks(fallbacks, quorum.mode, level)
+
+
+def _describe_key_waits(quorum: QuorumConfig, level: str) -> Iterator[str]:
+    if level in _QUORUM_BY_LEVEL:
+        yield _QUORUM_BY_LEVEL[level]
+        return
+    yield from describe_waits(quorum)
+    if level:
+        yield "Replicas in any data center count toward these quorums."
+    if quorum.r + quorum.w <= quorum.n:
+        yield MISSED_WRITE
+
+
+def _explain_fallbacks(fallbacks: Sequence[str], mode: str, level: str) -> Iterator[str]:
     if not fallbacks:
         yield "6. The key has no fallback nodes, because every node is a primary replica."
-    elif quorum.mode == "strict":
+    elif mode == "strict":
         yield (
             "6. Strict mode does not use fallback nodes, so a request fails if too few primary "
             "replicas are reachable."
         )
     else:
-        first = "the first fallback node in its data center" if level else fallbacks[0]
-        yield f"6. If a primary replica is unreachable, {first} takes its place and stores a hint."
+        where = " in its data center" if level else ""
+        yield (
+            f"6. If a primary replica is unreachable, the first reachable fallback node{where}, if "
+            "there is one, takes its place and stores a hint."
+        )
         yield "   Fallback nodes are chosen in the order they appear clockwise around the ring."
 
 
@@ -92,7 +123,7 @@ def explain_ring(document: RingDocument, n: int, limits: Sequence[str] = ()) -> 
     yield from (f"  {limit}." for limit in limits)
     most_loaded = max(document.owners, key=lambda owner: owner.share - owner.target)
     if f"{most_loaded.share:.2%}" == f"{most_loaded.target:.2%}":
-        yield "No node in this cluster holds more than its target share."
+        yield "No node in this cluster is assigned more than its target share."
     else:
         yield (
             f"{most_loaded.node} is furthest above its target, "
@@ -100,9 +131,13 @@ def explain_ring(document: RingDocument, n: int, limits: Sequence[str] = ()) -> 
             f"{most_loaded.share:.2%} instead of {most_loaded.target:.2%}."
         )
     yield "The FIRST column counts the ranges whose preference list starts with that node."
-    yield "Clients contact the first replica by default, but all replicas are equal peers."
+    yield "Clients prefer the first replica if it responds, but all replicas are equal peers."
     yield f"The epoch ({document.epoch}) is the version number of the cluster topology."
     yield "A membership or capacity change advances the epoch and moves as little data as possible."
+    yield (
+        "The table shows where ranges are assigned, not which nodes are up or have the data; run "
+        "`kvctl node changes` to see whether ranges are still moving."
+    )
 
 
 def explain_gossip(
@@ -122,40 +157,52 @@ def explain_gossip(
     window = format_duration(suspect_after_ms / 1000)
     yield "Each node increments its own heartbeat and gossips the latest heartbeats of its peers."
     yield "Each row shows the cluster as one node sees it, which may differ from the actual state."
-    yield "The time shown after a peer's state is the age of that peer's last heartbeat."
+    yield (
+        "The time shown after a peer's state is the age of that peer's last heartbeat, but at most "
+        "the time since the row's node started or resumed."
+    )
     yield f"A peer is suspect if it does not respond or its heartbeat is more than {window} old."
     yield (
-        f"A peer is down when two nodes have received no heartbeat from it for {window}, "
-        "directly or through gossip."
+        f"A node marks a peer down when it has received no heartbeat from it for {window}, "
+        "directly or through gossip, and a second node reports the same."
     )
     yield "A single broken link is therefore not enough to mark a node down."
     suspicions = group_suspicions(document)
     for (state, viewers), members in suspicions.items():
         verb = "considers" if len(viewers) == 1 else "consider"
         subjects = join_with_and(members)
-        statement = f"{join_with_and(viewers)} {verb} {subjects} {state}"
-        if state == "down":
-            yield f"{statement}."
-            if uses_fallbacks:
-                yield f"Fallback nodes accept writes for {subjects} and store them as hints."
-            else:
-                yield f"The remaining replicas store hints for writes missed by {subjects}."
-        elif len(viewers) == 1:
-            yield f"Only {statement}; two nodes must agree before a peer is marked down."
-        else:
-            yield f"{statement} because their pings go unanswered."
+        yield f"{join_with_and(viewers)} {verb} {subjects} {state}."
+        if state == "suspect":
+            views = [document.views[viewer][member] for viewer in viewers for member in members]
+            yield from _explain_why_not_down(views, window)
+        elif uses_fallbacks:
             yield (
-                f"A suspect node is marked down once two nodes have received no heartbeat from it "
-                f"for {window} (the `timing.suspect_after_ms` setting)."
+                f"If a write can proceed without {subjects}, a reachable fallback node or else the "
+                "coordinator stores a hint."
             )
+        else:
+            yield f"If a write can proceed without {subjects}, its coordinator stores a hint."
         yield from details(members, viewers)
     suspected = {member for members in suspicions.values() for member in members}
-    unnoticed = sorted(set(silent) - suspected)
-    if unnoticed:
-        yield f"{join_with_and(unnoticed)} did not respond to this command."
-        yield f"The other nodes have not detected the failure yet; detection can take {window}."
+    if unnoticed := sorted(set(silent) - suspected):
+        yield (
+            f"{join_with_and(unnoticed)} did not respond to this command, but no row shows that "
+            f"yet; detecting a failure can take {window} or more."
+        )
     elif not suspicions:
         yield "No node in this cluster considers a peer suspect or down."
+
+
+def _explain_why_not_down(views: Sequence[BeliefDocument], window: str) -> Iterator[str]:
+    """Say what the suspicions in `views` lack. Only a stale heartbeat gives a view observers."""
+    is_stale = {bool(view.observers) for view in views}
+    if is_stale == {True}:
+        yield (
+            f"The heartbeat is more than {window} old, but no current report from a second node "
+            "has arrived to confirm that."
+        )
+    elif is_stale == {False}:
+        yield "Direct contact has failed, but the heartbeat has not timed out."
 
 
 def group_suspicions(document: GossipDocument) -> dict[tuple[str, tuple[str, ...]], list[str]]:

@@ -129,13 +129,10 @@ def format_clock(version: Sequence[tuple[str, int]]) -> str:
 
 def describe_dot(dot: str) -> str:
     """Return a sentence that explains a dot such as `n1:3`."""
-    node, _, count = dot.rpartition(":")
-    return f"version {dot} is the {_ordinal(count)} write to its key coordinated by {node}"
-
-
-def _ordinal(digits: str) -> str:
-    suffix = {"1": "st", "2": "nd", "3": "rd"}.get(digits[-1:], "th")
-    return digits + ("th" if digits[-2:-1] == "1" else suffix)
+    node = dot.rpartition(":")[0]
+    return (
+        f"version {dot} is named after its coordinator, {node}, and that node's counter for the key"
+    )
 
 
 def _join_with_and(items: Sequence[str]) -> str:

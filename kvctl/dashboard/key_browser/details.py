@@ -9,12 +9,7 @@ from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.analysis.key_history import (
-    describe_replication_event,
-    describe_write,
-    format_dot,
-    trace_history,
-)
+from kvctl.analysis.key_history import format_dot, history_entries
 from kvctl.analysis.typed_values import explain_parts
 from kvctl.client import GetResult, Version
 from kvctl.dashboard.key_browser.requests import KeyDetails
@@ -113,18 +108,14 @@ def _summarize(version: Version, *, has_clock: bool) -> str:
 
 
 def _history(events: Sequence[NodeEvent]) -> Iterator[Text]:
-    effects = trace_history(events)
-    entries = [(effect.write.at_ms, describe_write(effect)) for effect in effects]
-    entries += [
-        (event.at_ms, text) for event in events if (text := describe_replication_event(event))
-    ]
+    entries = history_entries(events)
     if not entries:
         yield _field(
             "History",
             Text("no events for this key (under load, only a sample of events is recorded)", DIM),
         )
         return
-    shown = sorted(entries, key=lambda entry: entry[0])[-HISTORY_MAX:]
+    shown = entries[-HISTORY_MAX:]
     omitted = f"the last {len(shown)} of {len(entries)} events" if len(shown) < len(entries) else ""
     yield _field("History", Text(omitted, DIM))
     for at_ms, text in shown:

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.cli.render.siblings import describe_dot, explain_read
+from kvctl.cli.render.siblings import explain_read
 from kvctl.client import GetResult
 from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl_node.config import QuorumConfig
@@ -217,11 +217,6 @@ def test_conflicts_prints_a_table_on_a_terminal(
     monkeypatch.setattr("kvctl.cli.commands.conflicts.TABLE_ROWS_MAX", 2)
     pages = kvctl("conflicts", "--no-color", terminal=True).text
     assert [row.split() for row in pages.splitlines()] == [header, *gone, header, *two]
-
-
-@pytest.mark.parametrize("ordinal", ["1st", "2nd", "3rd", "4th", "11th", "22nd", "113th"])
-def test_a_version_is_described_by_its_ordinal(ordinal: str) -> None:
-    assert f" the {ordinal} write " in describe_dot(f"n1:{ordinal[:-2]}")
 
 
 def test_scan_and_conflicts_print_json_lines(kvctl: Command, store: FakeClient) -> None:

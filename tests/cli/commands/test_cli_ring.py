@@ -5,11 +5,14 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.errors import ClusterUnreachableError
 from kvctl.terminal.output import escape_line
+from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 from tests.cli.hostile_keys import ESCAPES, NEW_LINE, assert_harmless
+from tests.cli.stopped_cluster import make_cluster
 
 
 @pytest.fixture(autouse=True)
@@ -80,3 +83,16 @@ def test_where_explains_the_preference_list(kvctl: Command) -> None:
     )
     assert "the first N=3 nodes on the list (its primary replicas)" in stderr
     assert "Ranges are assigned in advance" in stderr
+
+
+def test_where_explains_what_requests_for_this_key_wait_for(kvctl: Command) -> None:
+    directory = make_cluster("fast", QuorumConfig(3, 3, 1, "strict"))
+    directory.save(replace(directory.load(), linearizable=("lock:",)))
+    plain = kvctl("-c", "fast", "where", "user:1", "--explain").stderr
+    assert "`--blind` waits for 1 replica (W)." in plain
+    assert "it waits for 3 replicas (the larger of R and W)." in plain
+    linearizable = kvctl("-c", "fast", "where", "lock:1", "--explain").stderr
+    assert "a majority of its primary replicas (2)" in linearizable
+    assert "(W)" not in linearizable
+    notes = kvctl("-c", "fast", "where", "user:1", "--without", "n1", "-o", "table").stderr
+    assert "only a request with `--mode sloppy` uses fallback nodes" in notes

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from kvctl.analysis.availability import describe_exclusions
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.cli.commands.gossip import (
     describe_suspicion_times,
@@ -31,7 +32,9 @@ from kvctl.schemas.cluster import (
     OwnerDocument,
     RingDocument,
 )
-from kvctl_node.protocol.admin_messages import ComparisonRow
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.config import QuorumConfig
+from kvctl_node.protocol.admin_messages import GOSSIP, ComparisonRow
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.topology.initial import initial_topology
@@ -43,8 +46,8 @@ from tests.support.node_statuses import node_status
     ("seen", "silent", "last"),
     [
         ("up", (), "No node in this cluster considers a peer suspect or down."),
-        ("up", ("n3",), "n3 did not respond to this command.\nThe other nodes have not detected"),
-        ("down", ("n3",), "n1 considers n3 down.\nFallback nodes accept writes for n3"),
+        ("up", ("n3",), "n3 did not respond to this command, but no row shows that yet"),
+        ("down", ("n3",), "n1 considers n3 down.\nIf a write can proceed without n3, a reachable"),
     ],
 )
 def test_unresponsive_node_is_never_described_as_healthy(
@@ -58,8 +61,56 @@ def test_unresponsive_node_is_never_described_as_healthy(
 def test_a_cluster_without_fallback_nodes_stores_hints_on_its_replicas() -> None:
     document = GossipDocument(views={"n1": {"n3": BeliefDocument(state="down", generation=1)}})
     lines = list(explain_gossip(document, 4000, uses_fallbacks=False))
-    assert lines[-1] == "The remaining replicas store hints for writes missed by n3."
+    assert lines[-1] == "If a write can proceed without n3, its coordinator stores a hint."
     assert "fallback" not in " ".join(lines).lower()
+
+
+def explain_simulated_gossip(cluster: SimulatedCluster) -> str:
+    cluster.run_for(15)
+    views = {
+        name: {
+            member: BeliefDocument.from_liveness(liveness)
+            for member, liveness in cluster.command(name, GOSSIP).items()
+        }
+        for name in cluster.running()
+    }
+    return " ".join(explain_gossip(GossipDocument(views=views), 4000))
+
+
+def test_a_suspicion_is_explained_by_the_evidence_that_it_lacks() -> None:
+    cluster = SimulatedCluster(3)
+    cluster.cut.update({("n1", "n3"), ("n3", "n1")})
+    text = explain_simulated_gossip(cluster)
+    assert "n1 considers n3 suspect. Direct contact has failed, but the heartbeat has not" in text
+
+    cluster.isolate(["n1"])
+    cluster.isolate(["n2"])
+    text = explain_simulated_gossip(cluster)
+    assert "n1 and n2 consider n3 suspect. The heartbeat is more than 4s old, but no" in text
+
+
+def test_one_node_is_not_said_to_be_alone_in_a_suspicion_that_others_share() -> None:
+    cluster = SimulatedCluster(4)
+    cluster.isolate(["n1"])
+    cluster.kill("n4")
+    text = explain_simulated_gossip(cluster)
+    assert "n2 and n3 consider n1 and n4 down." in text
+    assert "n1 considers n2, n3 and n4 suspect." in text
+    assert "Only n1" not in text
+
+
+def test_a_member_that_is_suspect_again_is_not_said_to_be_down() -> None:
+    cluster = cluster_directory("shop")
+    cluster.node("n1").mkdir(parents=True)
+    kinds = ("member_suspected", "member_down", "member_suspected")
+    events = [
+        NodeEvent(number * 1000, "n1", 1, number, kind, {"member": "n3"})
+        for number, kind in enumerate(kinds, 1)
+    ]
+    lines = b"".join(event.to_line() + b"\n" for event in events)
+    (cluster.node("n1") / "events.jsonl").write_bytes(lines)
+    since = describe_suspicion_times(["n3"], ["n1"], read_suspicion_events(cluster, ["n1"]))
+    assert since == f"suspected since {format_local_time(1000)}"
 
 
 def test_suspicion_is_described_with_its_start_time_and_reason() -> None:
@@ -132,11 +183,34 @@ def test_data_centers_with_the_same_outage_impact_are_grouped() -> None:
     assert quorum.dark == "If data center eu or us is unreachable, writes and reads fail."
 
 
+def test_an_outage_that_stops_only_plain_writes_says_so() -> None:
+    config, _ = new_config("shop", UpOptions(dc={"eu": 3, "us": 3}, r=4, w=3, mode="strict"))
+    quorum = next(level for level in explain_levels(config) if level.level == "quorum")
+    assert quorum.dark == "If data center eu or us is unreachable, plain writes and reads fail."
+
+
+@pytest.mark.parametrize(
+    ("quorum", "linearizable", "is_noted"),
+    [
+        (QuorumConfig(3, 3, 1, "strict"), (), True),
+        (QuorumConfig(3, 3, 1, "sloppy"), (), False),
+        (QuorumConfig(3, 2, 2, "strict"), (), False),
+        (QuorumConfig(3, 3, 1, "strict"), ("",), False),
+    ],
+)
+def test_a_prediction_says_if_writes_with_a_context_need_fewer_replicas(
+    quorum: QuorumConfig, linearizable: tuple[str, ...], is_noted: bool
+) -> None:
+    assert ("W=1 is enough" in " ".join(describe_exclusions(linearizable, quorum))) == is_noted
+
+
 def test_vector_clocks_dots_and_ring_shares_are_described() -> None:
     assert describe_clock([("n1", 3), ("n2", 1)]) == (
         "Vector clock {n1:3, n2:1} records 3 writes coordinated by n1 and 1 by n2."
     )
-    assert describe_dot("n1:3") == "version n1:3 is the 3rd write to its key coordinated by n1"
+    assert describe_dot("n1:3") == (
+        "version n1:3 is named after its coordinator, n1, and that node's counter for the key"
+    )
     owners = [OwnerDocument("n1", 20, 7, 0.41, 0.4), OwnerDocument("n2", 28, 9, 0.59, 0.6)]
     lines = list(explain_ring(RingDocument(4, "ab", 16, owners), 3))
     assert "16 equal token ranges" in lines[0]
@@ -144,7 +218,7 @@ def test_vector_clocks_dots_and_ring_shares_are_described() -> None:
     assert "n1 is furthest above its target, with 20 replicas: 41.00% instead of 40.00%." in lines
     even = [OwnerDocument(node, 16, 8, 0.5, 0.5) for node in ("n1", "n2")]
     lines = list(explain_ring(RingDocument(4, "ab", 16, even), 2))
-    assert "No node in this cluster holds more than its target share." in lines
+    assert "No node in this cluster is assigned more than its target share." in lines
 
 
 def test_siblings_are_listed_with_the_why_and_resolve_commands() -> None:
@@ -223,7 +297,8 @@ def test_comparison_that_saves_no_bytes_says_so() -> None:
 
 
 @pytest.mark.parametrize(
-    ("level", "waits"), [("quorum", "W=3 of the replicas"), ("local", "the replicas in one data")]
+    ("level", "waits"),
+    [("quorum", "waits for 3 replicas (R)"), ("local", "the replicas in one data")],
 )
 def test_fallback_node_is_chosen_from_the_same_data_center(level: str, waits: str) -> None:
     config, _ = new_config("far", UpOptions(dc={"a": 3, "b": 3}, replicas=2, level=level))
@@ -232,4 +307,4 @@ def test_fallback_node_is_chosen_from_the_same_data_center(level: str, waits: st
     )
     steps = {line[0]: line for line in lines}
     assert waits in steps["5"]
-    assert "the first fallback node in its data center takes its place" in steps["6"]
+    assert "the first reachable fallback node in its data center" in steps["6"]

@@ -11,6 +11,7 @@ from kvctl.cli.commands.watch import ChangeFeed, parse_position
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
+from tests.support.waiting import wait_until
 
 WRITE_COUNT = 500
 CONFIG = ClusterConfig(
@@ -82,11 +83,13 @@ def test_why_reports_siblings_and_the_tombstone_of_a_deleted_key(
         assert command("put", "biography", value, "--blind").code == 0
     history = command("why", "biography").text
     assert "both are kept as siblings" in history
-    assert history.splitlines()[-1].startswith("now           The key has 2 siblings: ")
+    assert "\nnow           The key has 2 siblings: " in history
     assert command("del", "biography").code == 0
-    last = command("why", "biography").text.splitlines()[-1]
-    assert "its replicas hold a tombstone" in last
+    assert "now           The key is deleted; " in command("why", "biography").text
     assert command("why", "never-written").code == 1
+    assert command("put", "visit", "brief", "--ttl", "100ms").code == 0
+    wait_until(lambda: command("get", "visit").code == 1)
+    assert "now           The key has expired." in command("why", "visit").text
 
 
 @pytest.mark.sample(every=6, ci="all")

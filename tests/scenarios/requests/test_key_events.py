@@ -68,7 +68,7 @@ def test_events_explain_fallback_that_could_not_read_primaries() -> None:
     cluster.put("n2", key, "one")
     cluster.put("n4", key, "two")
     _, second = trace_effects(extract_writes(key_events(cluster, key)))
-    reason = "n4 could not read from enough primary replicas"
+    reason = "n4 could not reach n2 or n3 at the time."
     assert reason in describe_write(second)
 
 
