@@ -7,6 +7,7 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `scenario`: the file format and its validation.
 * `library`: the bundled scenarios, and the course's programming exercises in `exercises/`.
 * `assertions`: checks on a command's output.
+* `comparisons`: how a check compares two values.
 * `output_selectors`: the path syntax that selects a value from the output.
 * `variables`: `$name` substitution.
 * `cluster_fixture`: the cluster that a scenario runs on, temporary or existing.

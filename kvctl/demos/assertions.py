@@ -8,13 +8,12 @@ that an assertion selects.
 
 from __future__ import annotations
 
-import operator
-from collections.abc import Callable
 from typing import Any
 
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from kvctl.demos.comparisons import COMPARISONS
 from kvctl.demos.output_selectors import ValueNotFoundError, select, validate_selector
 from kvctl.demos.variables import NAME, Variables
 from kvctl.schemas.demos import CheckResult, Verdict
@@ -50,12 +49,12 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     @property
     def comparison(self) -> tuple[str, Any]:
         """The comparison's name and operand. Raises `ConfigError` unless exactly one is set."""
-        operands = {name: getattr(self, name) for name in _COMPARISONS}
+        operands = {name: getattr(self, name) for name in COMPARISONS}
         given = [(name, expected) for name, expected in operands.items() if expected is not UNSET]
         if len(given) != 1:
             raise ConfigError(
                 f"check {self.claim!r} must have exactly one comparison, but has {len(given)}",
-                hint=f"use one of: {', '.join(_COMPARISONS)}",
+                hint=f"use one of: {', '.join(COMPARISONS)}",
             )
         return given[0]
 
@@ -82,60 +81,6 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
         return [self.claim, self.value, *_strings(self.comparison[1])]
 
 
-def _numeric(compare: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool]:
-    """Wrap a comparison so that it returns False unless both operands are numbers."""
-    return lambda actual, expected: (
-        _is_number(actual) and _is_number(expected) and compare(actual, expected)
-    )
-
-
-def _is_number(value: Any) -> bool:
-    return isinstance(value, int | float) and not isinstance(value, bool)
-
-
-def _contains(container: list[Any] | str, item: Any) -> bool:
-    """Return True if `container` contains `item`.
-
-    If the container is a string and the item is not, search for the item's JSON encoding.
-    """
-    if isinstance(container, str) and not isinstance(item, str):
-        item = msgspec.json.encode(item).decode()
-    return item in container
-
-
-def _canonical_order(values: list[Any]) -> list[bytes]:
-    """Return the JSON encodings of the values, sorted.
-
-    Encoding first makes it possible to sort values of mixed types.
-    """
-    return sorted(msgspec.json.encode(value) for value in values)
-
-
-_COMPARISONS: dict[str, tuple[str, Callable[[Any, Any], bool]]] = {
-    "equals": ("{}", operator.eq),
-    "differs_from": ("anything but {}", operator.ne),
-    "any_order": (
-        "{} in any order",
-        lambda actual, expected: (
-            isinstance(actual, list) and _canonical_order(actual) == _canonical_order(expected)
-        ),
-    ),
-    "contains": (
-        "a value containing {}",
-        lambda actual, item: isinstance(actual, list | str) and _contains(actual, item),
-    ),
-    "lacks": (
-        "a value not containing {}",
-        lambda actual, item: isinstance(actual, list | str) and not _contains(actual, item),
-    ),
-    "at_least": ("at least {}", _numeric(operator.ge)),
-    "at_most": ("at most {}", _numeric(operator.le)),
-    "exceeds": ("more than {}", _numeric(operator.gt)),
-    "less_than": ("less than {}", _numeric(operator.lt)),
-}
-"""For each comparison, a template for the text after "expected", and its predicate."""
-
-
 def evaluate_check(
     check: Check, document: Any, variables: Variables, *, step: int, refutes: bool
 ) -> CheckResult:
@@ -154,10 +99,12 @@ def evaluate_check(
         return CheckResult(
             step, claim, Verdict.UNDECIDED, None, f"cannot evaluate the check: {error.message}"
         )
-    template, holds = _COMPARISONS[comparison]
+    template, holds, type_mismatch = COMPARISONS[comparison]
     if holds(actual, expected):
         return CheckResult(step, claim, Verdict.HOLDS, actual)
     problem = f"expected {template.format(msgspec.json.encode(expected).decode())}"
+    if types := type_mismatch(actual, expected):
+        problem += f" ({types})"
     return CheckResult(step, claim, Verdict.NO if refutes else Verdict.UNDECIDED, actual, problem)
 
 

@@ -16,12 +16,16 @@ import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
+from os.path import exists
+from pathlib import Path
 from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from kvctl.demos.assertions import evaluate_check
 from kvctl.demos.command_executor import CommandResult, Execute, recorded_document
 from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, select
-from kvctl.demos.scenario import Scenario, Step
+from kvctl.demos.scenario import DIRECTORY, Scenario, Step
 from kvctl.demos.signals import defer_signals
 from kvctl.demos.transcript import build_transcript, format_brief, input_note
 from kvctl.demos.variables import Variables
@@ -29,7 +33,7 @@ from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import recording
 from kvctl.text.durations import format_duration
-from kvctl.text.escaping import shell_join, shell_quote
+from kvctl.text.escaping import escape_unprintable, shell_join, shell_quote
 
 RETRY_DELAY_S = 0.1
 INCONCLUSIVE_CODES = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, ExitCode.TIMED_OUT)
@@ -117,7 +121,7 @@ class ScenarioRunner:
         self._execute = execute
         self._by_engine = by_engine or {}
         self._reporter = reporter
-        self._variables = Variables(keys)
+        self._variables = Variables({DIRECTORY: scenario.directory} | keys)
         self._clock = clock
         self._pause = pause
         self._simulated = simulated
@@ -257,6 +261,8 @@ class ScenarioRunner:
         results = [_check_exit_code(number, step, arguments, outcome)]
         bindings: dict[str, Any] = {}
         if results[0].verdict is not Verdict.HOLDS:
+            advice = _path_advice(self._scenario.directory, arguments, outcome.stderr)
+            results[0] = replace(results[0], problem=results[0].problem + advice)
             return _Attempt(outcome, results, bindings)
         for name, selector in step.selectors.items():
             try:
@@ -331,6 +337,20 @@ def _check_exit_code(
     problem = f"expected exit code {int(expected)}, got {_format_exit_code(result.code, arguments)}"
     verdict = Verdict.UNDECIDED if is_inconclusive else Verdict.NO
     return CheckResult(number, claim, verdict, None, problem)
+
+
+def _path_advice(directory: str, arguments: Sequence[str], error: str) -> str:
+    """Return advice if an error names a file that exists only beside the scenario, or else ""."""
+    for argument in arguments[1:]:
+        path = argument.partition("=")[2] if argument.startswith("--") else argument
+        is_only_beside = exists(Path(directory, path)) and not exists(path)  # noqa: PTH110 - `Path.exists` can raise
+        if path and is_only_beside and Path(path).name in error:
+            name = escape_unprintable(path)
+            return (
+                "; steps run in the current directory, so use "
+                f"`${DIRECTORY}/{name}` for the file beside the scenario"
+            )
+    return ""
 
 
 def _format_exit_code(code: int, arguments: Sequence[str]) -> str:

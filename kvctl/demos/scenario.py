@@ -63,6 +63,8 @@ STEPS_MAX = 200
 SCENARIO_BYTES_MAX = 1024 * 1024
 LINES_MAX = 100_000
 COUNTER = "n"
+DIRECTORY = "scenario_dir"
+"""The predefined variable that holds the directory of the scenario file."""
 FORBIDDEN_COMMANDS = ("up", "down", "demo", "run", "dashboard")
 """Commands that start or stop a cluster, run another scenario, or never exit."""
 RECORDED_COMMANDS = (
@@ -330,6 +332,8 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     passed is skipped, unless it clears faults or restores settings."""
     name: str = ""
     """Set by kvctl to the file name without its extension."""
+    directory: str = ""
+    """Set by kvctl to the absolute path of the file's directory, which is `$scenario_dir`."""
 
     @property
     def other_engines(self) -> list[str]:
@@ -340,7 +344,7 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def parse_scenario(text: str, *, source: str, name: str = "", folder: Path = Path()) -> Scenario:
     """Decode and validate a scenario. Raise `ScenarioError`, naming `source`, if it is invalid.
 
-    The path of a configuration file is relative to `folder`.
+    `folder` is the value of `$scenario_dir`, and a configuration file is relative to it.
     """
     try:
         scenario = read_toml(text.encode(), Scenario)
@@ -354,7 +358,7 @@ def parse_scenario(text: str, *, source: str, name: str = "", folder: Path = Pat
             raise ScenarioError(
                 f"{source}: too many steps ({len(steps)}); the limit is {STEPS_MAX}"
             )
-        known = set(scenario.keys) if section == "step" else _all_variables(scenario)
+        known = {DIRECTORY, *scenario.keys} if section == "step" else _all_variables(scenario)
         _check_steps(section, steps, text, source, partial(Step.validate, known=known))
     if not scenario.steps:
         raise ScenarioError(f"{source}: the scenario has no steps", hint="add a [[step]] section")
@@ -371,7 +375,7 @@ def parse_scenario(text: str, *, source: str, name: str = "", folder: Path = Pat
         _check_variables_defined((scenario.conclusion,), _all_variables(scenario))
     except ConfigError as error:
         raise ScenarioError(f"{source}: {error.message}", hint=error.hint) from error
-    return msgspec.structs.replace(scenario, name=name or source)
+    return msgspec.structs.replace(scenario, name=name or source, directory=str(folder.absolute()))
 
 
 def load_scenario(path: Path) -> Scenario:
@@ -472,7 +476,8 @@ def _check_name(name: str, what: str) -> None:
 
 
 def _all_variables(scenario: Scenario) -> set[str]:
-    return {*scenario.keys, *(name for step in scenario.steps for name in step.selectors)}
+    selected = (name for step in scenario.steps for name in step.selectors)
+    return {DIRECTORY, *scenario.keys, *selected}
 
 
 def _locate_error(message: str, text: str, source: str) -> str:

@@ -9,7 +9,7 @@ import pytest
 
 from kvctl.demos.assertions import Check, evaluate_check
 from kvctl.demos.variables import Variables
-from kvctl.schemas.demos import Verdict
+from kvctl.schemas.demos import CheckResult, Verdict
 from kvctl_node.errors import ConfigError
 
 DOCUMENT: dict[str, Any] = {
@@ -96,3 +96,69 @@ def test_failed_check_reports_expected_and_actual_values() -> None:
 def test_invalid_check_is_rejected(one: Check, words: str) -> None:
     with pytest.raises(ConfigError, match=words):
         one.validate()
+
+
+def evaluate(actual: Any, **comparison: Any) -> CheckResult:
+    document, variables = {"it": actual, "ten": "10"}, Variables({"nine": "9"})
+    return evaluate_check(check("it", **comparison), document, variables, step=1, refutes=True)
+
+
+@pytest.mark.parametrize(
+    ("actual", "comparison", "holding", "failing"),
+    [
+        ("5", "equals", 5, 6),
+        (5, "equals", "5", "6"),
+        ("-0.10", "equals", -0.1, "-0.1"),
+        ("9007199254740993", "equals", 9007199254740993, 9007199254740992),
+        ("1", "equals", 1.0, True),
+        ("5", "differs_from", "5.0", 5),
+        (["5", "a"], "equals", [5, "a"], [5]),
+        ({"n": "5"}, "differs_from", {"m": 5}, {"n": 5}),
+        (["7", "5"], "any_order", [5, 7], [5, 5]),
+        (["5", "5.0"], "any_order", [5, "5"], ["5", "5"]),
+        ([5, "5"], "any_order", ["5", "5.0"], [5]),
+        ([True, "5"], "any_order", [5, True], [5, 1]),
+        (["5"], "contains", 5, "05"),
+        (["5"], "lacks", 6, 5),
+        ("5", "at_least", 5, 6),
+        ("5", "at_most", 5, 4),
+        ("10", "exceeds", "$nine", 10),
+        ("9", "less_than", "ten", "it"),
+    ],
+    ids=str,
+)
+def test_a_number_is_compared_with_numeric_text_by_value(
+    actual: Any, comparison: str, holding: Any, failing: Any
+) -> None:
+    assert evaluate(actual, **{comparison: holding}).verdict is Verdict.HOLDS
+    assert evaluate(actual, **{comparison: failing}).verdict is Verdict.NO
+
+
+@pytest.mark.parametrize("text", ["", " 5", "1_0", "nan", "inf", "\u0665"])
+def test_other_text_is_not_a_number(text: str) -> None:
+    assert evaluate(text, at_least=0).verdict is Verdict.NO
+
+
+@pytest.mark.parametrize(
+    ("actual", "comparison", "problem"),
+    [
+        ("true", {"equals": True}, "expected true (a boolean, not a string)"),
+        (["a"], {"equals": "a"}, 'expected "a" (a string, not a list)'),
+        (None, {"equals": 5}, "expected 5 (a number, not null)"),
+        ("many", {"at_least": 1}, "expected at least 1 (a number, not a string)"),
+        (["true"], {"any_order": [True]}, "expected [true] in any order (a boolean, not a string)"),
+        (
+            ["true"],
+            {"contains": True},
+            "expected a value containing true (a boolean, not a string)",
+        ),
+        (5, {"lacks": 6}, "expected a value not containing 6 (a list or a string, not a number)"),
+        ("6", {"equals": 5}, "expected 5"),
+        (["a", 1], {"any_order": [2, "a"]}, 'expected [2,"a"] in any order'),
+    ],
+    ids=str,
+)
+def test_a_failure_names_the_types_if_they_are_its_cause(
+    actual: Any, comparison: dict[str, Any], problem: str
+) -> None:
+    assert evaluate(actual, **comparison).problem == problem
