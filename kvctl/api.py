@@ -68,6 +68,7 @@ if TYPE_CHECKING:
 
 RECENT_REQUESTS_MAX = 40
 """The number of recent requests that a client keeps for failure reports."""
+_RECENT_CLIENTS = 40
 _REQUEST_TIMEOUT_S = 5.0
 
 
@@ -327,7 +328,7 @@ class Cluster:
         check_client_options(f"{type(self).__name__}.client", options)
         with self._open(options.pop("remember", RECENT_REQUESTS_MAX)) as engine:
             client = engine.connect(**{"timeout_s": _REQUEST_TIMEOUT_S, **options})
-        self._clients = [*self.clients, client]
+        self._track(client)
         return client
 
     def async_client(self, **options: Any) -> AsyncClient:
@@ -335,7 +336,7 @@ class Cluster:
         check_client_options(f"{type(self).__name__}.async_client", options)
         with self._open(options.pop("remember", RECENT_REQUESTS_MAX)) as engine:
             client = engine.connect_async(**{"timeout_s": _REQUEST_TIMEOUT_S, **options})
-        self._clients = [*self.clients, client]
+        self._track(client)
         return client
 
     @property
@@ -343,10 +344,14 @@ class Cluster:
         """The clients created by `client` or `async_client` that are still open."""
         return tuple(client for client in self._clients if not client.closed)
 
+    def _track(self, client: KeyValueClient | AsyncClient) -> None:
+        """Add a client. Keep the latest closed ones too, for pytest's failure reports."""
+        earlier, latest = self._clients[:-_RECENT_CLIENTS], self._clients[-_RECENT_CLIENTS:]
+        self._clients = [*(other for other in earlier if not other.closed), *latest, client]
+
     def _close_clients(self) -> None:
-        for client in self._clients:
+        for client in self.clients:
             client.close()
-        self._clients.clear()
 
     def environment(self) -> dict[str, str]:
         """Return the variables that point a program at the cluster, as `kvctl exec` sets them."""

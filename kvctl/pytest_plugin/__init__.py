@@ -79,7 +79,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Reset the shared clusters that the test declares, before any of its fixtures are set up."""
-    item.config.stash[_USES].clusters.clear()
+    item.config.stash[_USES].begin_test()
     item.config.stash[SHARED].begin_test(getattr(item, "fixturenames", ()))
 
 
@@ -115,7 +115,7 @@ def pytest_runtest_makereport(
     """Add the state of the clusters that a failed test used to its report."""
     report = yield
     if report.failed and call.when == "call":
-        running = item.config.stash[RUNNING]
+        running, uses = item.config.stash[RUNNING], item.config.stash[_USES]
         values = getattr(item, "funcargs", {})
         used: dict[Cluster, str] = {}
         # Iterate in reverse so that the first name wins. That is the cluster's own fixture, if the
@@ -127,12 +127,17 @@ def pytest_runtest_makereport(
             ]  # Fixtures in other modules can have the same name.
             used.update(dict.fromkeys(own or clusters, name))
         default = "kvctl_env" if "kvctl_env" in values else ""
-        for cluster, name in item.config.stash[_USES].clusters.items():
+        for cluster, name in uses.clusters.items():
             used.setdefault(cluster, default or name)
         for cluster, name in used.items():
             from kvctl.pytest_plugin.failure_report import report_sections  # noqa: PLC0415 - loads the cluster code
 
-            report.sections += report_sections(name, cluster, since_ms=int(call.start * 1000))
+            report.sections += report_sections(
+                name,
+                cluster,
+                since_ms=int(call.start * 1000),
+                obtained_s=uses.obtained_s.get(cluster, 0),
+            )
     return report
 
 

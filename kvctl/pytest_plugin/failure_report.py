@@ -1,6 +1,6 @@
 """The report sections that describe a cluster's state after a test fails.
 
-The three sections show the clients' last requests and responses, the nodes that are not up and the
+The three sections show the test's last requests and responses, the nodes that are not up and the
 active faults with their hit counts, and the node events since the test started.
 """
 
@@ -28,18 +28,22 @@ from kvctl_node.protocol.client_messages import (
     UpdateOperation,
 )
 
+REQUESTS_MAX = 100
 EVENTS_MAX = 40
 ELEMENTS_MAX = 5
 VALUE_CHARS_MAX = 40
 
 
-def report_sections(name: str, cluster: Cluster, *, since_ms: int) -> list[tuple[str, str]]:
+def report_sections(
+    name: str, cluster: Cluster, *, since_ms: int, obtained_s: float = 0
+) -> list[tuple[str, str]]:
     """Return the title and text of each section for the cluster of the fixture `name`.
 
-    `since_ms` is the wall-clock time at which the test started.
+    `since_ms` is the wall-clock time at which the test started. `obtained_s` is the monotonic time
+    at which it obtained the cluster, so any earlier request belongs to another test.
     """
     sections = {
-        "last requests": _requests(cluster),
+        "last requests": _requests(cluster, obtained_s),
         "faults": _faults(cluster),
         "events": _events(cluster, since_ms),
     }
@@ -57,14 +61,15 @@ def _section_text(lines: Iterator[str]) -> str:
         return f"unavailable: {error.message}"
 
 
-def _requests(cluster: Cluster) -> Iterator[str]:
-    """Yield all clients' requests by start time. Several clients are numbered by creation order."""
-    histories = [
-        [(number, pending) for pending in remembered]
-        for number, client in enumerate(cluster.clients, 1)
-        if (remembered := getattr(client, "remembered", ()))  # only the built-in engine has these
-    ]
-    for number, pending in heapq.merge(*histories, key=lambda entry: entry[1].started_at):
+def _requests(cluster: Cluster, since_s: float) -> Iterator[str]:
+    """Yield the requests of open and closed clients by start time, numbering several clients."""
+    histories: list[list[tuple[int, Pending]]] = []
+    for client in cluster._clients:
+        remembered = getattr(client, "remembered", ())  # Only the built-in engine has these.
+        if recent := [pending for pending in remembered if pending.started_at >= since_s]:
+            histories.append([(len(histories) + 1, pending) for pending in recent])
+    merged = heapq.merge(*histories, key=lambda entry: entry[1].started_at)
+    for number, pending in deque(merged, maxlen=REQUESTS_MAX):
         label = f"client {number}: " if len(histories) > 1 else ""
         yield label + format_request(pending)
 

@@ -25,12 +25,19 @@ class FixtureUses:
     def __init__(self, shared: SharedClusters) -> None:
         self.clusters: dict[Cluster, str] = {}
         """The current test's clusters in order of first use, with the name of their fixture."""
+        self.obtained_s: dict[Cluster, float] = {}
+        """When the current test first obtained each cluster, on the clients' monotonic clock."""
         self.on_use: Callable[[], object] | None = None
         """Called once, when the current test next obtains a cluster."""
         self._shared = shared
         self._setting_up: list[tuple[pytest.FixtureDef[Any], pytest.FixtureRequest]] = []
         self._held: dict[pytest.FixtureDef[Any], dict[Cluster, str]] = {}
         """The clusters that the cached value of each wrapped fixture depends on."""
+
+    def begin_test(self) -> None:
+        """Forget the clusters of the previous test."""
+        self.clusters.clear()
+        self.obtained_s.clear()
 
     @contextmanager
     def setting_up(
@@ -52,7 +59,10 @@ class FixtureUses:
         self._use(cluster, fixture.argname)
 
     def _use(self, cluster: Cluster, name: str) -> None:
+        from kvctl.client.clock import monotonic  # noqa: PLC0415 - loads the client
+
         self.clusters.setdefault(cluster, name)
+        self.obtained_s.setdefault(cluster, monotonic())
         borrowers = {
             fixture: request
             for fixture, request in self._setting_up

@@ -72,6 +72,15 @@ def test_cluster_is_reset(kvctl_client, kvctl_proc):
 def test_fails_with_only_the_client_fixture(kvctl_client):
     kvctl_client.put("alone", "x")
     assert not "alone"
+
+def test_leaves_a_client_open(kvctl_proc):
+    kvctl_proc.client().put("earlier", "x")
+
+def test_fails_after_closing_its_clients(kvctl_proc):
+    for key in ("first", "second"):
+        with kvctl_proc.client() as client:
+            client.put(key, "x")
+    assert not "closed"
 """
 CHECKS_RESET_BETWEEN_TESTS = """
 import pytest
@@ -235,8 +244,8 @@ def test_worker_shares_a_cluster_and_failures_include_its_report(project: Projec
     project.write("tests/test_other.py", REUSES_THE_FIXTURE_NAME)
     code, output = project.pytest("--kvctl-nodes", "3", "--kvctl-mode", "strict", "-n", "1")
     assert code == 1
-    assert "3 failed, 1 passed" in output, output
-    assert output.count("kvctl_proc: events") == 2, "expected one report per module"
+    assert "4 failed, 2 passed" in output, output
+    assert output.count("kvctl_proc: events") == 3, "expected one report per failed test"
     assert "reached" in output
     assert "put left behind 'by the first': acknowledged by n1" in output
     for section in ("kvctl_proc: last requests", "kvctl_proc: faults", "kvctl_proc: events"):
@@ -245,6 +254,9 @@ def test_worker_shares_a_cluster_and_failures_include_its_report(project: Projec
     assert "key_written  key=left behind" in output
     assert "kvctl_client: last requests" in output
     assert "put alone 'x': acknowledged by n1" in output
+    assert "client 1: put first 'x'" in output
+    assert "client 2: put second 'x'" in output
+    assert "put earlier" not in output
 
 
 def test_failure_report_works_without_a_running_cluster() -> None:
