@@ -17,7 +17,8 @@ class SimulationReport:
 
     def __init__(self) -> None:
         self._pending: list[str] = []
-        self._notes: list[tuple[str, str]] = []
+        self._notes: dict[tuple[str, str], list[str]] = {}
+        """The IDs of the tests that have a note, by test function and note."""
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self) -> Generator[None, object, object]:
@@ -40,14 +41,18 @@ class SimulationReport:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Keep a report's notes for the summary."""
-        self._notes += [(report.nodeid, note) for note in getattr(report, "kvctl_notes", ())]
+        path, _, name = report.nodeid.partition("::")
+        function = f"{path}::{name.partition('[')[0]}"
+        for note in getattr(report, "kvctl_notes", ()):
+            self._notes.setdefault((function, note), []).append(report.nodeid)
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        """List the notes."""
+        """List the notes. One that several parameters of a test share is shown once."""
         if self._notes:
             terminalreporter.section("kvctl.simulate notes", yellow=True)
-        for test, note in self._notes:
-            terminalreporter.line(f"{test}\n{note}")
+        for (_, note), (first, *others) in self._notes.items():
+            repeats = f" (and {len(others)} more with the same note)" if others else ""
+            terminalreporter.line(f"{first}{repeats}\n{note}")
 
 
 def _last_run(text: str) -> str:

@@ -23,6 +23,7 @@ The search draws the faults while a run executes, and shrinks a failure by repla
 * `traced_async_client`: the same for the asyncio client.
 * `redis_choice`: which of the two Redis servers a test uses. `redis_backend` is their interface.
 * `fakeredis_server`: the complete server. `fakeredis_commands` corrects its replies.
+* `hash_fields`: the fields that its commands use, which can expire as keys do.
 * `redis_server`: the Redis gateway, behaving like a single Redis server.
 * `redis_connection`: a connection to a server, with each request reported to the run.
 * `redis_patches`: simulated sockets for redis-py and valkey-py.

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import cached_property, partial
-from typing import Any
+from typing import Any, cast
 from unittest import mock
 
 from fakeredis import FakeRedis, FakeServer
@@ -23,8 +23,9 @@ from kvctl.gateway.redis.lua_interpreter import LuaInterpreter, ScriptLimits
 from kvctl.gateway.redis.resp_encoder import OK
 from kvctl.gateway.settings import HOST, REDIS_PORT
 from kvctl.sim.explore.clocks import serving_run
-from kvctl.sim.explore.expiries import KeyUse
+from kvctl.sim.explore.expiries import Field, KeyUse
 from kvctl.sim.explore.fakeredis_commands import CorrectedSocket, encode_reply
+from kvctl.sim.explore.hash_fields import FieldAccess
 from kvctl.sim.explore.redis_backend import Executed, LackingFeatureError, Listener
 from kvctl.sim.explore.run import Run
 from kvctl.sim.explore.versions import install_hint, is_tested, private_api
@@ -68,6 +69,11 @@ class _Database(Database):
     def ttl_s(self, key: bytes) -> float:
         item = self._dict.get(key)
         return item.expireat - self.time if item and item.expireat else 0
+
+    def peek(self, key: bytes) -> Any:
+        """Return the value of a key, or None, without noting a read."""
+        item = self._dict.get(key)
+        return item.value if item and self.ttl_s(key) >= 0 else None
 
     def expire_watched_keys(self, now_s: float) -> None:
         """Abort the transactions that watch an expired key, as Redis does."""
@@ -137,6 +143,7 @@ class _Session(CorrectedSocket):
         self._attempt: Callable[[bool], Any] | None = None
         """The next attempt of the blocked command."""
         self._has_timed_out = self._has_used_nx = False
+        self._field_uses: list[KeyUse[Field]] = []
 
     @property
     def is_in_multi(self) -> bool:
@@ -148,6 +155,7 @@ class _Session(CorrectedSocket):
             return Executed(OK)
         server, output = self._owner, list[bytes]()
         server.used, server.changed, self._words, self._output = {}, {}, words, output
+        self._field_uses = []
         server.commands_processed += self._attempt is None
         if words[0].endswith(b"SUBSCRIBE") and any(w.startswith(b"__key") for w in words):
             raise LackingFeatureError("the simulated server lacks keyspace notifications")
@@ -169,7 +177,8 @@ class _Session(CorrectedSocket):
             raise LackingFeatureError(self.lacking)
         server.may_unblock |= bool(written)
         is_conditional, self._has_used_nx = self._has_used_nx, False
-        return Executed(b"".join(output), KeyUse((*server.used,), written, is_conditional))
+        use = KeyUse((*server.used,), written, is_conditional)
+        return Executed(b"".join(output), use, self._field_uses)
 
     def disconnect(self) -> None:
         self._stop_blocking()
@@ -179,12 +188,20 @@ class _Session(CorrectedSocket):
                 sockets.remove(self)
 
     def _run_command(self, func: Any, sig: Any, args: list[Any], from_script: bool) -> Any:
-        """Note how a lease is taken, even in a script or a transaction."""
+        """Note how leases and hash fields are used, even in a script or a transaction."""
         # In fakeredis 2.42.1, EXEC itself reads the watched keys, in an order that does not replay.
         self._owner.notes_reads = sig.name != "exec"
         options = map(bytes.upper, args[2:]) if sig.name == "set" else ()
         self._has_used_nx |= sig.name == "setnx" or b"NX" in options
-        return super()._run_command(func, sig, args, from_script)
+        database = cast("_Database", self._db)
+        access = FieldAccess(sig.name, args, database.peek)
+        result = super()._run_command(func, sig, args, from_script)
+        if access.fields:
+            written = access.written(database.time)
+            self._field_uses.append(KeyUse(tuple(access.fields), written, access.is_conditional))
+            for field in written:  # fakeredis does not count a field's new TTL as a change.
+                database.notify_watch(field.key)
+        return result
 
     def info(self, *sections: bytes) -> bytes:
         """Hide the real host, and add what health checks read. Simulated data has no size."""

@@ -16,11 +16,11 @@ import traceback
 import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from functools import cache
+from functools import cache, partial
+from operator import methodcaller
 from types import GeneratorType
 from typing import Any
 
-from kvctl.client.thread_slot import ThreadSlot
 from kvctl.sim.explore.locations import is_attributable, is_user_code
 from kvctl.sim.explore.run import Run, current_actor
 
@@ -28,7 +28,6 @@ __tracebackhide__ = True
 
 _OLDER_GENERATION_PERIODS = (10, 300)
 """The runs between two collections of the middle generation, and of the oldest."""
-_is_collecting: ThreadSlot[bool] = ThreadSlot()
 _FINALIZE = weakref.finalize.__call__.__code__
 
 
@@ -43,13 +42,32 @@ def manual_collections() -> Iterator[Callable[[], None]]:
     def collect() -> None:
         gc.disable()
         number = next(numbers)
-        gc.collect(sum(number % period == 0 for period in _OLDER_GENERATION_PERIODS))
+        _collect_interruptibly(sum(number % period == 0 for period in _OLDER_GENERATION_PERIODS))
 
     try:
         yield collect
     finally:
         if was_enabled:
             gc.enable()
+
+
+def _collect_interruptibly(generation: int) -> None:
+    """Collect garbage, and raise a Ctrl-C that struck a finalizer, which Python would discard."""
+    interrupts, report = [], sys.unraisablehook
+
+    def intercept(unraisable: sys.UnraisableHookArgs) -> None:
+        if isinstance(unraisable.exc_value, KeyboardInterrupt):
+            interrupts.append(unraisable.exc_value)
+        else:
+            report(unraisable)
+
+    try:
+        sys.unraisablehook = intercept
+        gc.collect(generation)
+    finally:
+        sys.unraisablehook = report
+    if interrupts:
+        raise interrupts[0]
 
 
 def finalize_garbage(run: Run) -> None:
@@ -114,11 +132,26 @@ class FinalizerGuard:
         return getattr(type(owner), self._name)(owner, *arguments, **options)
 
 
+class _Collection(threading.local):
+    """Whether this thread is collecting garbage. Reading `start` or `stop` records that phase."""
+
+    is_running = False
+    start = property(methodcaller("__setattr__", "is_running", True))
+    stop = property(methodcaller("__setattr__", "is_running", False))
+
+
+_collection = _Collection()
+
+
 @cache
 def _track_collections() -> None:
-    """Notice the finalizers that have no telling name, such as a generator's `finally` block."""
-    note = _is_collecting.set  # The callback also runs at exit, when globals may be gone.
-    gc.callbacks.append(lambda phase, _: note(phase == "start"))
+    """Notice the finalizers that have no telling name, such as a generator's `finally` block.
+
+    The callback must run no Python code. The interpreter would handle a pending Ctrl-C there, and
+    the collector discards the exceptions of its callbacks. It passes the phase and a dictionary,
+    which `getattr` takes as a name and a default.
+    """
+    gc.callbacks.append(partial(getattr, _collection))
 
 
 def _is_in_finalizer() -> bool:
@@ -126,4 +159,4 @@ def _is_in_finalizer() -> bool:
     if threading.current_thread() is main and not main.is_alive():
         return True  # The caller is an `atexit` handler.
     codes = (frame.f_code for frame, _ in traceback.walk_stack(sys._getframe()))
-    return _is_collecting.get() or any(c.co_name == "__del__" or c is _FINALIZE for c in codes)
+    return _collection.is_running or any(c.co_name == "__del__" or c is _FINALIZE for c in codes)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
-from kvctl.sim.explore.expiries import KeyUse
+from kvctl.sim.explore.expiries import Field, KeyUse
 from kvctl.sim.explore.run import Run
 
 
@@ -23,7 +23,9 @@ class Executed(NamedTuple):
 
     reply: bytes | None
     """None if the command blocks."""
-    use: KeyUse = KeyUse()
+    use: KeyUse[bytes] = KeyUse()
+    field_uses: Sequence[KeyUse[Field]] = ()
+    """What it did to hash fields. A script or a transaction has an item for each command."""
 
 
 class Listener(Protocol):

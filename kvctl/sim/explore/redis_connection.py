@@ -194,14 +194,17 @@ class RedisConnection:
 
     def _complete(self, unit: _Unit, event: Event, results: list[Executed]) -> None:
         reply = results[-1].reply or b"_"
-        written = {key: ttl_s for _, use in results for key, ttl_s in use.written.items()}
-        event.keys = tuple(dict.fromkeys(key for _, use in results for key in use.keys))
+        written = {key: ttl_s for result in results for key, ttl_s in result.use.written.items()}
+        event.keys = tuple(dict.fromkeys(key for result in results for key in result.use.keys))
         event.written = tuple(written)
         is_refused = not written and self._action(unit.commands) is Action.WRITE
         use = KeyUse(event.keys, written, results[-1].use.is_conditional, is_refused)
         is_lost = unit.loss or self._is_severed
         if written or is_refused or not is_lost:  # The retry of a lost read is still its first use.
-            self._run.expiries.record(unit.actor.process.number, use)
+            function = unit.actor.process.number
+            self._run.expiries.record(function, use)
+            for field_use in results[-1].field_uses:
+                self._run.expiries.record(function, field_use._replace(is_refused=is_refused))
         event.result = _shorten(_describe_reply(io.BytesIO(reply)))
         if is_lost:
             event.result += f" ({unit.loss or 'connection closed'})"

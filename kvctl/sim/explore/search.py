@@ -59,6 +59,7 @@ _CLEANUP_NOTE = (
     "\n  The search stopped here, because that run left state behind; reset it at the start of the "
     "test."
 )
+_SILENCING_HINT = "\n  To accept it and silence this note, pass notes=False"
 _SQLITE_BUSY = "database is locked"
 _SQLITE_HINT = (
     "hint: SQLite waits for a lock in real time, while no other function can run and commit; make "
@@ -89,6 +90,7 @@ def simulate(
     steps_max: int = 10_000,
     stall_s: float = 10.0,
     pause_s_max: float | None = None,
+    notes: bool = True,
 ) -> Callable[..., Any]:
     """Decorate a test so that it runs many times on a simulated cluster, under random faults.
 
@@ -116,6 +118,7 @@ def simulate(
         stall_s: The limit on the real time between two requests or sleeps.
         pause_s_max: The limit on each pause. By default, a pause can outlast a TTL of up to 300,
             but a failure is only a note if the test relies on that key.
+        notes: Report the failures that are only notes. This does not affect the search.
 
     Raises:
         `InvalidRequestError`: An argument is invalid.
@@ -141,7 +144,7 @@ def simulate(
             cluster = None if redis and not gateway_reason else config
             policy = separate_pids, excuses_outages, None if pause_s_max else math.inf
             searcher = Search(test, cluster, limits, *hooks, serve_redis, *policy)
-            with searcher.publishing_notes(name):
+            with searcher.publishing_notes(name, is_wanted=notes):
                 searcher.explore(kinds, pause_s_max or math.inf, pinned, **budget)
 
     def search(test: Callable[[Simulation], object], name: str) -> None:
@@ -232,8 +235,11 @@ class Search:
     _reported_escapes: set[str] = field(default_factory=set, init=False)
 
     @contextmanager
-    def publishing_notes(self, test_name: str) -> Iterator[None]:
-        """Publish the notes when the search ends, unless it starts again on a cluster."""
+    def publishing_notes(self, test_name: str, *, is_wanted: bool) -> Iterator[None]:
+        """Publish the notes when the search ends, unless it starts again on a cluster.
+
+        A note that says that the search stopped early is published even if notes are not wanted.
+        """
         try:
             yield
         except ClusterNeededError:
@@ -241,7 +247,10 @@ class Search:
             raise
         finally:
             for note in self._notes.values():
-                publish_note(test_name, note)
+                if note.endswith(_CLEANUP_NOTE):
+                    publish_note(test_name, note)
+                elif is_wanted:
+                    publish_note(test_name, note + _SILENCING_HINT)
 
     def explore(
         self,

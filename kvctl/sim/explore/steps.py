@@ -113,10 +113,7 @@ def _pause(actor: Actor, fault: Fault) -> None:
 
 
 def _describe_pause(name: str, seconds: float) -> str:
-    text = f"{name} pauses for {seconds:g}s"
-    if seconds > ORDINARY_PAUSE_S_MAX:
-        text += f" (to rule this out, set pause_s_max={ORDINARY_PAUSE_S_MAX})"
-    return text
+    return f"{name} pauses for {seconds:g}s"
 
 
 def _start_outage(actor: Actor, fault: Fault) -> None:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
 ROWS_MAX = 16
-CHECKED_WRITES_MAX, CHECKED_READS_MAX, FAULTED_WRITES_MAX = 16, 6, 8
+CHECKS_MAX, CHECKED_WRITES_MAX, CHECKED_READS_MAX, FAULTED_WRITES_MAX = 8, 16, 6, 8
 """The requests that a shortened timeline keeps, even if it then exceeds `ROWS_MAX`."""
 FAULT, TEST = "FAULT", "test"
 
@@ -72,14 +74,17 @@ def _select(rows: Sequence[Event]) -> set[int]:
     """Return the requests for the keys involved, and the rows nearest to a fault or to the end."""
     anchors = [index for index, row in enumerate(rows) if row.actor == FAULT] + [len(rows) - 1]
     ranked = sorted(range(len(rows)), key=lambda index: min(abs(index - at) for at in anchors))
-    checked, faulted = _checked_keys(rows), _faulted_keys(rows)
+    checks = _rarest_first(rows, _final_checks(rows))
+    checked, faulted = _checked_keys(rows, checks), _faulted_keys(rows)
+    suspects = {key for at in checks[:1] for key in rows[at].keys or ()}
     writes = [at for at in ranked if not checked.isdisjoint(rows[at].written)]
+    writes.sort(key=lambda at: suspects.isdisjoint(rows[at].written))
     reads = [
         at for at in ranked if not (rows[at].written or checked.isdisjoint(rows[at].keys or ()))
     ]
     others = [at for at in ranked if not faulted.isdisjoint(rows[at].written)]
     kept = {*anchors, *writes[:CHECKED_WRITES_MAX], *reads[:CHECKED_READS_MAX]}
-    kept.update(others[:FAULTED_WRITES_MAX])
+    kept.update(checks[:CHECKS_MAX], others[:FAULTED_WRITES_MAX])
     for index in ranked:
         more = kept | {index}
         gaps = sum(at - 1 not in more for at in more if at)
@@ -90,14 +95,28 @@ def _select(rows: Sequence[Event]) -> set[int]:
     return kept
 
 
-def _checked_keys(rows: Sequence[Event]) -> set[bytes]:
-    """Return the keys of the last requests of the thread that failed, or else of each thread."""
-    failed, requests = rows[-1].actor, [row for row in rows[::-1] if row.keys]
+def _final_checks(rows: Sequence[Event]) -> list[int]:
+    """Return the requests whose results the thread that failed has probably checked, last first."""
+    failed = rows[-1].actor
+    requests = [at for at in reversed(range(len(rows))) if rows[at].keys]
     if failed == TEST:  # Its earlier requests only set up the data.
-        last = list(takewhile(lambda row: row.actor == TEST, requests))
-    else:
-        last = [row for row in requests if row.actor == failed][:2]
-    last = last or list({row.actor: row for row in requests[::-1]}.values())
+        return list(takewhile(lambda at: rows[at].actor == TEST, requests))
+    own = [at for at in requests if rows[at].actor == failed]
+    in_last_loop = list(takewhile(lambda at: rows[at].location == rows[own[0]].location, own))
+    return max(in_last_loop, own[:2], key=len)
+
+
+def _rarest_first(rows: Sequence[Event], indexes: Sequence[int]) -> list[int]:
+    """Sort requests by how unusual their result is, such as a -1 among positive TTLs."""
+    results = {at: rows[at].result for at in indexes}
+    shapes = {at: re.sub(r"\d+", "0", result) for at, result in results.items()}
+    by_result, by_shape = Counter(results.values()), Counter(shapes.values())
+    return sorted(indexes, key=lambda at: (by_shape[shapes[at]], by_result[results[at]]))
+
+
+def _checked_keys(rows: Sequence[Event], checks: Sequence[int]) -> set[bytes]:
+    """Return the keys of the final checks, or else of the last request of each thread."""
+    last = [rows[at] for at in checks] or {row.actor: row for row in rows if row.keys}.values()
     return {key for row in last for key in row.keys or ()}
 
 

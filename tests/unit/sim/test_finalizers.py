@@ -1,9 +1,11 @@
 """The finalizers of simulated code, next to a listening socket that stands for the real server."""
 
+import _thread
 import gc
 import socket
 import subprocess
 import sys
+import time
 import weakref
 from contextlib import suppress
 
@@ -143,3 +145,51 @@ def test_other_code_can_still_use_the_client_afterward(host):
     with pytest.raises(redis.TimeoutError):
         client.get("k")
     assert host.was_reached()
+
+
+class Interrupter:
+    """Garbage that presses Ctrl-C while it is collected, without running any Python code."""
+
+    __del__ = _thread.interrupt_main
+
+    def __init__(self):
+        self.cycle = self
+
+
+def test_ctrl_c_during_a_collection_gets_through(host):
+    def collect():
+        Interrupter()
+        gc.collect()
+        time.sleep(0)  # The interpreter handles a pending signal here at the latest.
+
+    client = host.connect()
+    simulate(lambda: client.get("k"), redis=True)
+    gc.collect()
+    callbacks = list(gc.callbacks)
+    # Hypothesis has a callback that would swallow the interrupt too.
+    gc.callbacks[:] = [call for call in callbacks if "gc_cumulative_time" not in repr(call)]
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            collect()
+    finally:
+        gc.callbacks[:] = callbacks
+    with pytest.raises(redis.TimeoutError):  # The guard knows that the collection has ended.
+        client.get("k")
+
+
+def test_ctrl_c_in_a_finalizer_between_two_runs_ends_the_search(host):
+    class Interrupted:
+        def __del__(self):
+            raise KeyboardInterrupt
+
+    def test(sim):
+        sim.run(host.connect().ping)
+        if not runs:
+            sim.garbage = Interrupted()
+            sim.cycle = sim
+        runs.append(None)
+
+    runs = []
+    with pytest.raises(KeyboardInterrupt):
+        kvctl.simulate(runs=50, faults=[], redis=True)(test)()
+    assert len(runs) < 50

@@ -147,14 +147,25 @@ def test_a_failure_that_the_control_run_discards_is_a_note(search):
     assert not search(session_is_read, faults=["app-pause"], pause_s_max=12)
 
 
+def test_a_note_says_how_to_silence_it(search):
+    assert "notes=False" in search(no_crash_means_success)
+    assert not search(no_crash_means_success, notes=False)
+
+
 PROJECT = f"""
-import logging, kvctl, redis
+import logging, kvctl, pytest, redis
 
 store = redis.Redis("127.0.0.1", {PORT})
 
 @kvctl.simulate(redis=True, runs=15)
 def test_noted(sim):
     assert not sim.run(store.ping)[0].error
+
+@pytest.mark.parametrize("reason", ["same-1", "other", "same-2"])
+@kvctl.simulate(redis=True, runs=15)
+def test_each(sim, reason):
+    if sim.run(store.ping)[0].error:
+        raise AssertionError(reason[:4])
 
 @kvctl.simulate(redis=True, faults=["app-crash"])
 def test_noisy(sim):
@@ -170,7 +181,10 @@ def test_pytest_lists_the_notes_and_shows_the_output_of_one_run(workers, tmp_pat
     (tmp_path / "test_project.py").write_text(PROJECT)
     command = sys.executable, "-m", "pytest", "-W", "error", "-n", workers
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert "1 failed, 1 passed" in result.stdout
+    assert "1 failed, 4 passed" in result.stdout
+    assert result.stdout.count("AssertionError: same") == 1
+    assert "::test_each[same-1] (and 1 more with the same note)\n" in result.stdout
+    assert "::test_each[other]\n" in result.stdout
     assert re.search(r"notes =+\ntest_project.py::test_noted\n.*\n.*AssertionError", result.stdout)
     assert result.stdout.count("banner\n") == result.stdout.count("started\n") == 20
 
@@ -184,3 +198,5 @@ def test_an_outage_that_skips_the_cleanup_of_a_test_ends_the_search(search):
         results.clear()
 
     assert "search stopped" in search(test, runs=60)
+    results.clear()
+    assert "search stopped" in search(test, runs=60, notes=False)

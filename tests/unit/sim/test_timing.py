@@ -14,6 +14,9 @@ pytest.importorskip("fakeredis")
 pytest.importorskip("lupa")
 pytestmark = pytest.mark.slow
 
+LONG_PAUSE = r"pauses for (1[3-9]|[2-9]\d|\d{3})[\d.]*s"
+"""A pause of 13 seconds or more, which only an expiry can cause."""
+
 
 def report_of(*functions, **options):
     with pytest.raises(AssertionError) as failure:
@@ -110,12 +113,14 @@ def test_a_pause_outlasts_a_lease_however_it_was_taken(acquire):
             time.sleep(1)
             assert store.get("lock")
 
-    assert "pause_s_max=12" in report_of(work, work, faults=["app-pause"])
+    assert re.search(LONG_PAUSE, report_of(work, work, faults=["app-pause"]))
 
 
 @pytest.mark.ci
-def test_a_report_names_the_option_that_rules_out_its_long_pause():
-    assert "pause_s_max=12" in search("expired_between_reads")
+def test_a_report_does_not_suggest_the_limit_that_would_hide_its_bug():
+    report = search("expired_between_reads")
+    assert re.search(LONG_PAUSE, report)
+    assert "pause_s_max" not in report
     assert search("expired_between_reads", pause_s_max=12, runs=40) is None
 
 
@@ -195,7 +200,7 @@ def test_an_explicit_limit_spares_no_key(function):
         store.set("session", "ann", ex=60)
         sim.run(function)
 
-    with pytest.raises(AssertionError, match="pause_s_max=12"):
+    with pytest.raises(AssertionError, match=LONG_PAUSE):
         test()
 
 
@@ -238,7 +243,7 @@ def test_a_lease_is_outlasted_even_if_an_earlier_pause_would_also_fail_the_test(
         store.get("lock")
         assert time.monotonic() - started_s < 200
 
-    assert "pause_s_max=12" in report_of(work, faults=["app-pause"])
+    assert re.search(LONG_PAUSE, report_of(work, faults=["app-pause"]))
 
 
 def test_a_long_pause_is_shortened_if_it_need_not_be_long():
