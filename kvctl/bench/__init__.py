@@ -2,6 +2,8 @@
 
 * `runner`: `run_bench` starts the clients and aggregates their results into a `BenchReport`.
 * `workload`: the requests that one client sends, and the verification of every response.
+* `schedule`: when the requests are due, if the rate is fixed.
+* `read_back`: the final check for lost keys.
 * `cleanup`: deletes the keys that benchmarks wrote, and no others.
 * `worker`: runs a client in a separate process.
 * `histogram`: stores latencies in bounded memory, with an error of at most 1%.

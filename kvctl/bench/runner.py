@@ -25,8 +25,9 @@ from msgspec.structs import replace
 from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.echo_baseline import Baseline, measure_echo, wait_for_compaction
 from kvctl.bench.histogram import LatencyHistogram
+from kvctl.bench.read_back import BenchClient
 from kvctl.bench.worker import WorkerConfig, run_workers
-from kvctl.bench.workload import BenchClient, Measurement, WorkloadClient, WorkloadOptions
+from kvctl.bench.workload import Measurement, WorkloadClient, WorkloadOptions
 from kvctl.client import Client
 from kvctl.schemas.reports import BenchDocument
 from kvctl.stores.client_adapter import StoreClient
@@ -50,6 +51,11 @@ class BenchReport(BenchDocument, kw_only=True):
     """The first few errors."""
     interrupted: bool = False
     """Whether the run was interrupted."""
+    lost_example: str = ""
+    """One of the lost keys."""
+    unreadable: int = 0
+    """The number of unchecked keys for which no read succeeded."""
+    unchecked_reason: str = ""
     removed: int = 0
     """The number of keys deleted after the run."""
     failure: StoreError | None = None
@@ -151,6 +157,9 @@ def aggregate(options: WorkloadOptions, measurements: Sequence[Measurement]) -> 
         workload=options.workload,
         ops=ops,
         errors=sum(measurement.errors for measurement in measurements),
+        missed=sum(part.missed for part in measurements) if options.rate else None,
+        lost=sum(part.lost for part in measurements) if options.verify else None,
+        unchecked=sum(part.unchecked for part in measurements) if options.verify else None,
         seconds=round(seconds, 3),
         ops_per_s=round(ops / seconds, 1) if seconds else 0.0,
         p50_ms=_percentile_ms(histogram, 50),
@@ -161,6 +170,9 @@ def aggregate(options: WorkloadOptions, measurements: Sequence[Measurement]) -> 
         echo_per_s=None,
         echo_ms=None,
         error_samples=tuple(samples[:5]),
+        lost_example=max(part.lost_example for part in measurements),
+        unreadable=sum(part.unreadable for part in measurements),
+        unchecked_reason=max(part.unchecked_reason for part in measurements),
         interrupted=any(measurement.interrupted for measurement in measurements),
     )
 

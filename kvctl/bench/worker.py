@@ -2,16 +2,19 @@
 
 A Python process uses one core, so each client needs a process. The parent sends a `WorkerConfig` as
 one line of JSON. The worker preloads its keys and replies `ready`. When all workers are ready, the
-parent sends `go`, and each worker replies with its measurement as one line of JSON. If the parent
-dies, the worker reads end-of-file and exits.
+parent sends `go`, and each worker replies with its measurement as one line of JSON. A thread keeps
+reading the worker's input, and exits the process at end-of-file. A worker therefore ends with its
+parent, even if the parent is killed.
 """
 
 from __future__ import annotations
 
+import os
 import select
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 
@@ -122,12 +125,22 @@ def _read_line(process: subprocess.Popen[str]) -> str:
 
 def run_worker(config: WorkerConfig) -> None:
     """Preload the keys, wait for `go`, run the workload and print the measurement."""
+    may_start = threading.Event()
+    threading.Thread(target=_follow_parent, args=(may_start,), daemon=True).start()
     with config.connect() as client:
         workload = WorkloadClient(client, config.options, config.number)
         workload.preload()
         _print_line(READY)
-        if sys.stdin.readline().strip() == GO:
-            _print_line(msgspec.json.encode(workload.run()).decode())
+        may_start.wait()
+        _print_line(msgspec.json.encode(workload.run()).decode())
+
+
+def _follow_parent(may_start: threading.Event) -> None:
+    """Set the event when the parent sends `go`, and exit the process when the parent is gone."""
+    # Python cannot shut down while a thread holds the lock of the buffered `sys.stdin`.
+    while os.read(sys.stdin.fileno(), len(GO) + 1):
+        may_start.set()
+    os._exit(1)
 
 
 def main() -> int:

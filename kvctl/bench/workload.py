@@ -17,7 +17,8 @@ response as `degraded`. A linearizable key must never be stale. Any other respon
   as a get: the number of increments acknowledged, and the number sent.
 
 With a `rate`, requests follow a fixed schedule, and latency is measured from the scheduled time.
-A stall therefore counts against every request that it delays, which avoids coordinated omission.
+A stall therefore counts against every request that it delays, which avoids coordinated omission
+(see `schedule`).
 
 All keys start with `bench/` and the run ID, so that `cleanup.remove_keys` can find them. An
 interrupt ends a run early and returns the measurement so far.
@@ -35,10 +36,11 @@ from typing import Protocol, cast, runtime_checkable
 import msgspec
 
 from kvctl.bench.histogram import LatencyHistogram
+from kvctl.bench.read_back import INTERRUPTED, BenchClient, ReadBack
+from kvctl.bench.schedule import Schedule
 from kvctl.client.batch import Batch
-from kvctl.client.batch_protocols import KeyRecord, OnRequest, ReadWriteBatch, TimedRequest
+from kvctl.client.batch_protocols import KeyRecord, ReadWriteBatch, TimedRequest
 from kvctl.client.client import Client
-from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError, ProtocolError
 from kvctl_node.protocol.client_messages import GetDone, PutDone
 
@@ -70,6 +72,11 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Requests per second, or 0 for no limit. `run_bench` divides them among the clients."""
     verify: bool = False
     """Whether to read every key back after the measurement."""
+
+    @property
+    def preloads(self) -> bool:
+        """Whether the keys are written before the run. A workload of blind puts needs none."""
+        return not (self.workload == "put" and self.put_kind == "blind")
 
     def validate(self) -> None:
         """Raise `InvalidRequestError` for the first invalid option."""
@@ -106,7 +113,7 @@ class Measurement(msgspec.Struct):
     """The results of one client, in the form that a worker sends to its parent."""
 
     ops: int = 0
-    """The number of verified responses within the measured interval."""
+    """The number of verified responses in the measured interval, or to the requests due in it."""
     errors: int = 0
     """The number of failed requests and wrong responses, including those during warm-up."""
     seconds: float = 0.0
@@ -115,6 +122,14 @@ class Measurement(msgspec.Struct):
     samples: list[str] = []
     """The first few error messages."""
     interrupted: bool = False
+    missed: int = 0
+    """The number of scheduled requests that were never sent, or that an interrupt abandoned."""
+    lost: int = 0
+    """The number of lost keys. This field and the following ones are the results of `ReadBack`."""
+    lost_example: str = ""
+    unchecked: int = 0
+    unreadable: int = 0
+    unchecked_reason: str = ""
 
 
 def key_checksum(key: bytes) -> bytes:
@@ -139,22 +154,6 @@ class _OwnedKey:
     @property
     def text(self) -> str:
         return self.key.decode()
-
-
-class StoreDescription(Protocol):
-    """What a workload needs to know about a store to verify its responses."""
-
-    @property
-    def quorum(self) -> QuorumConfig: ...
-
-
-class BenchClient(Protocol):
-    """The client of a built-in, simulated or external store."""
-
-    def describe(self) -> StoreDescription: ...
-    def batch(
-        self, in_flight: int | None = None, *, on_done: OnRequest | None = None
-    ) -> ReadWriteBatch: ...
 
 
 @runtime_checkable
@@ -198,17 +197,18 @@ class WorkloadClient:
         self._measured = Measurement()
         self._scheduled: dict[bytes, float] = {}
         """The scheduled time of each request in flight, by key. Empty without a rate."""
+        self._schedule: Schedule | None = None
+        self._answered = 0
+        """The number of the measurement's scheduled requests that have succeeded or failed."""
+        self._last_success_at = 0.0
         self._measure_from = self._measure_until = float("inf")
         quorum = client.describe().quorum
         self._reads_see_acks = quorum.r + quorum.w > quorum.n
         self._may_miss_when_degraded = quorum.mode == "sloppy"
 
     def preload(self) -> None:
-        """Write every key once, and raise the error of the first write that fails.
-
-        A workload of blind puts needs no preloading.
-        """
-        if self._options.workload == "put" and self._writes_new_keys:
+        """Write every key once, and raise the error of the first write that fails."""
+        if not self._options.preloads:
             return
         blind = not self._is_linearizable
         try:
@@ -228,7 +228,11 @@ class WorkloadClient:
         measured = self._measured
         self._measure_from = self._clock() + self._options.warm_up_s
         self._measure_until = self._measure_from + self._options.seconds
-        measured.seconds = self._options.seconds
+        if rate := self._options.rate:
+            phase = self._rng.random()  # This keeps the clients out of step.
+            self._schedule = Schedule(rate, self._measure_from, self._options.seconds, phase=phase)
+        if self._options.verify:
+            measured.unchecked, measured.unchecked_reason = len(self._keys), INTERRUPTED
         try:
             if not measured.interrupted:
                 self._submit()
@@ -236,9 +240,14 @@ class WorkloadClient:
                     self._read_back()
         except KeyboardInterrupt:
             measured.interrupted = True
+        ended_at = self._measure_until
+        measured.seconds = self._options.seconds
         if measured.interrupted:
-            ended_at = min(self._clock(), self._measure_until)
+            ended_at = min(self._clock(), ended_at)
             measured.seconds = max(ended_at - self._measure_from, 0.0)
+        if self._schedule is not None:
+            measured.missed = self._schedule.due_before(ended_at) - self._answered
+            measured.seconds = max(measured.seconds, self._last_success_at - self._measure_from)
         measured.histogram = dict(self._histogram)
         return measured
 
@@ -249,8 +258,10 @@ class WorkloadClient:
         reads, writes = self._reads(), self._writes()
         blind = self._writes_new_keys and not self._is_linearizable
         with self._client.batch(self._options.in_flight) as batch:
-            if self._options.rate:
-                self._submit_on_schedule(batch, reads, writes, blind=blind)
+            if self._schedule is not None:
+                # The `wait` of an external store's batch takes a timeout too.
+                times = self._schedule.times(self._clock, cast("Batch", batch).wait)
+                self._submit_on_schedule(batch, times, reads, writes, blind=blind)
             elif self._options.workload == "get":
                 batch.get_all(takewhile(self._has_time, reads), on_done=self._on_get)
             elif self._options.workload == "put":
@@ -268,6 +279,7 @@ class WorkloadClient:
     def _submit_on_schedule(
         self,
         batch: ReadWriteBatch,
+        times: Iterator[float],
         reads: Iterator[bytes],
         writes: Iterator[tuple[bytes, bytes]],
         *,
@@ -276,7 +288,7 @@ class WorkloadClient:
         """Submit each request when it is due, or as soon afterward as the batch has room."""
         workload = self._options.workload
         idle_keys = (owned for owned in cycle(self._keys) if not owned.busy)
-        for number, due_s in enumerate(self._schedule(batch)):
+        for number, due_s in enumerate(times):
             if workload == "incr":
                 owned = next(idle_keys)
                 self._scheduled[owned.key] = due_s
@@ -290,24 +302,31 @@ class WorkloadClient:
                 self._scheduled[key] = due_s
                 batch.put(key, value, blind=blind, on_done=self._on_put)
 
-    def _schedule(self, batch: ReadWriteBatch) -> Iterator[float]:
-        """Yield each request's scheduled time once it has come, handling responses meanwhile."""
-        wait = cast("Batch", batch).wait  # The batch of an external store takes a timeout too.
-        interval_s = 1 / self._options.rate
-        first_s = self._clock() + self._rng.random() * interval_s  # Keeps clients out of step.
-        for due_s in count(first_s, interval_s):
-            wake_s = min(due_s, self._measure_until)
-            if (left_s := wake_s - self._clock()) > 0:
-                wait(left_s)
-                time.sleep(max(0.0, wake_s - self._clock()))
-            if not self._has_time(due_s):
-                return
-            yield due_s
-
     def _read_back(self) -> None:
-        """Read and verify every key, because the workload may not have read its last write."""
-        with self._client.batch(self._options.in_flight) as batch:
-            batch.get_all(self._by_key, on_done=self._on_get)
+        """Look for the last write of every key, which the workload may never have read."""
+        measured, stale = self._measured, dict[bytes, str]()
+
+        def lacks_write(pending: TimedRequest) -> bool:
+            owned, reply = self._by_key[pending.key], cast("GetDone", pending.reply)
+            if problem := self._verify_content(owned, reply, pending):
+                self._count_error(problem)
+                return False
+            if problem := self._verify_freshness(owned, reply):
+                stale[owned.key] = problem
+            return owned.newest < owned.acked
+
+        in_flight = self._options.in_flight
+        check = ReadBack(
+            self._client, self._by_key, lacks_write, in_flight=in_flight, clock=self._clock
+        )
+        try:
+            check.run()
+        finally:
+            measured.lost, measured.unchecked = len(check.lost), len(check.unchecked)
+            measured.unreadable, measured.unchecked_reason = len(check.unreadable), check.reason
+            measured.lost_example = check.lost[0].decode() if check.lost else ""
+            for key in sorted(stale.keys() - set(check.lost)):
+                self._count_error(stale[key])
 
     def _has_time(self, _: object) -> bool:
         return self._clock() < self._measure_until
@@ -380,14 +399,15 @@ class WorkloadClient:
     def _on_get(self, pending: TimedRequest) -> None:
         owned = self._by_key[pending.key]
         owned.busy = False
-        if isinstance(pending.reply, GetDone):
-            self._count(pending, self._verify_reply(owned, pending.reply, pending))
+        if isinstance(reply := pending.reply, GetDone):
+            problem = self._verify_content(owned, reply, pending)
+            self._count(pending, problem or self._verify_freshness(owned, reply))
         else:
             assert pending.error is not None
             self._count(pending, pending.error.message)
 
-    def _verify_reply(self, owned: _OwnedKey, reply: GetDone, pending: TimedRequest) -> str:
-        """Return an error message if the response to a get is wrong, or "" if it is correct."""
+    def _verify_content(self, owned: _OwnedKey, reply: GetDone, pending: TimedRequest) -> str:
+        """Return an error message if a get returned what the run has not written, or else ""."""
         if reply.content != owned.verified:
             problem = self._verify_values(owned, reply.content, pending.result())
             if problem:
@@ -395,10 +415,14 @@ class WorkloadClient:
         newest = owned.newest
         if newest > owned.sent:
             return f"{owned.text} returned version {newest}, but the latest written is {owned.sent}"
-        if newest < owned.acked and self._must_be_fresh(reply.degraded):
+        return ""
+
+    def _verify_freshness(self, owned: _OwnedKey, reply: GetDone) -> str:
+        """Return an error message if a get with valid content is too stale, or else ""."""
+        if owned.newest < owned.acked and self._must_be_fresh(reply.degraded):
             return (
-                f"stale read: {owned.text} returned version {newest} after version {owned.acked} "
-                "was acknowledged"
+                f"stale read: {owned.text} returned version {owned.newest} after version "
+                f"{owned.acked} was acknowledged"
             )
         return ""
 
@@ -423,13 +447,24 @@ class WorkloadClient:
         return int.from_bytes(value[:4], "big")
 
     def _count(self, pending: TimedRequest, problem: str) -> None:
-        measured, started_at = self._measured, pending.started_at
-        if self._scheduled:
-            started_at = self._scheduled.pop(pending.key)
         if problem:
-            measured.errors += 1
-            if len(measured.samples) < _ERROR_SAMPLES:
-                measured.samples.append(problem)
-        elif self._measure_from <= pending.finished_at <= self._measure_until:
-            measured.ops += 1
-            self._histogram.record(pending.finished_at - started_at)
+            self._count_error(problem)
+        finished_at = pending.finished_at
+        if self._scheduled:
+            due_at = self._scheduled.pop(pending.key)
+            if due_at >= self._measure_from:
+                self._answered += 1
+                if not problem:
+                    self._measured.ops += 1
+                    self._last_success_at = finished_at
+                    self._histogram.record(finished_at - due_at)
+        elif not problem and finished_at >= self._measure_from:
+            # A response after the end adds no throughput, but its latency may reveal a stall.
+            self._histogram.record(finished_at - pending.started_at)
+            if finished_at <= self._measure_until:
+                self._measured.ops += 1
+
+    def _count_error(self, problem: str) -> None:
+        self._measured.errors += 1
+        if len(self._measured.samples) < _ERROR_SAMPLES:
+            self._measured.samples.append(problem)

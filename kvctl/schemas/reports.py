@@ -14,8 +14,18 @@ class BenchDocument(Document, kw_only=True):
     ops: int
     """Number of successful operations during the measurement."""
     errors: int
+    """Number of failed requests and wrong responses, including those during the warm-up."""
+    missed: int | None = None
+    """Number of scheduled requests that were never sent, or that Ctrl-C abandoned. Null without
+    `--rate`."""
+    lost: int | None = None
+    """Number of keys whose last acknowledged write is on no replica. Null without `--verify`."""
+    unchecked: int | None = None
+    """Number of keys whose last acknowledged write was neither found nor shown to be lost. Null
+    without `--verify`."""
     seconds: float
-    """Duration of the measurement in seconds."""
+    """Duration of the measurement in seconds. With `--rate`, it lasts until the last successful
+    response."""
     ops_per_s: float
     """Successful operations per second."""
     p50_ms: float | None

@@ -47,14 +47,16 @@ class BenchOptions(Struct, frozen=True):
     ] = 0
     seconds: Annotated[Seconds, "--time", "Duration of the measurement."] = Seconds(10)
     value_bytes: Annotated[int, "--value-size", "B", "Value size in bytes.", Between(0)] = 100
-    keys: Annotated[int, "K", "Number of distinct keys per client.", Between(1)] = 10_000
+    keys: Annotated[
+        int, "K", "Number of distinct keys per client, which are written first.", Between(1)
+    ] = 10_000
     rate: Annotated[
         int,
         "OPS",
         "Requests per second across all clients (default: unlimited).",
         Between(1, 10_000_000),
     ] = 0
-    verify: Annotated[bool, "Also read every key back at the end, to check its last write."] = False
+    verify: Annotated[bool, "Also read every key back at the end, and report lost writes."] = False
 
 
 @command("bench", needs=Capability.BENCH, unless="target", ignore_broken_pipe=True)
@@ -83,6 +85,10 @@ def bench(
     Every response is verified. An incorrect or stale value counts as an error, and the command then
     exits with code 1. Press Ctrl-C to stop early and print the results so far.
 
+    With --verify, a key is reported as lost if none of its replicas has its last acknowledged
+    write, and the exit code is 1. If a node is down or hints are pending, such a key is reported as
+    unchecked instead. The exit code is then 7, unless a request failed.
+
     The keys start with `bench/`. To measure linearizable keys, create the cluster with
     `kvctl up --linearizable bench/`.
 
@@ -109,27 +115,62 @@ def bench(
         return ExitCode.DONE
     options, cluster = WorkloadOptions(**asdict(what)), "" if target else run.engine.name
     order = WorkerConfig(options, cluster, target, run.request_timeout_s, at.dc, at.level, r, w)
-    measure = run.engine.bench if cluster and isinstance(run.engine, SimulatedStore) else run_bench
-    report = measure(order, clients=clients, baseline=yardstick, keep=keep)
-    code = _show_report(run, report)
-    # At a low rate, each client can miss one request at either end of the measurement.
-    if report.ops + report.errors + 2 * clients < _RATE_SHARE_MIN * what.rate * report.seconds:
-        run.out.warn(
-            f"reached only {report.ops_per_s:.0f} of the {what.rate} requests per second",
-            hint="lower --rate, or raise --in-flight or --clients",
-        )
-    return code
-
-
-def _show_report(run: Invocation, report: BenchReport) -> ExitCode:
-    """Print the metrics, then raise the error or interrupt that ended the run early, if any."""
+    if cluster and isinstance(run.engine, SimulatedStore):
+        report = run.engine.bench(order, clients=clients, baseline=yardstick, keep=keep)
+    else:
+        _announce_preload(run, options, clients)
+        report = run_bench(order, clients=clients, baseline=yardstick, keep=keep)
     metrics = report.to_json()
     rows = [
         (name, _format_metric(run, value)) for name, value in metrics.items() if value is not None
     ]
     run.out.result(metrics, Table(("METRIC", ">VALUE"), rows))
+    _warn_about_data(run, report)
+    _warn_about_rate(run, report, what.rate)
+    return _conclude(run, report)
+
+
+def _announce_preload(run: Invocation, options: WorkloadOptions, clients: int) -> None:
+    """Point out that `--rate` does not limit the preload, unless the preload is within the rate."""
+    keys = options.keys * clients
+    if options.preloads and 0 < options.rate < keys:
+        run.out.note(
+            f"preloading {keys:,} keys at full speed before --rate applies; "
+            "use --keys to write fewer"
+        )
+
+
+def _warn_about_data(run: Invocation, report: BenchReport) -> None:
     for sample in report.error_samples:
         run.out.warn(sample)
+    if report.lost:
+        run.out.warn(
+            f"{pluralize(report.lost, 'key')} lost, including {report.lost_example}: no replica "
+            "has the last acknowledged write"
+        )
+    if report.unchecked:
+        run.out.warn(
+            f"could not check {pluralize(report.unchecked, 'key')}: {report.unchecked_reason}"
+        )
+
+
+def _warn_about_rate(run: Invocation, report: BenchReport, rate: int) -> None:
+    if report.missed:
+        run.out.warn(
+            f"the percentiles omit {pluralize(report.missed, 'scheduled request')} that never "
+            "completed, so they understate the latency"
+        )
+    # At a low rate, the measurement can end just before each client's next request.
+    completed = report.ops + report.errors + report.clients
+    if completed < _RATE_SHARE_MIN * rate * report.seconds:
+        run.out.warn(
+            f"reached only {report.ops_per_s:.0f} of the {rate} requests per second",
+            hint="unless the store stalled, lower --rate, or raise --in-flight or --clients",
+        )
+
+
+def _conclude(run: Invocation, report: BenchReport) -> ExitCode:
+    """Return the exit code, or raise the error or interrupt that ended the run early."""
     cleanup = run.suggest("bench", options=["--cleanup"])
     keys_left = f"the benchmark keys are still in the store; run `{cleanup}` to delete them"
     if report.interrupted:
@@ -137,10 +178,14 @@ def _show_report(run: Invocation, report: BenchReport) -> ExitCode:
         raise KeyboardInterrupt
     if report.failure is not None:
         run.out.note(keys_left)
-        raise report.failure
+        if not report.lost:
+            raise report.failure
+        run.out.warn(report.failure.message)  # Its exit code would hide the loss.
     if report.removed:
         run.out.note_if_table(_cleanup_message(report.removed))
-    return ExitCode.NO if report.errors else ExitCode.DONE
+    if report.errors or report.lost or report.unreadable:
+        return ExitCode.NO
+    return ExitCode.UNDECIDED if report.unchecked else ExitCode.DONE
 
 
 def _cleanup_message(keys: int) -> str:

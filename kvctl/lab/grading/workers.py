@@ -5,8 +5,8 @@ counts CPU time, which keeps a verdict from depending on what else the machine i
 parent must not start a thread, because a worker would inherit any lock that the thread holds.
 
 A worker enforces its own limits, so it ends even if the parent is killed. A profiling timer checks
-its CPU time and memory (macOS does not enforce `RLIMIT_AS`). If the worker blocks, or never returns
-to the interpreter, SIGALRM ends it.
+its CPU time, its memory (macOS does not enforce `RLIMIT_AS`) and that its parent is still there. If
+the worker blocks, or never returns to the interpreter, SIGALRM ends it.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ def _work(
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     signal.signal(signal.SIGALRM, signal.SIG_DFL)
     signal.setitimer(signal.ITIMER_REAL, wall_s)
-    grader = Grader(puzzle, submission)
+    grader, parent = Grader(puzzle, submission), multiprocessing.parent_process()
     cpu_end_s, memory_end = time.process_time() + cpu_s, _peak_memory() + MEMORY_BYTES_MAX
 
     def report(grade: LabGrade) -> NoReturn:
@@ -112,6 +112,8 @@ def _work(
             os._exit(0)
 
     def check_limits(*_: object) -> None:
+        if parent is not None and os.getppid() != parent.pid:
+            os._exit(1)
         if time.process_time() > cpu_end_s:
             excess = f"{format_duration(cpu_s)} of CPU time"
         elif _peak_memory() > memory_end:

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import json
 from unittest.mock import MagicMock, Mock
 
 import pytest
+from msgspec.structs import replace
 
+from kvctl.bench.runner import BenchReport, aggregate
+from kvctl.bench.workload import Measurement, WorkloadOptions
 from kvctl.cli.commands import bench
+from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 
 
@@ -25,12 +30,56 @@ def test_cleanup_prints_a_sentence_on_a_terminal(
     assert kvctl("bench", "--cleanup", "-o", "json", terminal=True).document == {"removed": removed}
 
 
+def report_with(monkeypatch: pytest.MonkeyPatch, **fields: object) -> BenchReport:
+    """Make the command print a report with these fields, without running a benchmark."""
+    report = replace(aggregate(WorkloadOptions(), [Measurement()]), **fields)
+    monkeypatch.setattr(bench, "connect", MagicMock())
+    monkeypatch.setattr(bench, "run_bench", Mock(return_value=report))
+    return report
+
+
 def test_metrics_are_plain_numbers_in_a_pipe(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    report = Mock(error_samples=(), interrupted=False, failure=None, removed=0, errors=0)
-    report.to_json.return_value = {"ops": 1200, "ops_per_s": 2400.4, "p99_ms": 999.7}
-    monkeypatch.setattr(bench, "connect", MagicMock())
-    monkeypatch.setattr(bench, "run_bench", Mock(return_value=report))
-    assert kvctl("bench").text.split()[1::2] == ["1200", "2400", "1000"]
+    report_with(monkeypatch, ops=1200, ops_per_s=2400.4, p99_ms=999.7)
+    metrics = dict(line.split() for line in kvctl("bench").text.splitlines())
+    assert [metrics[name] for name in ("ops", "ops_per_s", "p99_ms")] == ["1200", "2400", "1000"]
     assert "1,200" in kvctl("bench", terminal=True).text
+
+
+@pytest.mark.parametrize(
+    ("options", "keys"),
+    [
+        ("--rate 5", "10,000"),
+        ("--rate 5 --clients 2 --workload mixed --put blind", "20,000"),
+        ("--rate 5 --put blind", ""),
+        ("--rate 5 --keys 4", ""),
+        ("--keys 99", ""),
+    ],
+)
+def test_a_preload_that_exceeds_the_rate_is_announced(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch, options: str, keys: str
+) -> None:
+    report_with(monkeypatch)
+    stderr = kvctl("bench", *options.split()).stderr
+    assert (f"{keys} keys at full speed" in stderr) == ("--keys" in stderr) == bool(keys)
+
+
+@pytest.mark.parametrize(
+    ("fields", "code", "warning"),
+    [
+        ({"lost": 2}, 1, "2 keys lost"),
+        ({"lost": 2, "failure": UnavailableError("too few")}, 1, "too few"),
+        ({"unchecked": 3, "unchecked_reason": "n3 is down"}, 7, "could not check 3 keys: n3 is"),
+        ({"unchecked": 3, "errors": 1}, 1, "could not check 3 keys"),
+        ({"unchecked": 3, "unreadable": 1}, 1, "could not check 3 keys"),
+        ({"missed": 9}, 0, "9 scheduled requests"),
+    ],
+)
+def test_lost_and_unchecked_keys_are_reported_apart_from_errors(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch, fields: dict, code: int, warning: str
+) -> None:
+    report = report_with(monkeypatch, **fields)
+    outcome = kvctl("bench", "--verify", "-o", "json")
+    assert (outcome.code, json.loads(outcome.stdout)) == (code, report.to_json())
+    assert warning in outcome.stderr

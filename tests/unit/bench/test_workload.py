@@ -184,11 +184,3 @@ def test_waiting_for_a_silent_node_ends_when_the_next_request_is_due(
     batch.get("k")
     batch.wait(0.01)
     assert batch.outstanding == 1
-
-
-@pytest.mark.parametrize(("verify", "errors"), [(False, 0), (True, SMALL.keys)])
-def test_verify_finds_lost_writes_that_the_workload_never_read(
-    cluster: ScriptedCluster, verify: bool, errors: int
-) -> None:
-    alter_gets(cluster, lambda *_: b"")
-    assert preloaded_workload(cluster, verify=verify).run().errors == errors

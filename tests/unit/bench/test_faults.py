@@ -1,0 +1,172 @@
+"""What a benchmark reports about stalls and lost data, on a simulated cluster."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from functools import partial
+from typing import Any
+
+import pytest
+
+from kvctl.bench.runner import BenchReport, aggregate
+from kvctl.bench.workload import WorkloadClient, WorkloadOptions
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl.sim.driver import Driver
+
+pytestmark = pytest.mark.slow
+
+KEYS = 20
+
+
+class Bench:
+    """A simulated cluster, and a benchmark of 80 requests in 8 seconds."""
+
+    def __init__(self, cluster: SimulatedCluster, driver: Driver) -> None:
+        self.cluster, self.driver = cluster, driver
+
+    def after(self, seconds: float, action: Callable[..., object], *arguments: object) -> None:
+        self.driver.clock.after(seconds, partial(action, *arguments))
+
+    def run(self, *, timeout_s: float = 1, **changes: Any) -> BenchReport:
+        defaults = {"rate": 10, "seconds": 8, "warm_up_s": 0.8, "keys": KEYS, "in_flight": 10}
+        options = WorkloadOptions(**defaults | changes)
+        client = self.driver.client("bench", timeout_s=timeout_s)
+        workload = WorkloadClient(client, options, 1, clock=self.driver.monotonic)
+        workload.preload()
+        return aggregate(options, [workload.run()])
+
+    def delete_keys(self) -> None:
+        client = self.driver.client("vandal")
+        for record in list(client.scan(r="all")):
+            client.delete(record.key, context=record.context, w="all")
+
+    def wipe(self, node: str) -> None:
+        self.cluster.kill(node)
+        self.cluster.wipe(node)
+        self.cluster.start(node)
+
+
+Start = Callable[..., Bench]
+
+
+@pytest.fixture
+def start(monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
+    with ExitStack() as stack:
+
+        def create(nodes: int, **options: Any) -> Bench:
+            cluster = SimulatedCluster(nodes, **{"r": 1, "w": 1, "partitions": 8} | options)
+            driver = stack.enter_context(Driver(cluster, 0))
+            monkeypatch.setattr(time, "sleep", driver.sleep)
+            return Bench(cluster, driver)
+
+        yield create
+        monkeypatch.undo()
+
+
+@pytest.mark.parametrize("in_flight", [1, 10])
+def test_a_stall_across_the_end_delays_every_request_that_was_due(
+    start: Start, in_flight: int
+) -> None:
+    bench = start(1)
+    bench.after(5.6, bench.cluster.pause, "n1")
+    bench.after(10.1, bench.cluster.resume, "n1")
+    report = bench.run(timeout_s=30, in_flight=in_flight)
+    assert (report.ops, report.errors, report.missed) == (80, 0, 0)
+    assert report.p95_ms > 3500
+    assert report.ops_per_s < 9
+
+
+def test_a_stall_across_the_end_counts_without_a_rate(start: Start) -> None:
+    bench = start(1)
+    bench.after(0.05, bench.cluster.pause, "n1")
+    bench.after(3, bench.cluster.resume, "n1")
+    assert bench.run(timeout_s=30, rate=0, seconds=0.1, warm_up_s=0).p99_ms > 2500
+
+
+def test_requests_that_a_client_cannot_catch_up_on_are_missed(start: Start) -> None:
+    report = start(3, w=3).run(rate=100_000, seconds=0.1, warm_up_s=0.01, in_flight=1)
+    assert report.ops > 0
+    assert (report.ops + report.missed, report.errors) == (10_000, 0)
+    assert report.ops_per_s < 1000
+
+
+def test_every_request_to_a_node_that_never_resumes_is_accounted_for(start: Start) -> None:
+    bench = start(1)
+    bench.after(5, bench.cluster.pause, "n1")
+    report = bench.run(in_flight=1)
+    assert min(report.ops, report.errors, report.missed) > 0
+    assert report.ops + report.errors + report.missed == 80
+
+
+@pytest.mark.parametrize("quorum", [1, 2])
+def test_verify_reports_deleted_keys_as_lost(start: Start, quorum: int) -> None:
+    bench = start(3, r=quorum, w=quorum)
+    bench.after(4, bench.driver.spawn, "vandal", bench.delete_keys)
+    report = bench.run(workload="get", verify=True)
+    assert (report.lost, report.unchecked) == (KEYS, 0)
+    assert (report.errors > 0) == (quorum == 2), "a stale read is an error only if R + W > N"
+
+
+@pytest.mark.parametrize("verify", [False, True])
+def test_verify_finds_lost_writes_that_the_workload_never_read(start: Start, verify: bool) -> None:
+    bench = start(1)
+    bench.after(1, bench.driver.spawn, "vandal", bench.delete_keys)
+    report = bench.run(verify=verify, rate=1, keys=100)
+    assert report.errors == 0
+    assert report.lost >= 90 if verify else report.lost is None
+
+
+def test_verify_reports_a_wipe_apart_from_the_errors_that_it_causes(start: Start) -> None:
+    bench = start(1)
+    bench.after(5, bench.cluster.kill, "n1")
+    bench.after(6, bench.cluster.wipe, "n1")
+    bench.after(13, bench.cluster.start, "n1")
+    report = bench.run(workload="get", verify=True)
+    assert (report.lost, report.unchecked) == (KEYS, 0)
+    assert report.ops + report.errors + report.missed == 80
+
+
+def test_verify_calls_no_key_lost_while_a_replica_is_down(start: Start) -> None:
+    bench = start(3)
+    bench.after(2, bench.driver.spawn, "vandal", bench.delete_keys)
+    bench.after(4, bench.cluster.kill, "n3")
+    report = bench.run(workload="get", verify=True)
+    assert (report.lost, report.unchecked) == (0, KEYS)
+    assert "n3" in report.unchecked_reason
+
+
+def test_verify_cannot_check_the_keys_of_a_dead_cluster(start: Start) -> None:
+    bench = start(1)
+    bench.after(5, bench.cluster.kill, "n1")
+    report = bench.run(workload="get", verify=True)
+    assert (report.lost, report.unchecked, report.unreadable) == (0, KEYS, KEYS)
+
+
+def test_verify_calls_no_key_lost_while_its_only_record_is_a_hint(start: Start) -> None:
+    bench = start(3, n=1, mode="sloppy")
+    bench.after(1, bench.cluster.kill, "n1")
+    bench.after(8.4, bench.cluster.isolate, ["n1"])
+    bench.after(8.5, bench.cluster.start, "n1")
+    report = bench.run(verify=True, keys=100)
+    assert report.lost == 0 < report.unchecked
+    assert "hints are pending" in report.unchecked_reason
+
+
+@pytest.mark.parametrize("mode", ["strict", "sloppy"])
+@pytest.mark.parametrize("fault", ["restart", "partition", "wipe"])
+def test_verify_finds_every_write_after_a_fault_that_loses_none(
+    start: Start, fault: str, mode: str
+) -> None:
+    bench = start(4, mode=mode, w=2 if fault == "wipe" else 1)
+    if fault == "restart":
+        bench.after(2, bench.cluster.kill, "n1")
+        bench.after(10, bench.cluster.start, "n1")
+    elif fault == "partition":
+        bench.after(2, bench.cluster.isolate, ["n1", "n2"])
+        bench.after(11, bench.cluster.heal)
+    else:
+        bench.after(8.7, bench.wipe, "n1")
+    report = bench.run(verify=True)
+    assert (report.lost, report.unchecked) == (0, 0)
