@@ -72,6 +72,7 @@ IMPURE_FOR_KVCTL = (
     "kvctl_node.storage.disk.directory_lock",  # names the lock that reveals a running node
     "kvctl_node.storage.lost_found",  # holds what recovery discards, from any process
     "kvctl_node.storage.migrations",  # upgrades the data format of stopped nodes
+    "kvctl_node.storage.offline_check",  # verifies the checksums of a stopped node
     "kvctl_node.storage.offline_identity",  # reads a stopped node's identity from disk
     "kvctl_node.storage.outdated_disks",  # compares the disks of stopped nodes
     "kvctl_node.storage.salvage",  # replaces the store of a stopped node

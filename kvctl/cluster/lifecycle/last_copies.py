@@ -4,12 +4,14 @@ The wipe is safe if no write quorum lies among the nodes that are wiped or alrea
 `WriteQuorums`). Otherwise, it is safe only if every token range that has records on a wiped node
 has the same Merkle hash on a node that remains. A running node reports its hashes, and those of any
 other node are computed from its files.
+
+A stopped node cannot report corruption, so its checksums are verified before it counts as intact.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from itertools import groupby
 from operator import attrgetter
 from os.path import lexists
@@ -24,6 +26,7 @@ from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES, hash_leaf
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS
 from kvctl_node.storage.damaged_store import DamagedStore
+from kvctl_node.storage.offline_check import has_all_records
 from kvctl_node.storage.outdated_disks import needs_rebuild
 
 RangeHashes = set[tuple[int, str]]
@@ -36,8 +39,7 @@ def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
     stores = _Stores(state)
     erased = list(filter(stores.has_data, names))
     remaining = [name for name in state.config.names if name not in names and stores.can_open(name)]
-    lost = {*state.config.names} - {name for name in remaining if stores.is_intact(name)}
-    if not erased or not WriteQuorums.from_config(state.config).smallest_among(lost):
+    if not erased or not _would_lose_write_quorum(state, stores, remaining):
         return False
     if not remaining or state.config.quorum.n == 1 or not all(map(stores.can_open, erased)):
         return True
@@ -49,6 +51,18 @@ def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
     except OSError:
         return True  # Files that cannot be read prove nothing.
     return bool(unmatched)
+
+
+def _would_lose_write_quorum(state: LockedState, stores: _Stores, remaining: Sequence[str]) -> bool:
+    """Return True if a write quorum has no intact node among `remaining`."""
+    quorums = WriteQuorums.from_config(state.config)
+    lost = set(state.config.names)
+    for name in sorted(remaining, key=stores.responds, reverse=True):
+        if not quorums.smallest_among(lost):
+            return False  # The other nodes cannot matter, so their files need not be read.
+        if stores.is_intact(name):
+            lost.remove(name)
+    return bool(quorums.smallest_among(lost))
 
 
 class _Stores:
@@ -76,8 +90,10 @@ class _Stores:
         """Return False if a node that has a database is known to lack data."""
         if snapshot := self._snapshots.get(name):
             return not (snapshot.rebuilding or snapshot.storage.corrupt_sstables)
-        is_locked = name in self._processes  # The process is paused or busy.
-        return not needs_rebuild(self._state.directory.node(name), is_locked=is_locked)
+        path = self._state.directory.node(name)
+        if name in self._processes:  # The process is paused or busy, and has locked its database.
+            return not needs_rebuild(path, is_locked=True)
+        return not needs_rebuild(path, is_locked=False) and has_all_records(path)
 
     def responds(self, name: str) -> bool:
         return name in self._snapshots

@@ -15,6 +15,7 @@ of silently losing acknowledged writes.
 
 from __future__ import annotations
 
+import sqlite3
 import struct
 from collections.abc import Iterator
 from typing import TypeVar
@@ -110,7 +111,9 @@ class CommitLog:
         self._deleted_through = last
 
 
-def read_log(database: Database, after: int) -> Iterator[tuple[int, int, bytes]]:
+def read_log(
+    database: Database | sqlite3.Connection, after: int
+) -> Iterator[tuple[int, int, bytes]]:
     """Yield (sequence, segment, batch) for every batch after sequence `after`, in order.
 
     Raises `CorruptRecordError` if a batch is corrupt or missing, or `sqlite3.Error`.

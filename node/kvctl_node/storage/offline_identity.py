@@ -8,7 +8,8 @@ must be stopped, because a running node holds an exclusive lock on its database.
 from __future__ import annotations
 
 import sqlite3
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import msgspec
@@ -36,14 +37,21 @@ def read_offline_identity(home: Path) -> OfflineIdentity | None:
 
 
 def read_metadata(home: Path) -> dict[str, bytes]:
-    """Return all metadata of a stopped node. Raises `sqlite3.Error` or `OSError`.
+    """Return all metadata of a stopped node. Raises `sqlite3.Error` or `OSError`."""
+    with open_read_only(home) as database:
+        return dict(database.execute("SELECT name, value FROM metadata"))
 
-    The database is opened read-only to preserve its write-ahead log, which the node checks for
-    corruption at startup.
+
+@contextmanager
+def open_read_only(home: Path) -> Iterator[sqlite3.Connection]:
+    """Open the database of a stopped node. Raises `sqlite3.Error` or `OSError`.
+
+    A read-only connection preserves the write-ahead log, which the node checks for corruption at
+    startup.
     """
     uri = f"{(home / DATABASE_FILE).absolute().as_uri()}?mode=ro"
     try:
         with closing(sqlite3.connect(uri, uri=True)) as database:
-            return dict(database.execute("SELECT name, value FROM metadata"))
+            yield database
     finally:
         (home / f"{DATABASE_FILE}-shm").unlink(missing_ok=True)  # SQLite leaves this file behind.

@@ -61,3 +61,20 @@ def test_wiping_a_local_write_quorum_warns_only_of_unreplicated_writes(
         assert not warns("stop n3", "wipe n3", "start n3", "wait converged")
         assert not warns("partition n1,n2 n3", "put k new --via n3")
         assert warns("wipe n3 --no-wait")
+
+
+@pytest.mark.sample("corrupt")
+@pytest.mark.parametrize("peer", ["intact", "corrupt", "corrupt but replicated"])
+def test_a_stopped_peer_with_a_corrupt_sstable_is_not_intact(
+    peer: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with kvctl.Cluster(nodes=3) as cluster:
+        warns = commands(cluster, monkeypatch)
+        if peer == "corrupt but replicated":
+            assert not warns("put k precious -w all", "flush", "stop --all")
+        else:
+            assert not warns("stop n3", "put k precious", "flush n1 n2", "stop --all")
+        if peer != "intact":
+            [table] = (cluster.directory.node("n2") / "sstables").iterdir()
+            table.write_bytes(table.read_bytes().replace(b"precious", b"Precious"))
+        assert warns("wipe n1") is (peer == "corrupt")

@@ -233,6 +233,12 @@ class CommitMarker:
         os.close(self._descriptor)
 
 
+def read_marked_sequence(directory: Path) -> int | None:
+    """Return a stopped node's last commit, or None if its marker is invalid. Raises `OSError`."""
+    content = _parse((directory / MARKER_FILE).read_bytes())
+    return None if content is None else content.sequence
+
+
 def _parse(data: bytes) -> _Content | None:
     """Return the marker's fields, or None if `data` is not a valid marker."""
     if len(data) != _BYTES:
