@@ -55,6 +55,11 @@ class RecoveredKey(Document, kw_only=True):
     `unavailable`: a request failed."""
     error: str | None
     """Why the key is `unavailable`."""
+    saved_totals: tuple[int, ...] = ()
+    """For a counter with a `conflict`, its saved total, or one for each copy if they cannot be
+    merged. Totals can include the same increments, so never add them up."""
+    current_total: int | None = None
+    """That counter's total in the cluster. Null if the cluster has no such counter."""
 
 
 class LostFoundEntry(Document, kw_only=True):
@@ -76,3 +81,5 @@ class RecoverDocument(Document, kw_only=True):
     keys: tuple[RecoveredKey, ...]
     """The other keys."""
     entries: tuple[LostFoundEntry, ...]
+    new_siblings: tuple[str, ...] = ()
+    """The restored keys that have siblings because a client wrote them at the same time."""

@@ -8,6 +8,7 @@
 * `dashes`: recognizes an option whose hyphens were replaced with a dash.
 * `node_names`: parses, sorts and abbreviates lists of node names.
 * `durations`: parses and formats durations such as `1h30m`, and parses percentages.
+* `sizes`: formats a byte count, such as `1.5 MiB`.
 * `plural`: formats a count with its noun, such as `2 keys`.
 * `json_stream`: splits a stream into JSON objects, regardless of layout.
 * `problem_summary`: groups the problems in an input file by cause.

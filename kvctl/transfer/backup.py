@@ -266,7 +266,8 @@ class Restorer(Loader):
         if not replace and next(client.scan(keys_only=True, limit=1), None) is not None:
             raise InvalidRequestError(
                 "the cluster is not empty",
-                hint="use --replace to overwrite existing keys and delete those not in the backup",
+                hint="restore into a separate cluster, or use --replace to overwrite existing "
+                "keys, even newer ones, and delete those not in the backup",
             )
         with gzip.open(directory / RECORDS_FILE) as records:
             self.load(client, self._prefetch(read_lines(cast("IO[bytes]", records))), on_line)

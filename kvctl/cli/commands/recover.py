@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import IO, Annotated
 
+from msgspec.structs import replace
+
 from kvctl.cli.context import Invocation, command
+from kvctl.cluster.lost_found.counter_totals import CounterTotals, counter_totals
 from kvctl.cluster.lost_found.diagnoses import next_step
 from kvctl.cluster.lost_found.recover import Recovery, Result
 from kvctl.cluster.state.locked_state import LockedState
@@ -25,8 +29,8 @@ _COLUMNS: Columns = {"KEY": lambda row: escape_line(row.key.encode()), "OUTCOME"
 _SKIPPED = {
     "conflict": (
         "with other writes",
-        "merge their saved records by hand with `put`, `incr` or `set add`, because `load` would "
-        "overwrite those writes",
+        "compare each saved record with the key's current value, and write only the changes that "
+        "it lacks; `load` would overwrite the other writes",
     ),
     "unverified": (
         "that may have been deleted since",
@@ -52,7 +56,8 @@ def recover(
 
     A key is written only if the cluster has no version of it, or only older ones, so the command
     never overwrites a newer write and is safe to repeat. It lists the keys that it skips, and then
-    exits with code 1. See `kvctl help lost+found`.
+    exits with code 1. A deleted key can return if its delete was lost too. See
+    `kvctl help lost+found`.
 
     Examples:
       kvctl recover --dry-run
@@ -61,7 +66,7 @@ def recover(
     if "-" in run.raw_values("export"):
         raise InvalidRequestError("--export needs a file", hint="specify a new file, not `-`")
     state = LockedState(*run.builtin().open(), run.builtin().options.caller)
-    counts, rows = Counter[str | None](), []
+    report = _Report()
     lost_found = LostFound(state.directory.path)
     with ExitStack() as stack:
         client = stack.enter_context(run.connect_builtin())
@@ -71,13 +76,9 @@ def recover(
 
         def on_result(result: Result) -> None:
             progress.advance()
-            outcome = "unavailable" if result.error else result.outcome
-            counts[outcome] += 1
-            if outcome and outcome != "restored":
-                key = result.saved.key.decode(errors="replace")
-                rows.append(RecoveredKey(key=key, outcome=outcome, error=result.error or None))
-                if file and outcome != "missing":
-                    file.writelines(result.lines())
+            report.add(result)
+            if file and result.outcome not in (None, "restored", "missing"):
+                file.writelines(result.lines())
 
         recovery = Recovery(state, client, write=not dry_run, include_unverified=include_unverified)
         try:
@@ -87,22 +88,91 @@ def recover(
             raise translate_os_error(error, lost_found.path) from error
     document = RecoverDocument(
         dry_run=dry_run,
-        restored=counts["restored"],
-        redundant=counts[None],
-        keys=tuple(rows),
+        restored=report.counts["restored"],
+        redundant=report.counts[None],
+        keys=tuple(report.rows),
         entries=tuple(LostFoundEntry(path=str(path), state=note.state) for path, note in entries),
+        new_siblings=tuple(report.new_siblings),
     )
-    run.out.result(document, Table.from_items(rows, _COLUMNS), rows)
+    run.out.result(document, Table.from_items(report.rows, _COLUMNS), report.rows)
     code = _summarize(run, document, recovery.errors)
     if export:
         run.out.note(f"wrote the skipped records to {export}")
-    elif counts["conflict"]:
+    elif report.counts["conflict"]:
         run.out.note("hint: add `--export FILE` to see the saved records")
+    for message, hint in report.warnings():
+        run.out.warn(message, hint=hint)
     for entry in entries if code is ExitCode.DONE and not dry_run else ():
-        if entry.note.state != "redundant":
+        if entry.note.is_problem:
             hint = next_step(entry, entries, "kvctl", is_running=True)
             run.out.warn(f"{entry.note.summary} ({entry.note.reason})", hint=hint)
     return code
+
+
+class _Report:
+    """What the command has to say about the keys, collected from one `Result` at a time."""
+
+    def __init__(self) -> None:
+        self.counts = Counter[str | None]()
+        self.rows: list[RecoveredKey] = []
+        self.new_siblings: list[str] = []
+        self._counters: list[str] = []
+        """A comparison of the totals of each counter that has a conflict."""
+        self._unread_count = 0
+        self._restores_value = False
+
+    def add(self, result: Result) -> None:
+        key, outcome = result.saved.key.decode(errors="replace"), result.outcome
+        self.counts[outcome] += 1
+        if outcome in ("restored", "missing") and result.saved.has_value:
+            self._restores_value = True
+        if result.has_new_sibling:
+            self.new_siblings.append(key)
+        elif result.has_new_sibling is None:
+            self._unread_count += 1
+        if outcome is None or outcome == "restored":
+            return
+        row = RecoveredKey(key=key, outcome=outcome, error=result.error or None)
+        if outcome == "conflict" and (totals := counter_totals(result.saved, result.current)):
+            row = replace(row, saved_totals=totals.saved, current_total=totals.current)
+            self._counters.append(_describe_totals(key, totals))
+        self.rows.append(row)
+
+    def warnings(self) -> Iterator[tuple[str, str]]:
+        """Yield the warnings that do not affect the exit code, each with a hint or ""."""
+        yield from _with_one_hint(
+            self._counters,
+            "never add a saved total to a counter; add only the increments that you know it lacks",
+        )
+        message = "restored key {} has a sibling, because a client wrote it at the same time"
+        yield from _with_one_hint(
+            [message.format(_quote(key)) for key in self.new_siblings],
+            "run `kvctl get KEY` to see the siblings, and `kvctl resolve KEY` to choose one",
+        )
+        if self._unread_count:
+            keys = pluralize(self._unread_count, "restored key")
+            yield f"could not check {keys} for siblings", "run `kvctl conflicts` to list any"
+        if self._restores_value:
+            yield "a deleted key can return if its delete was lost too", ""
+
+
+def _with_one_hint(messages: Sequence[str], hint: str) -> Iterator[tuple[str, str]]:
+    """Yield each message, and the hint only with the last one."""
+    for number, message in enumerate(messages, 1):
+        yield message, hint if number == len(messages) else ""
+
+
+def _describe_totals(key: str, totals: CounterTotals) -> str:
+    saved = " or ".join(map(str, totals.saved))
+    subject = f"counter {_quote(key)} has a total of {saved} in lost+found"
+    if totals.current is None:
+        return f"{subject}, and none in the cluster"
+    overlap = "overlap" if totals.are_overlapping else "may overlap"
+    return f"{subject} and {totals.current} in the cluster; the totals {overlap}"
+
+
+def _quote(key: str) -> str:
+    return f"'{escape_line(key.encode())}'"
 
 
 def _create(path: Path) -> IO[bytes]:

@@ -1,7 +1,12 @@
 """Getting records back from a cluster's `lost+found` (see `kvctl_node.storage.lost_found`).
 
 * `saved_copies`: reads every entry, and groups the copies by key.
-* `decisions`: combines the copies of one key, and compares them with the cluster's version.
+* `merging`: combines the copies of one key.
+* `decisions`: compares them with the cluster's version, and looks up what to do in a table.
+* `replacement`: builds the write that restores a key.
+* `counter_totals`: compares a skipped counter's totals.
+* `restored_keys`: remembers which linearizable keys were restored.
 * `recover`: applies those decisions, for both `kvctl recover` and `kvctl doctor --fix`.
+* `expiry`: selects and deletes the entries that are no longer needed.
 * `diagnoses`: what `kvctl doctor` reports about each entry.
 """

@@ -1,179 +1,255 @@
 """Whether the saved copies of a key may be written to the cluster, as pure functions.
 
-The copies are combined first, so the order of the entries does not matter. The result is written
-only if the cluster has no version of the key, or if the copies have seen all of its versions.
+A key is written only if the cluster has no version of it, or if the copies have seen all of its
+versions. The decision takes four steps:
 
-The write supersedes the versions that were just read, so a concurrent write survives. Its context
-also covers the saved dots, which marks them as seen for the next run and after the next loss.
+1. `merging.combine` merges the copies from all entries.
+2. `observe` compares the result with the cluster's version, and reduces everything that is known
+   to five `Facts`.
+3. `decide` looks those up in `RULES`. Exactly one row matches each combination of facts, so the
+   order of the rows does not matter, and nothing overrides a row.
+4. If the row says to write, `obstacle` says whether the write must wait.
 
-Ballots do not order the values of a linearizable key across a loss, and a node that was restored
-together with its home can reuse dots. One clock therefore includes another only if their
-timestamps agree.
+The table follows the recovery cases in TigerBeetle's `src/vsr/journal.zig`.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
-from functools import reduce
-from itertools import permutations, zip_longest
+from collections.abc import Mapping
+from enum import Flag, auto
+from functools import cache
+from itertools import zip_longest
+from pathlib import Path
 from typing import NamedTuple
 
+from kvctl.cluster.lost_found.merging import Saved, includes
+from kvctl.cluster.lost_found.replacement import to_record
 from kvctl.cluster.lost_found.saved_copies import Copy
 from kvctl.schemas.storage import RecoveryOutcome
-from kvctl.transfer.jsonl import parse_record
-from kvctl.transfer.reader_types import LoadedRecord
-from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.crdt import RESTORED
-from kvctl_node.causality.dvvset import StoredObject, ValueType, merge_objects
-from kvctl_node.causality.expiry import without_expired
-from kvctl_node.causality.register import ACTOR, is_proposal, to_proposal
+from kvctl_node.causality.dvvset import StoredObject, ValueType
+from kvctl_node.causality.register import ACTOR
 from kvctl_node.replication.replica.gc_marks import newest_stamp_ms
-from kvctl_node.storage.load_format import encode_line
 
 
-class Saved(NamedTuple):
-    """The combined copies of a key."""
+class Evidence(NamedTuple):
+    """What a recovery knows apart from the key's records."""
 
-    key: bytes
-    stored: StoredObject
-    """The merged object, without the versions that have expired."""
-    copies: Sequence[Copy]
-    """The copies that no other copy supersedes."""
-    is_ambiguous: bool
-    """Whether the copies have no correct merge, with each other or with later ones."""
-    supersedes_value: bool = False
-    """Whether some entry has a value for the key, even if `stored` has none."""
+    reaped_ms: float
+    """Tombstones with a timestamp up to this time may have been garbage-collected."""
+    lost_ms: int
+    """The time of the latest incident that may have taken the last copy of some data."""
+    restored_ms: Mapping[Path, Mapping[bytes, int]]
+    """For each entry, the time at which each of its linearizable keys was last restored."""
+    has_unreadable_entry: bool = False
+    may_have_hints: bool = False
 
 
-def combine(copies: Sequence[Copy], now_ms: int) -> list[Saved]:
-    """Merge the copies of one key by their clocks. At most the first result can be written.
+class Content(Flag):
+    """What the saved copies hold."""
 
-    A copy that was set aside before another was written is not merged with it. The key may have
-    been loaded or deleted in between, which its clock would not show.
-    """
-    copies = [copy._replace(stored=_client_view(copy.stored)) for copy in copies]
-    deleted = [copy.stored.context for copy in copies if copy.is_reported_deleted]
-    newest = [
-        copy._replace(
-            is_reported_deleted=any(_includes(other, copy.stored.context) for other in deleted)
+    VALUE = auto()
+    """At least one value."""
+    DELETE = auto()
+    """A delete or an expired value that supersedes a value in the cluster or in another entry."""
+    AMBIGUOUS = auto()
+    """A value among copies that have no correct merge."""
+    REAPED = auto()
+    """A value that a node dropped because its peers reported the key as deleted."""
+    NOTHING = auto()
+    """No value, and no delete that needs to be applied."""
+
+
+class Relation(Flag):
+    """How the cluster's version relates to the saved copies. The first that applies is used."""
+
+    SEEN = auto()
+    """The cluster holds the saved versions, or has superseded them."""
+    ABSENT = auto()
+    """The cluster has no record of the key, not even a tombstone."""
+    SAME = auto()
+    """The cluster has the same values under other dots, as after a `load`."""
+    OLDER = auto()
+    """The copies have seen all of the cluster's versions."""
+    CONCURRENT = auto()
+    """Each side has a write that the other has not seen."""
+
+
+class Facts(NamedTuple):
+    """Everything that the decision about a key depends on."""
+
+    content: Content
+    relation: Relation
+    is_recent: bool
+    """Whether a delete of the saved versions would still have its tombstone."""
+    was_present: bool
+    """Whether the cluster is known to have had the saved versions after the latest loss."""
+    has_consent: bool
+    """Whether the user passed `--include-unverified`."""
+
+
+class Rule(NamedTuple):
+    """A row of the decision table. `ANY` (None) matches both True and False."""
+
+    name: str
+    content: Content
+    relation: Relation
+    is_recent: bool | None
+    was_present: bool | None
+    has_consent: bool | None
+    outcome: RecoveryOutcome | None
+    """`"missing"` if the key may be written, None if there is nothing to do, or else why not."""
+
+    def matches(self, facts: Facts) -> bool:
+        return (
+            facts.content in self.content
+            and facts.relation in self.relation
+            and self.is_recent in (None, facts.is_recent)
+            and self.was_present in (None, facts.was_present)
+            and self.has_consent in (None, facts.has_consent)
         )
-        for copy in copies
-        if not any(_is_newer(other.stored.context, copy.stored.context) for other in copies)
-    ]
-    newest = [copy for copy in newest if not copy.is_reported_deleted] or newest
-    last_ms = max(copy.written_ms for copy in newest)
-    earlier = [copy for copy in newest if max(copy.entry.note.at_ms, copy.written_ms) < last_ms]
-    newest = [copy for copy in newest if copy not in earlier]
-    objects = {copy.stored: None for copy in newest}
-    merged, key = reduce(merge_objects, objects), newest[0].key
-    is_ambiguous = len(objects) > 1 and (
-        not all(copy.has_clock for copy in newest)
-        or _may_count_twice(merged, objects)
-        or any(a.context.includes(b.context) for a, b in permutations(objects, 2))
+
+
+VALUE, DELETE, AMBIGUOUS, REAPED, NOTHING = Content
+SEEN, ABSENT, SAME, OLDER, CONCURRENT = Relation
+WRITE = VALUE | DELETE
+ALL = VALUE | DELETE | AMBIGUOUS | REAPED | NOTHING
+PRESENT = SAME | OLDER | CONCURRENT
+DIFFERENT = ABSENT | OLDER | CONCURRENT
+YES, NO, ANY = True, False, None
+
+# fmt: off
+RULES = (
+    #                           content            relation    recent  was      con-  outcome
+    #                                                                  present  sent
+    # The cluster needs nothing.
+    Rule("seen",                ALL,               SEEN,       ANY,    ANY,     ANY,  None),
+    Rule("nothing saved",       NOTHING,           ~SEEN,      ANY,    ANY,     ANY,  None),
+    Rule("same values",         WRITE | AMBIGUOUS, SAME,       ANY,    ANY,     ANY,  None),
+
+    # The other replicas vouched for a delete, so any version in the cluster is a later one.
+    Rule("reported deleted",    REAPED,            ABSENT,     ANY,    ANY,     ANY,  "deleted"),
+    Rule("created again",       REAPED,            PRESENT,    ANY,    ANY,     ANY,  None),
+
+    # The cluster lacks the write. A delete is restored too, so that it outlasts its entry.
+    Rule("cluster is behind",   WRITE,             OLDER,      ANY,    ANY,     ANY,  "missing"),
+    Rule("lost",                WRITE,             ABSENT,     YES,    ANY,     ANY,  "missing"),
+
+    # A lost key looks the same as one whose tombstone was garbage-collected.
+    Rule("delete is complete",  DELETE,            ABSENT,     NO,     ANY,     ANY,  None),
+    Rule("lost or deleted",     VALUE,             ABSENT,     NO,     NO,      NO,   "unverified"),
+    Rule("deleted since",       VALUE,             ABSENT,     NO,     YES,     NO,   None),
+    Rule("restored on request", VALUE,             ABSENT,     NO,     ANY,     YES,  "missing"),
+
+    # Only the user can choose, unless a client has already had the chance to see the record.
+    Rule("concurrent",          WRITE,             CONCURRENT, ANY,    NO,      ANY,  "conflict"),
+    Rule("replaced since",      WRITE,             CONCURRENT, ANY,    YES,     ANY,  None),
+    Rule("cannot be merged",    AMBIGUOUS,         DIFFERENT,  ANY,    NO,      ANY,  "conflict"),
+    Rule("settled since",       AMBIGUOUS,         DIFFERENT,  ANY,    YES,     ANY,  None),
+)
+# fmt: on
+
+
+def observe(
+    saved: Saved, current: StoredObject, evidence: Evidence, *, has_consent: bool = False
+) -> Facts:
+    """Return the facts about a key whose version in the cluster is `current`."""
+    return Facts(
+        content=_content(saved, current),
+        relation=_relation(saved, current),
+        is_recent=all(_is_recent(copy, evidence) for copy in saved.copies),
+        was_present=_was_checked(saved, evidence) or _was_restored(saved, evidence),
+        has_consent=has_consent,
     )
-    has_value = not all(without_expired(copy.stored, now_ms).deleted for copy in copies)
-    return [
-        Saved(key, without_expired(merged, now_ms), newest, is_ambiguous, has_value),
-        *(Saved(key, without_expired(copy.stored, now_ms), [copy], True) for copy in earlier),
-    ]
 
 
-def decide(saved: Saved, current: StoredObject, reaped_ms: float) -> RecoveryOutcome | None:
-    """Return `"missing"` if the key may be written, or why not, or None if the cluster has it.
+@cache
+def decide(facts: Facts) -> Rule:
+    """Return the one row of the table that matches."""
+    [rule] = [rule for rule in RULES if rule.matches(facts)]
+    return rule
 
-    Tombstones with a timestamp up to `reaped_ms` may have been garbage-collected.
-    """
-    stored, is_absent = saved.stored, current.context == EMPTY_CONTEXT
-    is_recent = all(copy.has_clock and copy.written_ms > reaped_ms for copy in saved.copies)
-    if all(_has_seen(current, copy) for copy in saved.copies):
-        return None
+
+def obstacle(saved: Saved, evidence: Evidence) -> str:
+    """Return why a missing key must not be written yet, or "" if it may be."""
+    if evidence.has_unreadable_entry:
+        return "an unreadable entry may hold a newer version"
+    is_counter_or_set = any(part.type for part in saved.stored.siblings)
+    if is_counter_or_set and evidence.may_have_hints:
+        return "an undelivered hint may hold a newer version"
+    return ""
+
+
+def _content(saved: Saved, current: StoredObject) -> Content:
     if saved.copies[0].is_reported_deleted:
-        return "deleted" if is_absent and not stored.deleted else None
+        return NOTHING if saved.stored.deleted else REAPED
     if saved.is_ambiguous:
-        is_settled = all(copy.stored.deleted or _is_same(saved, current) for copy in saved.copies)
-        return None if is_settled else "conflict"
-    if is_absent and stored.deleted:  # The tombstone must outlast its entry.
-        return "missing" if saved.supersedes_value and is_recent else None
-    if is_absent:
-        return "missing" if is_recent else "unverified"
-    if _is_same(saved, current):
-        return None
-    if _includes(stored.context, current.context):
-        return "missing"
-    deletes_some = any(stored.context.covers(*sibling.dot) for sibling in current.siblings)
-    return "conflict" if deletes_some or not stored.deleted else None
+        return AMBIGUOUS if saved.has_value else NOTHING
+    if saved.has_value:
+        return VALUE
+    return DELETE if _removes_version(saved, current) else NOTHING
 
 
-def replacement(saved: Saved, current: StoredObject) -> tuple[LoadedRecord, CausalContext]:
-    """Return the versions that bring a key up to date, and the context to write them with.
-
-    Versions that the cluster already has are left alone. If they were written again, a concurrent
-    increment would add its subtotal twice, and a concurrent overwrite or removal would be undone.
-    Loaded subtotals are replaced, because two loads with equal totals count as one.
-    """
-    siblings, context = saved.stored.siblings, saved.stored.context
-    kept = {
-        part
-        for part in {*current.siblings}.intersection(siblings)
-        if not (part.type is ValueType.COUNTER and RESTORED in part.actor)
-    }
-    stamps_ms = {actor: at_ms for actor, _, at_ms in (*context.vector, *context.detached)}
-    dots = [(*part.dot, stamps_ms[part.actor]) for part in {*current.siblings, *siblings} - kept]
-    seen = context.without({part.actor for part in kept}).union(CausalContext((), tuple(dots)))
-    added = tuple(part for part in siblings if part not in kept)
-    return _to_record(saved.key, StoredObject(context, added)), seen
+def _removes_version(saved: Saved, current: StoredObject) -> bool:
+    """Return True if a saved delete covers a version that could otherwise be read or restored."""
+    if current.context == EMPTY_CONTEXT:
+        return saved.supersedes_value
+    return any(saved.stored.context.covers(*sibling.dot) for sibling in current.siblings)
 
 
-def _client_view(stored: StoredObject) -> StoredObject:
-    return to_proposal(stored).client_view() if is_proposal(stored) else stored
-
-
-def _includes(later: CausalContext, earlier: CausalContext) -> bool:
-    return later.includes(earlier) and newest_stamp_ms(later) >= newest_stamp_ms(earlier)
-
-
-def _is_newer(later: CausalContext, earlier: CausalContext) -> bool:
-    return _includes(later, earlier) and not _includes(earlier, later)
+def _relation(saved: Saved, current: StoredObject) -> Relation:
+    if all(_has_seen(current, copy) for copy in saved.copies):
+        return SEEN
+    if current.context == EMPTY_CONTEXT:
+        return ABSENT
+    if _has_same_values(saved, current):
+        return SAME
+    return OLDER if includes(saved.stored.context, current.context) else CONCURRENT
 
 
 def _has_seen(current: StoredObject, copy: Copy) -> bool:
     """Return True if the cluster holds the copy's versions, or has superseded them."""
-    stored, note = copy.stored, copy.entry.note
-    if current.context.highest_counter(ACTOR):  # A write after a loss may not have seen the copy.
+    is_linearizable = current.context.highest_counter(ACTOR) > 0
+    if is_linearizable:
+        # A write after the loss has a higher revision, although it has not seen the copy.
+        note = copy.entry.note
         lost_ms = note.at_ms if note.may_be_last_copy else math.inf
-        is_older = _includes(current.context, stored.context)
-        return is_older and newest_stamp_ms(current.context) <= lost_ms
+        is_before_loss = newest_stamp_ms(current.context) <= lost_ms
+        return is_before_loss and includes(current.context, copy.stored.context)
     held = {part.dot: part.value for part in current.siblings}
-    return all(
-        current.context.covers(*part.dot) and held.get(part.dot, part.value) == part.value
-        for part in stored.siblings
-    )
+    for part in copy.stored.siblings:
+        is_dot_reused = part.dot in held and held[part.dot] != part.value
+        if is_dot_reused or not current.context.covers(*part.dot):
+            return False
+    return True
 
 
-def _may_count_twice(merged: StoredObject, objects: Iterable[StoredObject]) -> bool:
-    """Return True if a loaded counter or set may be another copy's content under new dots."""
-    parts = {sibling for sibling in merged.siblings if sibling.type}
-    return any(
-        RESTORED in part.actor and not stored.context.covers(*part.dot)
-        for stored in objects
-        if parts.intersection(stored.siblings)
-        for part in parts
-    )
-
-
-def _to_record(key: bytes, stored: StoredObject) -> LoadedRecord:
-    line = encode_line(key, stored)
-    return parse_record(line) if line else LoadedRecord(key.decode(errors="replace"), ())
-
-
-def _is_same(saved: Saved, current: StoredObject) -> bool:
+def _has_same_values(saved: Saved, current: StoredObject) -> bool:
     """Return True if the key has the saved values. Increments may reach a total by coincidence."""
 
-    def content(stored: StoredObject) -> set[object]:
-        record = _to_record(saved.key, stored)
+    def values(stored: StoredObject) -> set[object]:
+        record = to_record(saved.key, stored)
         return set(zip_longest(record.with_expiry(), record.types))
 
-    parts = [part for part in current.siblings if part.type is ValueType.COUNTER]
-    is_loaded = all(RESTORED in part.actor for part in parts)
-    return is_loaded and content(saved.stored) == content(current)
+    subtotals = [part for part in current.siblings if part.type is ValueType.COUNTER]
+    has_increments = any(RESTORED not in part.actor for part in subtotals)
+    return not has_increments and values(saved.stored) == values(current)
+
+
+def _is_recent(copy: Copy, evidence: Evidence) -> bool:
+    return copy.has_clock and copy.written_ms > evidence.reaped_ms
+
+
+def _was_checked(saved: Saved, evidence: Evidence) -> bool:
+    """Return True if a check after the latest loss found all records of the key's entries."""
+    checks = (copy.entry.note.check for copy in saved.copies)
+    return all(check and check.is_clean and check.at_ms > evidence.lost_ms for check in checks)
+
+
+def _was_restored(saved: Saved, evidence: Evidence) -> bool:
+    """Return True if a linearizable key was restored from its entries after the latest loss."""
+    by_entry = (evidence.restored_ms.get(copy.entry.path, {}) for copy in saved.copies)
+    times_ms = [by_key.get(saved.key, 0) for by_key in by_entry]
+    return all(times_ms) and max(times_ms) > evidence.lost_ms

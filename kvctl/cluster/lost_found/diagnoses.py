@@ -1,14 +1,15 @@
 """What `kvctl doctor` reports about each entry in `lost+found`.
 
-`--fix` compares the records with the cluster, and writes nothing to it. For scripts that were
-written against 0.9.0, it also refreshes two files in each entry: `records.jsonl` with the records
-that the cluster lacks, and `conflicts.jsonl` with those whose keys have other writes.
+`--fix` compares the records with the cluster, and writes nothing to it. It then deletes the expired
+entries that this comparison has found redundant. For scripts that were written against 0.9.0, it
+also refreshes two files in each entry: `records.jsonl` with the records that the cluster lacks, and
+`conflicts.jsonl` with those whose keys have other writes.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -16,10 +17,13 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from kvctl.client import connect
+from kvctl.cluster.lost_found.expiry import AGE_MAX_DAYS, delete_entry, expired_entries
 from kvctl.cluster.lost_found.recover import Recovery, Result
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.inventory import Diagnosis
 from kvctl.text.escaping import shell_quote
+from kvctl.text.plural import pluralize
+from kvctl.text.sizes import format_size
 from kvctl_node.config.node_layout import LOST_FOUND_RECORDS
 from kvctl_node.errors import UnavailableError
 from kvctl_node.storage.disk import durable_file
@@ -30,32 +34,79 @@ CONFLICTS_FILE = "conflicts.jsonl"
 
 
 def lost_found_diagnoses(state: LockedState, *, is_running: bool, fix: bool) -> Iterator[Diagnosis]:
-    """Report each entry. Only a redundant one does not count as a problem."""
+    """Report each entry, and offer to delete those that have expired and were just checked."""
     lost_found, name = LostFound(state.directory.path), state.config.name
+    checks: dict[Path, Check] = {}
     try:
-        if fix and is_running and (entries := list(filter(_has_records, lost_found.entries()))):
+        entries = lost_found.entries()
+        if fix and is_running and (any(map(_has_records, entries)) or _expired(entries)):
             yield Diagnosis(
                 "lost_found",
                 name,
-                "lost+found holds records",
+                "lost+found may hold records",
                 "check which of them the cluster lacks",
-                partial(_compare, state, entries),
+                lambda: checks.update(_compare(state, entries)),
                 informational=True,
             )
-        for entry in (entries := lost_found.entries()):
-            path, note = entry
-            when = time.strftime(" on %Y-%m-%d at %H:%M", time.localtime(note.at_ms / 1000))
-            incident = f"{note.node}{when}: " if note.node else ""
-            yield Diagnosis(
-                "lost_found",
-                note.node or name,
-                f"{note.summary} ({incident}{note.reason}; {path})",
-                next_step(entry, entries, f"kvctl -c {name}", is_running=is_running),
-                informational=note.state == "redundant",
-            )
+        yield from _entry_diagnoses(lost_found.entries(), checks, name, is_running=is_running)
     except OSError as error:
         denied = translate_os_error(error, lost_found.path)
         yield Diagnosis("inaccessible", name, denied.message, denied.hint)
+
+
+def _entry_diagnoses(
+    entries: Sequence[Entry], checks: Mapping[Path, Check], cluster: str, *, is_running: bool
+) -> Iterator[Diagnosis]:
+    """Report each entry. `checks` has the results of the comparison that this command has made."""
+    confirmed = [
+        entry
+        for entry in entries
+        if entry.note.state == "redundant"
+        and entry.path in checks
+        and entry.note.check == checks[entry.path]
+    ]
+    deletable = expired_entries(entries, confirmed, time.time() * 1000)
+    expired, tool = _expired(entries), f"kvctl -c {cluster}"
+    sizes = {entry.path: entry.size_bytes for entry in entries}
+    for entry in entries:
+        delete = None
+        if entry in deletable:
+            advice, delete = "delete the expired entry", partial(delete_entry, entry)
+        elif entry in expired:
+            advice = (
+                f"run `{tool} doctor --fix` while all nodes are up, which deletes this expired "
+                "entry if the cluster has its records"
+            )
+        else:
+            advice = next_step(entry, entries, tool, is_running=is_running)
+        space = format_size(sizes[entry.path])
+        if len(entries) > 1:
+            space += f" of {format_size(sum(sizes.values()))} in lost+found"
+        yield Diagnosis(
+            "lost_found",
+            entry.note.node or cluster,
+            _describe(entry, space),
+            advice,
+            delete,
+            informational=not entry.note.is_problem,
+        )
+
+
+def _expired(entries: Sequence[Entry]) -> list[Entry]:
+    """Return the entries that can be deleted if a new check confirms that they are redundant."""
+    redundant = [entry for entry in entries if entry.note.state == "redundant"]
+    return expired_entries(entries, redundant, time.time() * 1000)
+
+
+def _describe(entry: Entry, space: str) -> str:
+    path, note = entry
+    summary = note.summary
+    if note.check and note.check.skipped and not note.is_problem:
+        keys = pluralize(note.check.skipped, "saved key")
+        summary += f", but the cluster lacks {keys} that may have been deleted since"
+    when = time.strftime(" on %Y-%m-%d at %H:%M", time.localtime(note.at_ms / 1000))
+    incident = f"{note.node}{when}: " if note.node else ""
+    return f"{summary} ({incident}{note.reason}; {space}; {path})"
 
 
 def next_step(entry: Entry, entries: Sequence[Entry], tool: str, *, is_running: bool) -> str:
@@ -65,10 +116,8 @@ def next_step(entry: Entry, entries: Sequence[Entry], tool: str, *, is_running: 
     lost_ms = max((other.at_ms for _, other in entries if other.is_loss), default=0)
     if any(_has_records(old) and (old.note.check or Check()).at_ms < lost_ms for old in entries):
         check = replace(check, unchecked=1)  # Any entry may hold what was lost since its check.
-    if note.state == "redundant":
-        if check.unchecked:  # A rebuild cannot tell whether a write had a smaller quorum.
-            return f"run `{tool} recover` to check its records before the entry expires"
-        return "let the entry expire"
+    if not note.is_problem:
+        return _optional_step(check, tool, dismiss)
     if not is_running and (note.awaits_rebuild or check.missing or check.unchecked):
         return f"run `{tool} up`"
     if note.awaits_rebuild and not check.missing:
@@ -77,17 +126,36 @@ def next_step(entry: Entry, entries: Sequence[Entry], tool: str, *, is_running: 
         return f"run `{tool} recover`"
     if check.skipped:
         return f"run `{tool} recover` to review the skipped records, and then {dismiss}"
-    return f"restore any missing keys from a backup, and then {dismiss}"
+    return (
+        "if you have a backup, restore it into a separate cluster and copy any missing keys from "
+        f"there (see `kvctl help lost+found`); then {dismiss}"
+    )
+
+
+def _optional_step(check: Check, tool: str, dismiss: str) -> str:
+    """Return the advice for an entry that is not a problem."""
+    if check.unchecked:  # A rebuild cannot tell whether a write had a smaller quorum.
+        return f"run `{tool} recover` to check its records"
+    if check.skipped:
+        return (
+            f"run `{tool} recover --dry-run` to list those keys; if you deleted them, {dismiss} to "
+            "free the space"
+        )
+    return f"no action is needed; --fix deletes redundant entries after {AGE_MAX_DAYS} days"
 
 
 def _has_records(entry: Entry) -> bool:
     return entry.has_store() or entry.dropped_records_file() is not None
 
 
-def _compare(state: LockedState, entries: Sequence[Entry]) -> None:
-    """Check the entries, and refresh their files. Raises `StoreError` or `OSError`."""
+def _compare(state: LockedState, entries: Sequence[Entry]) -> dict[Path, Check]:
+    """Check the entries, refresh their files, and return the checks that are final.
+
+    Raises `StoreError` or `OSError`.
+    """
     checking = {name for name, snapshot in state.query_running().items() if snapshot.screening}
-    entries = [entry for entry in entries if entry.note.node not in checking]  # They are growing.
+    growing = {path for path, note in entries if note.node in checking}
+    entries = [entry for entry in entries if _has_records(entry) and entry.path not in growing]
     for entry in entries:
         if (source := entry.path / LOST_FOUND_RECORDS) == entry.dropped_records_file():
             durable_file.write_file(entry.path / SAVED_FILE, source.read_bytes())
@@ -99,18 +167,20 @@ def _compare(state: LockedState, entries: Sequence[Entry]) -> None:
 
         def write(result: Result) -> None:
             name = CONFLICTS_FILE if result.outcome == "conflict" else LOST_FOUND_RECORDS
-            if result.outcome == "unavailable":
+            if result.current is None:
                 failures.append(result.error)
             elif result.outcome:
-                for path in {copy.entry.path / name for copy in result.saved.copies} & files.keys():
+                for path in {entry / name for entry in result.entries} & files.keys():
                     files[path].writelines(result.lines())
 
-        Recovery(state, client, write=False).run(write)
+        recovery = Recovery(state, client, write=False)
+        recovery.run(write)
     if failures:
         raise UnavailableError(failures[0])
     for path in paths:
         durable_file.sync_file(_draft(path))
         durable_file.rename(_draft(path), path)
+    return {path: check for path, check in recovery.checks.items() if path not in growing}
 
 
 def _draft(path: Path) -> Path:

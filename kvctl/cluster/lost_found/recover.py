@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import time
-from binascii import hexlify
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from kvctl.client import Batch, Client, GetResult, Pending
 from kvctl.client.operations import GetOptions, WriteOptions
 from kvctl.client.request import PendingGet
 from kvctl.client.results import stored_object
-from kvctl.cluster.lost_found.decisions import Saved, combine, decide, replacement
+from kvctl.cluster.lost_found.decisions import Evidence, decide, observe, obstacle
+from kvctl.cluster.lost_found.merging import Saved, combine
+from kvctl.cluster.lost_found.replacement import has_new_sibling, replacement
+from kvctl.cluster.lost_found.restored_keys import add_restored_key, read_restored_keys
 from kvctl.cluster.lost_found.saved_copies import Copy, read_copies
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.paths.lock import hold_lock
@@ -29,8 +32,6 @@ from kvctl_node.storage.load_format import encode_line
 from kvctl_node.storage.lost_found import Check, Entry, LostFound, saved_bytes, write_check
 
 _BATCH_KEYS = 512
-_RESTORED_FILE = "restored-keys"
-"""The linearizable keys that were restored from an entry, in hex. No revision shows that."""
 
 
 class Result(NamedTuple):
@@ -39,15 +40,29 @@ class Result(NamedTuple):
     saved: Saved
     outcome: RecoveryOutcome | None
     """None if the cluster has the saved versions, or has superseded them."""
+    finding: RecoveryOutcome | None
+    """What the checks of the key's entries record. Consent to restore a key is no evidence that
+    it is missing, so until the key is written, this ignores `include_unverified`."""
+    current: StoredObject | None = None
+    """The cluster's version before any write, or None if it could not be read."""
     error: str = ""
-    """Why `outcome` could not be confirmed or acted on."""
+    """Why the key is `unavailable`."""
+    has_new_sibling: bool | None = False
+    """Whether the restored versions are now siblings of a concurrent write, or None if unknown."""
+
+    def with_outcome(self, outcome: RecoveryOutcome, error: str = "") -> Result:
+        """Return the result after a request has settled the key, or has failed."""
+        return self._replace(outcome=outcome, finding=outcome, error=error)
+
+    @property
+    def entries(self) -> set[Path]:
+        """The entries that hold the saved versions."""
+        return {copy.entry.path for copy in self.saved.copies}
 
     def lines(self) -> Iterator[bytes]:
         """Yield the saved record for `kvctl load`, or each copy if they cannot be merged."""
-        saved = self.saved
-        copies = {copy.stored: None for copy in saved.copies}
-        for stored in copies if saved.is_ambiguous else [saved.stored]:
-            yield encode_line(saved.key, stored)
+        for stored in self.saved.objects:
+            yield encode_line(self.saved.key, stored)
 
 
 class Recovery:
@@ -58,10 +73,12 @@ class Recovery:
     ) -> None:
         self.errors: dict[Path, Exception] = {}
         """The reason for each entry that could not be checked in full."""
+        self.checks: dict[Path, Check] = {}
+        """What this pass has found in each entry."""
         self._state, self._client = state, client
         self._write, self._include_unverified = write, include_unverified
         self._lost_found = LostFound(state.directory.path)
-        self._restored: dict[Path, set[bytes]] = {}
+        self._restored_ms: dict[Path, dict[bytes, int]] = {}
         self._entries = self._lost_found.entries()
         notes = [note for _, note in self._entries]
         self._lost_ms = max((note.at_ms for note in notes if note.may_be_last_copy), default=0)
@@ -79,28 +96,16 @@ class Recovery:
         sizes = {path: saved_bytes(path) for path in counts}
         lock, wait_s = self._lost_found.path / ".lock", self._state.caller.lock_wait_s
         with hold_lock(lock, wait_s=wait_s, subject="lost+found"):  # Two writers create siblings.
-            for path in counts:
-                with suppress(OSError):  # Without the file, such a key is listed as a conflict.
-                    if (file := path / _RESTORED_FILE).stat().st_mtime * 1000 > self._lost_ms:
-                        self._restored[path] = set(file.read_bytes().split())
+            self._restored_ms = {entry.path: read_restored_keys(entry) for entry in self._entries}
             keys = read_copies(self._entries, self._state.config, self.errors)
             for group in bounded_groups(keys, _BATCH_KEYS, _size_bytes):
                 combined = [saved for copies in group for saved in combine(copies, self._now_ms)]
-                results = self._handle(combined)
-                self._remember_restored(results)
-                for result in results:
+                for result in self._handle(combined):
                     on_result(result)
-                    for path in {copy.entry.path for copy in result.saved.copies}:
-                        counts[path]["unavailable" if result.error else result.outcome] += 1
+                    for path in result.entries:
+                        counts[path][result.finding] += 1
             for entry in self._entries:
                 self._record(entry, counts[entry.path], sizes[entry.path])
-
-    def _remember_restored(self, results: Sequence[Result]) -> None:
-        for saved, outcome, _ in results:
-            if outcome == "restored" and self._client.is_linearizable(saved.key):
-                for path in {copy.entry.path for copy in saved.copies}:
-                    with (path / _RESTORED_FILE).open("ab") as file:
-                        file.write(hexlify(saved.key) + b"\n")
 
     def _record(self, entry: Entry, counts: Counter[str | None], size_bytes: int) -> None:
         check = Check(
@@ -112,62 +117,88 @@ class Recovery:
             at_ms=self._now_ms,
             saved_bytes=size_bytes,
         )
+        proven = 0 if check.is_clean else _count_proven(counts, entry.note.check or Check())
+        self.checks[entry.path] = replace(check, proven=proven)
         try:
-            write_check(entry, check)
+            write_check(entry, self.checks[entry.path])
         except OSError as error:
             self.errors.setdefault(entry.path, error)
 
     def _handle(self, group: Sequence[Saved]) -> list[Result]:
-        """Read the keys, and decide. A quorum can show that a key is there, but not its absence."""
-        results = [Result(saved, "unavailable") for saved in group]
+        """Read the keys, decide, and restore those that are missing."""
+        results = [Result(saved, "unavailable", "unavailable") for saved in group]
         reads: dict[int, PendingGet] = {}
+        # A quorum can show that a key is there, but not its absence.
         for options in (GetOptions(), GetOptions(r="all", mode="strict")):
             pending = [i for i, result in enumerate(results) if result.outcome and not result.error]
             with self._client.batch() as batch:
                 reads |= {i: batch.get(group[i].key, lists=True, **options) for i in pending}
             for i in pending:
                 if error := reads[i].error:
-                    results[i] = results[i]._replace(error=error.message)
+                    results[i] = Result(group[i], "unavailable", "unavailable", error=error.message)
                 else:
-                    results[i] = self._decide(group[i], stored_object(reads[i].result()))
+                    results[i] = self._compare(group[i], stored_object(reads[i].result()))
+        if self._write:
+            self._restore(results, reads)
+            self._remember_restored(results)
+            self._find_new_siblings(results)
+        return results
+
+    def _compare(self, saved: Saved, current: StoredObject) -> Result:
+        evidence = Evidence(
+            reaped_ms=self._reaped_ms,
+            lost_ms=self._lost_ms,
+            restored_ms=self._restored_ms,
+            has_unreadable_entry=any(isinstance(error, OSError) for error in self.errors.values()),
+            may_have_hints=self._may_have_hints,
+        )
+        facts = observe(saved, current, evidence, has_consent=self._include_unverified)
+        outcome = decide(facts).outcome
+        finding = decide(facts._replace(has_consent=False)).outcome
+        if outcome == "missing" and (reason := obstacle(saved, evidence)):
+            finding = "unavailable" if finding == "missing" else finding
+            return Result(saved, "unavailable", finding, current, reason)
+        return Result(saved, outcome, finding, current)
+
+    def _restore(self, results: list[Result], reads: Mapping[int, PendingGet]) -> None:
+        """Write the missing keys, and update their results."""
 
         def on_written(i: int, write: Pending) -> None:
             if isinstance(write.error, ConditionFailedError):
-                results[i] = Result(group[i], "conflict")
+                results[i] = results[i].with_outcome("conflict")
             elif write.error:
-                results[i] = Result(group[i], "missing", write.error.message)
+                results[i] = results[i].with_outcome("unavailable", write.error.message)
             else:
-                results[i] = Result(group[i], "restored")
+                results[i] = results[i].with_outcome("restored")
 
         with self._client.batch() as batch:
-            for i, (saved, outcome, reason) in enumerate(results):
+            for i, result in enumerate(results):
+                if result.outcome != "missing":
+                    continue
                 try:
-                    if self._write and outcome == "missing" and not reason:
-                        self._submit(batch, saved, reads[i].result(), partial(on_written, i))
+                    self._submit(batch, result.saved, reads[i].result(), partial(on_written, i))
                 except StoreError as refusal:
-                    results[i] = Result(saved, "missing", refusal.message)
-        return results
+                    results[i] = result.with_outcome("unavailable", refusal.message)
 
-    def _decide(self, saved: Saved, current: StoredObject) -> Result:
-        outcome = decide(saved, current, self._reaped_ms)
-        checks = [copy.entry.note.check for copy in saved.copies]
-        if outcome == "unverified" and self._include_unverified:
-            outcome = "missing"
-        elif outcome in ("conflict", "unverified") and all(
-            check and check.is_clean and check.at_ms > self._lost_ms for check in checks
-        ):
-            outcome = None  # The cluster had the record, so a client has replaced it since.
-        elif outcome == "conflict" and all(
-            hexlify(saved.key) in self._restored.get(copy.entry.path, ()) for copy in saved.copies
-        ):
-            outcome = None
-        if outcome != "missing":
-            return Result(saved, outcome)
-        if any(isinstance(error, OSError) for error in self.errors.values()):
-            return Result(saved, outcome, "an unreadable entry may hold a newer version")
-        if self._may_have_hints and any(part.type for part in saved.stored.siblings):
-            return Result(saved, outcome, "an undelivered hint may hold a newer version")
-        return Result(saved, outcome)
+    def _remember_restored(self, results: Sequence[Result]) -> None:
+        for result in results:
+            if result.outcome == "restored" and self._client.is_linearizable(result.saved.key):
+                add_restored_key(result.entries, result.saved.key, self._now_ms)
+
+    def _find_new_siblings(self, results: list[Result]) -> None:
+        """Read the restored keys back, because a write's coordinator may lack a concurrent one."""
+        with self._client.batch() as batch:
+            reads = {
+                i: batch.get(result.saved.key)
+                for i, result in enumerate(results)
+                if result.outcome == "restored"
+                and not self._client.is_linearizable(result.saved.key)
+            }
+        for i, read in reads.items():
+            if read.error:
+                results[i] = results[i]._replace(has_new_sibling=None)
+            elif has_new_sibling(results[i].saved, stored_object(read.result())):
+                results[i] = results[i]._replace(has_new_sibling=True)
 
     def _submit(
         self, batch: Batch, saved: Saved, current: GetResult, on_done: Callable[[Pending], None]
@@ -182,6 +213,12 @@ class Recovery:
         else:  # For a linearizable key, the context of the read makes the write conditional.
             token = token if revision is None else current.context
             batch.restore(key, with_new_dots(record), context=token, w="all", on_done=on_done)
+
+
+def _count_proven(counts: Counter[str | None], previous: Check) -> int:
+    """Return `Check.proven`. A missing record does not become harmless by growing old."""
+    proven_before = previous.missing if previous.proven is None else previous.proven
+    return max(counts["missing"] + counts["conflict"], proven_before - counts["restored"])
 
 
 def _size_bytes(copies: Sequence[Copy]) -> int:

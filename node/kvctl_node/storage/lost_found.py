@@ -12,9 +12,9 @@ aside instead. Each incident is an *entry*:
         ...             files and directories under their original names
 
 The note is durable before anything else enters. It holds the node's inference, which a check of the
-records overrides (`Note.state`). Only redundant entries expire, by age and total size. The nodes
-share the directory without a lock, because each writes only to its own entries, and only kvctl
-writes a check.
+records overrides (`Note.state`). The inference can be wrong, so a node never expires an entry; only
+`kvctl doctor --fix` does, right after a check. The nodes share the directory without a lock,
+because each writes only to its own entries, and only kvctl writes a check.
 
 Functions that write raise `OSError`.
 """
@@ -28,7 +28,6 @@ import tempfile
 import time
 from collections.abc import Iterable
 from contextlib import suppress
-from itertools import takewhile
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -45,8 +44,6 @@ from kvctl_node.storage.load_format import encode_line
 NOTE_FILE = "note.json"
 CHECK_FILE = "check.json"
 SAVED_FILE = "saved.jsonl"
-AGE_MAX_MS = 7 * 24 * 3600 * 1000
-BYTES_MAX = 1 << 30
 
 
 class Check(msgspec.Struct, frozen=True):
@@ -65,11 +62,19 @@ class Check(msgspec.Struct, frozen=True):
     at_ms: int = 0
     saved_bytes: int = 0
     """The size of the entry's records. A clean check does not cover those that were added later."""
+    proven: int | None = None
+    """The number of unrestored records that this check or an earlier one found to be missing or in
+    conflict. Any other skipped record may simply have been deleted. None before release 0.11.0."""
 
     @property
     def is_clean(self) -> bool:
         """Whether the cluster had every record, or had superseded it."""
         return not (self.missing or self.skipped or self.unchecked or self.error)
+
+    @property
+    def is_only_unverified(self) -> bool:
+        """Whether the cluster lacks some records, but ordinary deletes can explain all of them."""
+        return self.skipped > 0 and self.proven == 0 and not (self.unchecked or self.error)
 
 
 class Note(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -101,11 +106,22 @@ class Note(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.state == "missing" or (is_suspect and self.state == "unknown")
 
     @property
+    def is_problem(self) -> bool:
+        """Whether the user has to act. After a complete rebuild, a delete explains an absence."""
+        if self.check and self.check.is_only_unverified:
+            return self.may_be_last_copy
+        return self.state != "redundant"
+
+    @property
     def summary(self) -> str:
         """A clause that says whether data is missing."""
-        if self.state == "unknown":
-            return "data may be missing" + " unless other replicas have it" * self.awaits_rebuild
-        return "data is missing" if self.state == "missing" else "no data is known to be missing"
+        if not self.is_problem:
+            return "no data is known to be missing"
+        if self.state == "missing":
+            return "data is missing"
+        if self.awaits_rebuild:
+            return "data may be missing unless other replicas have it"
+        return "data may be missing"
 
 
 class Entry(NamedTuple):
@@ -147,8 +163,6 @@ class LostFound:
         self, node: str, reason: str, *, may_be_last_copy: bool, awaits_rebuild: bool = False
     ) -> Path:
         """Create an entry that holds only its note, and return its directory."""
-        if not may_be_last_copy:  # A loss may need the earlier entries.
-            self.expire()
         durable_file.make_directory(self.path)
         now = time.time()
         prefix = f"{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(now))}-{node}-"
@@ -208,20 +222,6 @@ class LostFound:
             return any(note.node == node and note.awaits_rebuild for _, note in self.entries())
         except OSError:
             return True
-
-    def expire(self) -> None:
-        """Delete the entries beyond the age and size limits, if they are redundant.
-
-        The newest entry is exempt from the size limit, so that it can be inspected. An entry stays
-        while a later one is not redundant, because it may hold what was lost then.
-        """
-        newest_first = reversed(self.entries())
-        spare = takewhile(lambda entry: entry.note.state == "redundant", newest_first)
-        cutoff_ms, total_bytes = time.time() * 1000 - AGE_MAX_MS, 0
-        for position, entry in enumerate(spare):
-            total_bytes += entry.size_bytes
-            if entry.note.at_ms < cutoff_ms or (position and total_bytes > BYTES_MAX):
-                shutil.rmtree(entry.path, ignore_errors=True)  # Another node may be faster.
 
 
 def write_note(entry: Path, note: Note) -> None:

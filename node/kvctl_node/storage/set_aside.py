@@ -86,7 +86,6 @@ class Recovery:
         if self._entry is not None:
             for path in unlisted:
                 move_into(self._entry, path)
-        self._lost_found.expire()
 
     def _set_aside_leftovers(self, paths: Sequence[Path]) -> None:
         """Handle unlisted files on a current disk, which a crash leaves or a user has put back.

@@ -16,10 +16,9 @@ from msgspec.structs import replace
 
 import kvctl
 from kvctl.errors import ExitCode
-from kvctl_node.storage import lost_found
-from kvctl_node.storage.lost_found import LostFound, write_note
+from kvctl_node.storage.lost_found import CHECK_FILE, LostFound, write_note
 from tests.cli.cli_run import Command
-from tests.support.waiting import wait_until
+from tests.support.waiting import attempts, wait_until
 
 pytestmark = pytest.mark.slow
 QUICK_GC = """
@@ -57,6 +56,14 @@ class Shell:
     def follow(self, advice: list[list[str]] | None = None) -> None:
         for arguments in self.advice() if advice is None else advice:
             self.run(*arguments)
+
+    def age_entries(self) -> None:
+        for path, note in LostFound(self.cluster).entries():
+            write_note(path, replace(note, at_ms=note.at_ms - 14 * 24 * 3600 * 1000))
+
+    def forget_checks(self) -> None:
+        for path in self.cluster.glob(f"lost+found/*/{CHECK_FILE}"):
+            path.unlink()
 
     def values(self) -> dict[str, object]:
         lines = self.run("dump").lines
@@ -159,17 +166,41 @@ def test_a_last_copy_does_not_expire_once_it_has_been_found(sh: Shell) -> None:
     assert doctor.code == ExitCode.NO
     assert doctor.document["findings"][-1]["message"].startswith("data is missing")
     assert "kvctl recover" in sh.run("status").text
-    found = LostFound(sh.cluster)
-    [(path, note)] = found.entries()
-    write_note(path, replace(note, at_ms=note.at_ms - 2 * lost_found.AGE_MAX_MS))
-    found.expire()
+    sh.age_entries()
+    sh.advice()
     sh("stop n3")
     assert sh.recover() == {"k": "unavailable"}
-    found.expire()
+    sh.advice()
     sh("start n3; wait converged; recover; doctor")
     assert sh.values() == {"k": "v"}
-    found.expire()
-    assert found.entries() == []
+    sh.advice()
+    assert LostFound(sh.cluster).entries() == []
+
+
+@pytest.mark.long
+def test_an_unchecked_last_copy_outlasts_restarts(sh: Shell) -> None:
+    sh("up -n 3; stop n2 n3; put k v -w 1; flush n1")
+    sh.lose_databases("n1")
+    sh.age_entries()
+    sh("restart --all; wait converged; recover")
+    assert sh.values() == {"k": "v"}
+
+
+@pytest.mark.long
+def test_an_ordinary_delete_after_a_rebuild_does_not_fail_doctor(sh: Shell) -> None:
+    Path("gc.toml").write_text(QUICK_GC)
+    sh("up --config gc.toml; put gone v -w 3; put kept v -w 3; flush")
+    sh.lose_databases("n1")
+    sh("del gone")
+    for _ in attempts("every replica to reap the tombstone"):
+        if sh.recover("--dry-run") == {"gone": "unverified"}:
+            break
+        sh.forget_checks()  # A check that saw the tombstone would explain the key's absence.
+    sh.age_entries()
+    sh("doctor --fix; doctor; doctor --fix")
+    sh.follow()
+    assert sh.values() == {"kept": "v"}
+    assert len(LostFound(sh.cluster).entries()) == 1
 
 
 @pytest.mark.ci

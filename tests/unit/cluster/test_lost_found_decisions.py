@@ -5,11 +5,15 @@ from __future__ import annotations
 import itertools
 import random
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
+from msgspec.structs import replace
 
-from kvctl.cluster.lost_found import decisions
-from kvctl.cluster.lost_found.decisions import Saved, decide, replacement
+from kvctl.cluster.lost_found import decisions, merging
+from kvctl.cluster.lost_found.decisions import RULES, Content, Evidence, Facts, Relation, observe
+from kvctl.cluster.lost_found.merging import Saved
+from kvctl.cluster.lost_found.replacement import replacement
 from kvctl.cluster.lost_found.saved_copies import Copy
 from kvctl.transfer.typed_records import with_new_dots
 from kvctl_node.causality.backup_restore import encode_backup_object, restore_object
@@ -18,7 +22,7 @@ from kvctl_node.causality.crdt import Updater, elements_of, total_of
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, merge_objects, put_version
 from kvctl_node.causality.register import Proposal
 from kvctl_node.config import LimitsConfig
-from kvctl_node.storage.lost_found import Entry, Note
+from kvctl_node.storage.lost_found import Check, Entry, Note
 
 KINDS = ("value", "counter", "set")
 NOW_MS = 10**6
@@ -30,7 +34,11 @@ def copy_of(stored: StoredObject, *, lost_ms: int = NOW_MS, **fields: bool) -> C
 
 
 def combine(copies: list[Copy]) -> Saved:
-    return decisions.combine(copies, NOW_MS)[0]
+    return merging.combine(copies, NOW_MS)[0]
+
+
+def decide(saved: Saved, current: StoredObject, reaped_ms: int) -> str | None:
+    return decisions.decide(observe(saved, current, Evidence(reaped_ms, 0, {}))).outcome
 
 
 def write(stored: StoredObject, kind: str, actor: str, rng: random.Random) -> StoredObject:
@@ -186,7 +194,7 @@ def test_locks_from_both_sides_of_a_wipe_are_not_ordered() -> None:
 def test_a_copy_from_before_a_loss_is_not_merged_into_later_writes() -> None:
     first = Updater(EMPTY_OBJECT, "n1#1", 1, None).increment(100).stored
     later = Updater(EMPTY_OBJECT, "n1#2", 3, None).increment(1).stored
-    combined = decisions.combine([copy_of(first, lost_ms=2), copy_of(later)], NOW_MS)
+    combined = merging.combine([copy_of(first, lost_ms=2), copy_of(later)], NOW_MS)
     assert [decide(saved, later, 0) for saved in combined] == [None, "conflict"]
     assert [decide(saved, EMPTY_OBJECT, 0) for saved in combined] == ["missing", "conflict"]
     assert combined[0].stored == later
@@ -202,3 +210,107 @@ def test_a_restored_delete_outlasts_its_entry() -> None:
     deleted, _ = put_version(value, None, actor="n1#1", seen=value.context, stamp_ms=2)
     recovered = recover([copy_of(value), copy_of(deleted)], EMPTY_OBJECT)
     assert recover([copy_of(value)], recovered).deleted
+
+
+# ---------------------------------------------------------------- the rows of the table
+
+
+def put(stored: StoredObject, value: bytes | None, actor: str, at_ms: int) -> StoredObject:
+    return put_version(stored, value, actor=actor, seen=stored.context, stamp_ms=at_ms)[0]
+
+
+FIRST = put(EMPTY_OBJECT, b"first", "n1#1", 10)
+SECOND = put(FIRST, b"second", "n1#1", 20)
+TOMBSTONE = put(FIRST, None, "n1#1", 20)
+OTHER = put(EMPTY_OBJECT, b"other", "n2#1", 30)
+LOADED = put(EMPTY_OBJECT, b"first", "n2#1", 30)
+AFTER_GC_MS = 100
+
+
+class Case(NamedTuple):
+    """Records that one row applies to, and the outcome that they must have."""
+
+    copies: list[Copy]
+    current: StoredObject
+    outcome: str | None
+    reaped_ms: int = 0
+    has_consent: bool = False
+
+
+def checked(copy: Copy, check: Check = Check(at_ms=NOW_MS + 1)) -> Copy:  # noqa: B008 - frozen
+    """Return a copy whose entry has a check, by default a clean one from after the loss."""
+    return copy._replace(entry=copy.entry._replace(note=replace(copy.entry.note, check=check)))
+
+
+SAVED, SAVED_DELETE = [copy_of(FIRST)], [copy_of(FIRST), copy_of(TOMBSTONE)]
+CHECKED = [checked(copy_of(FIRST))]
+REPORTED = [copy_of(FIRST, is_reported_deleted=True)]
+CLOCKLESS = [copy_of(FIRST, has_clock=False), copy_of(OTHER, has_clock=False)]
+CASES = {
+    "seen": [Case(SAVED, FIRST, None), Case(SAVED, SECOND, None), Case(SAVED, TOMBSTONE, None)],
+    "nothing saved": [
+        Case([copy_of(TOMBSTONE)], EMPTY_OBJECT, None),
+        Case(SAVED_DELETE, OTHER, None),
+    ],
+    "same values": [Case(SAVED, LOADED, None)],
+    "reported deleted": [Case(REPORTED, EMPTY_OBJECT, "deleted", AFTER_GC_MS, has_consent=True)],
+    "created again": [Case(REPORTED, OTHER, None)],
+    "cluster is behind": [
+        Case([copy_of(SECOND)], FIRST, "missing", AFTER_GC_MS),
+        Case([copy_of(TOMBSTONE)], FIRST, "missing", AFTER_GC_MS),
+    ],
+    "lost": [
+        Case(SAVED, EMPTY_OBJECT, "missing"),
+        Case(CHECKED, EMPTY_OBJECT, "missing"),
+        Case(SAVED_DELETE, EMPTY_OBJECT, "missing"),
+    ],
+    "delete is complete": [Case(SAVED_DELETE, EMPTY_OBJECT, None, AFTER_GC_MS, has_consent=True)],
+    "lost or deleted": [
+        Case(SAVED, EMPTY_OBJECT, "unverified", AFTER_GC_MS),
+        Case([checked(SAVED[0], Check(at_ms=NOW_MS))], EMPTY_OBJECT, "unverified", AFTER_GC_MS),
+    ],
+    "deleted since": [Case(CHECKED, EMPTY_OBJECT, None, AFTER_GC_MS)],
+    "restored on request": [Case(SAVED, EMPTY_OBJECT, "missing", AFTER_GC_MS, has_consent=True)],
+    "concurrent": [
+        Case(SAVED, OTHER, "conflict", has_consent=True),
+        Case(SAVED_DELETE, merge_objects(FIRST, OTHER), "conflict"),
+        Case([checked(SAVED[0], Check(skipped=1, at_ms=NOW_MS + 1))], OTHER, "conflict"),
+    ],
+    "replaced since": [Case(CHECKED, OTHER, None)],
+    "cannot be merged": [
+        Case(CLOCKLESS, EMPTY_OBJECT, "conflict", has_consent=True),
+        Case([copy_of(lock(5, 50, None)), copy_of(lock(1, 90, b"b"))], EMPTY_OBJECT, "conflict"),
+    ],
+    "settled since": [Case(list(map(checked, CLOCKLESS)), EMPTY_OBJECT, None)],
+}
+
+
+@pytest.mark.parametrize("name", [rule.name for rule in RULES])
+def test_row(name: str) -> None:
+    for case in CASES[name]:
+        evidence = Evidence(case.reaped_ms, lost_ms=NOW_MS, restored_ms={})
+        facts = observe(combine(case.copies), case.current, evidence, has_consent=case.has_consent)
+        rule = decisions.decide(facts)
+        assert (rule.name, rule.outcome) == (name, case.outcome)
+
+
+def test_exactly_one_row_matches_any_facts() -> None:
+    for fields in itertools.product(Content, Relation, *[(True, False)] * 3):
+        assert len([rule for rule in RULES if rule.matches(Facts(*fields))]) == 1, fields
+
+
+@pytest.mark.parametrize(("restored_ms", "outcome"), [(71, None), (70, "conflict")])
+def test_a_lock_counts_as_restored_only_after_the_latest_loss(restored_ms: int, outcome) -> None:
+    copy = copy_of(lock(5, 50, b"a"), lost_ms=60)
+    evidence = Evidence(0, lost_ms=70, restored_ms={copy.entry.path: {b"k": restored_ms}})
+    facts = observe(combine([copy]), lock(6, 90, b"b"), evidence)
+    assert decisions.decide(facts).outcome == outcome
+
+
+def test_a_write_waits_for_unreadable_entries_and_a_counter_also_for_hints() -> None:
+    counter = combine([copy_of(Updater(EMPTY_OBJECT, "n1#1", 1, None).increment(1).stored)])
+    value, evidence = combine(SAVED), Evidence(0, 0, {})
+    assert not decisions.obstacle(counter, evidence)
+    assert "hint" in decisions.obstacle(counter, evidence._replace(may_have_hints=True))
+    assert not decisions.obstacle(value, evidence._replace(may_have_hints=True))
+    assert "entry" in decisions.obstacle(value, evidence._replace(has_unreadable_entry=True))

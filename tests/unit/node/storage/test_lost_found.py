@@ -1,9 +1,9 @@
-"""The `lost+found` directory: what enters it, what `kvctl load` reads back, and what expires."""
+"""The `lost+found` directory: what enters it, and what `kvctl load` reads back."""
 
 from __future__ import annotations
 
 import errno
-import shutil
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -25,7 +25,7 @@ from kvctl_node.errors import StorageError
 from kvctl_node.ports import Record, StoredEntry
 from kvctl_node.storage import lost_found
 from kvctl_node.storage.load_format import encode_line
-from kvctl_node.storage.lost_found import NOTE_FILE, LostFound, write_note
+from kvctl_node.storage.lost_found import LostFound, write_note
 from tests.unit.node.storage.stores import open_engine
 
 LATER_MS = 4_000_000_000_000
@@ -126,23 +126,14 @@ def test_a_directory_is_moved_with_its_files(
     assert not (tmp_path / "n4").exists()
 
 
-def test_entries_expire_by_age_and_size_unless_they_may_be_the_last_copy(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_node_deletes_no_entry(tmp_path: Path) -> None:
     found = LostFound(tmp_path)
-    names = ("old last copy", "old", "bad note", "too much", "large last copy", "newest")
-    paths = {name: found.add("n1", name, may_be_last_copy="last" in name) for name in names}
-    for path, note in found.entries():
-        age_ms = lost_found.AGE_MAX_MS + 1 if "old" in note.reason else 0
-        write_note(path, replace(note, at_ms=note.at_ms - age_ms + names.index(note.reason) - 9))
-        (path / "file").write_bytes(bytes(1000))
-    (paths["bad note"] / NOTE_FILE).write_text("{")
-    write_note(paths["large last copy"], lost_found.Note("n1", "", True, at_ms=1))
-    found.expire()
-    assert [name for name in names if not paths[name].exists()] == ["old"]
-    monkeypatch.setattr(lost_found, "BYTES_MAX", 500)
-    found.expire()
-    assert [name for name in names if not paths[name].exists()] == ["old", "too much"]
+    old = found.add("n1", "why", may_be_last_copy=False)
+    write_note(old, replace(found.entries()[0].note, at_ms=1))
+    with closing(open_engine(tmp_path / "n1", lost_found=found)) as store:
+        store.preserve([entry_of(siblings(b"v"))], "another incident", may_be_last_copy=False)
+        store.commit()
+    assert old.exists()
 
 
 def test_a_stray_file_is_not_an_entry(tmp_path: Path) -> None:
@@ -150,18 +141,6 @@ def test_a_stray_file_is_not_an_entry(tmp_path: Path) -> None:
     entry = found.add("n1", "why", may_be_last_copy=False)
     (found.path / ".DS_Store").write_text("x")
     assert [path for path, _ in found.entries()] == [entry]
-
-
-def test_an_entry_does_not_expire_while_a_later_loss_may_need_it(tmp_path: Path) -> None:
-    found = LostFound(tmp_path)
-    old = found.add("n3", "why", may_be_last_copy=False)
-    write_note(old, replace(found.entries()[0].note, at_ms=1))
-    loss = found.add_loss("n1", "why")
-    found.expire()
-    assert old.exists()
-    shutil.rmtree(loss)
-    found.expire()
-    assert not old.exists()
 
 
 @pytest.mark.parametrize(("missing", "is_kept"), [(0, False), (1, True)])

@@ -1,0 +1,271 @@
+"""What `doctor` and `recover` say and do about entries in `lost+found`.
+
+The tests share one node and write their entries directly, so that none of them starts a process.
+`test_recover.py` has the same incidents with entries that nodes have made.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+import kvctl
+from kvctl.client import Batch
+from kvctl.client.results import stored_object
+from kvctl.errors import ExitCode
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT
+from kvctl_node.causality.crdt import Updater
+from kvctl_node.causality.dvvset import (
+    EMPTY_OBJECT,
+    StoredObject,
+    compute_digest,
+    encode_object,
+    put_version,
+)
+from kvctl_node.causality.register import Proposal
+from kvctl_node.ports import Record
+from kvctl_node.storage.lost_found import CHECK_FILE, LostFound, Note, saved_bytes, write_note
+from tests.cli.cli_run import Command
+from tests.unit.node.storage.stores import open_engine
+
+pytestmark = pytest.mark.slow
+DAY_MS = 24 * 3600 * 1000
+"""The default `repair.reap_grace_ms`, after which a delete may have left no trace."""
+
+
+def days_ago_ms(days: float) -> int:
+    return int(time.time() * 1000 - days * DAY_MS)
+
+
+def value(*, days_old: float = 0) -> StoredObject:
+    stamp_ms = days_ago_ms(days_old)
+    return put_version(EMPTY_OBJECT, b"old", actor="n9#1", seen=EMPTY_CONTEXT, stamp_ms=stamp_ms)[0]
+
+
+class Site:
+    """A running cluster with an empty `lost+found`."""
+
+    def __init__(self, cluster: kvctl.Cluster, client: kvctl.Client, run: Command) -> None:
+        self.client, self.run = client, run
+        self.lost_found = LostFound(cluster.directory.path)
+
+    def entry(
+        self, records: dict[str, StoredObject], *, days_old: float = 0, is_rebuilt: bool = True
+    ) -> Path:
+        """Add an entry with a store, as a node leaves it once its rebuild has ended."""
+        path = self.lost_found.add_loss("n1", "a test")
+        with closing(open_engine(path / "n1")) as store:
+            for key, stored in records.items():
+                content = encode_object(stored)
+                store.put(0, key.encode(), Record(content, compute_digest(content)))
+            store.commit()
+        write_note(path, Note("n1", "a test", not is_rebuilt, days_ago_ms(days_old)))
+        return path
+
+    def stored(self, key: str) -> StoredObject:
+        with self.client.batch() as batch:
+            read = batch.get(key, lists=True)
+        return stored_object(read.result())
+
+    def written(self, key: str) -> dict[str, StoredObject]:
+        """Write a key, and return its record."""
+        self.client.put(key, "v")
+        return {key: self.stored(key)}
+
+    def findings(self) -> list[dict]:
+        return self.run("doctor", "-o", "json").document["findings"]
+
+
+@pytest.fixture(scope="module")
+def one_node() -> Iterator[kvctl.Cluster]:
+    with kvctl.Cluster(nodes=1, linearizable=["lock"]) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def site(one_node: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
+    monkeypatch.setenv("KVCTL_HOME", str(one_node.home))
+    monkeypatch.setenv("KVCTL_CLUSTER", one_node.name)
+    with one_node.client() as client:
+        site = Site(one_node, client, Command(monkeypatch))
+        yield site
+    shutil.rmtree(site.lost_found.path)
+
+
+def test_only_doctor_fix_deletes_an_old_redundant_entry(site: Site) -> None:
+    old = site.entry(site.written("kept"), days_old=8)
+    recent = site.entry(site.written("kept"), days_old=6)
+    for command in ("doctor", "recover", "doctor"):
+        assert site.run(command).code == ExitCode.DONE
+    assert "doctor --fix`" in site.findings()[0]["fix"]
+    assert old.exists()
+    doctor = site.run("doctor", "--fix", "-o", "json")
+    assert doctor.code == ExitCode.DONE
+    assert [row["fixed"] for row in doctor.document["findings"][1:]] == [True, False]
+    assert [path for path in site.lost_found.path.iterdir() if path.is_dir()] == [recent]
+
+
+def test_an_entry_with_a_last_copy_stays_and_so_do_earlier_ones(site: Site) -> None:
+    earlier = site.entry(site.written("earlier"), days_old=10)
+    needed = site.entry({"last": value()}, days_old=9)
+    later = site.entry(site.written("later"), days_old=8)
+    assert site.run("doctor", "--fix").code == ExitCode.NO
+    assert [path for path, _ in site.lost_found.entries()] == [earlier, needed]
+    assert not later.exists()
+
+
+def test_an_earlier_check_does_not_justify_deleting_an_entry(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise kvctl.UnavailableError("a test")
+
+    entry = site.entry(site.written("checked"), days_old=8)
+    assert site.run("recover").code == ExitCode.DONE
+    monkeypatch.setattr(Batch, "get", fail)
+    assert "failed: a test" in site.run("doctor", "--fix").text
+    assert entry.exists()
+
+
+def test_doctor_finishes_an_interrupted_deletion(site: Site) -> None:
+    site.entry({})
+    (site.lost_found.path / ".deleted-x" / ".entry").mkdir(parents=True)
+    assert site.run("doctor", "--fix").code == ExitCode.DONE
+    assert not list(site.lost_found.path.glob(".deleted-*"))
+
+
+def test_doctor_shows_the_space_that_entries_take(site: Site) -> None:
+    for size_mib in (1, 2):
+        entry = site.lost_found.add("n1", "a test", may_be_last_copy=False)
+        (entry / "file").write_bytes(bytes(size_mib << 20))
+    sizes = [re.findall(r"([\d.]+) ?MiB", finding["message"]) for finding in site.findings()]
+    assert [list(map(float, found)) for found in sizes] == [[1, 3], [2, 3]]
+
+
+@pytest.mark.parametrize("is_rebuilt", [True, False])
+def test_unverified_records_fail_doctor_only_without_a_rebuild_and_always_keep_their_entry(
+    site: Site, is_rebuilt: bool
+) -> None:
+    entry = site.entry({"reaped": value(days_old=9)}, days_old=8, is_rebuilt=is_rebuilt)
+    for options in (["--fix"], [], ["--fix"]):
+        assert site.run("doctor", *options).code == (ExitCode.DONE if is_rebuilt else ExitCode.NO)
+    assert site.run("recover", "-o", "json").document["entries"][0]["state"] == "unknown"
+    assert entry.exists()
+
+
+def test_a_conflict_fails_doctor_even_after_a_rebuild(site: Site) -> None:
+    site.written("taken")
+    site.entry({"taken": value(days_old=2), "reaped": value(days_old=2)})
+    assert site.run("doctor", "--fix").code == ExitCode.NO
+
+
+def test_a_missing_record_still_fails_doctor_when_it_is_too_old_to_verify(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.entry({"aging": value(), "reaped": value(days_old=2)})
+    assert site.run("doctor", "--fix").code == ExitCode.NO
+    with monkeypatch.context() as patch:
+        tomorrow = type("time", (), {"time": lambda: time.time() + DAY_MS / 1000})
+        patch.setattr("kvctl.cluster.lost_found.recover.time", tomorrow)
+        for _ in range(2):
+            assert site.run("doctor", "--fix").code == ExitCode.NO
+    assert site.run("recover", "-o", "json").document["restored"] == 1
+    assert site.run("doctor").code == ExitCode.DONE
+
+
+def test_a_check_by_0_10_0_counts_until_it_is_repeated(site: Site) -> None:
+    entry = site.entry({"reaped": value(days_old=2)})
+    check = {"missing": 0, "skipped": 1, "at_ms": days_ago_ms(0), "saved_bytes": saved_bytes(entry)}
+    (entry / CHECK_FILE).write_text(json.dumps(check))
+    assert site.run("doctor").code == ExitCode.NO
+    assert site.run("doctor", "--fix").code == ExitCode.DONE
+
+
+def test_a_preview_of_unverified_records_reports_no_loss(site: Site) -> None:
+    site.entry({"reaped": value(days_old=2)})
+    preview = site.run("recover", "--dry-run", "--include-unverified", "-o", "json").document
+    assert [(row["key"], row["outcome"]) for row in preview["keys"]] == [("reaped", "missing")]
+    assert "lost data" not in site.run("status").text
+    assert site.run("doctor").code == ExitCode.DONE
+
+
+def test_a_skipped_counter_shows_both_totals_and_whether_they_overlap(site: Site) -> None:
+    site.client.increment("shared", 100)
+    shared = Updater(site.stored("shared"), "n9#1", days_ago_ms(0), None).increment(5).stored
+    apart = Updater(EMPTY_OBJECT, "n9#1", days_ago_ms(0), None).increment(7).stored
+    site.entry({"shared": shared, "apart": apart})
+    for key in ("shared", "apart"):
+        site.client.increment(key, 1)
+    result = site.run("recover", "-o", "json")
+    assert "`incr`" not in result.stderr
+    assert re.search(r"shared.* 105 .* 101\b.* totals overlap", result.stderr)
+    assert re.search(r"apart.* 7 .* 1\b.* totals may overlap", result.stderr)
+    totals = [(row["saved_totals"], row["current_total"]) for row in result.document["keys"]]
+    assert sorted(totals) == [([7], 1), ([105], 101)]
+
+
+def test_a_backup_is_to_be_restored_into_a_separate_cluster(site: Site, tmp_path: Path) -> None:
+    site.entry(site.written("present"), is_rebuilt=False)
+    assert "separate cluster" in site.run("recover").stderr
+    assert "separate cluster" in site.findings()[0]["fix"]
+    assert site.run("backup", str(tmp_path / "backup")).code == ExitCode.DONE
+    assert "separate cluster" in site.run("restore", str(tmp_path / "backup")).stderr
+
+
+def test_keys_that_got_a_sibling_from_a_concurrent_write_are_listed(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    restore = Batch.restore
+
+    def write_first(batch: Batch, key: bytes, *arguments: object, **options: object) -> object:
+        if key == b"raced":
+            site.client.put(key, "new")
+        elif key == b"counted":
+            site.client.increment(key, 1)
+        return restore(batch, key, *arguments, **options)
+
+    now_ms = days_ago_ms(0)
+    two, _ = put_version(value(), b"other", actor="n8#1", seen=EMPTY_CONTEXT, stamp_ms=now_ms)
+    counter = Updater(EMPTY_OBJECT, "n9#1", now_ms, None).increment(7).stored
+    site.entry({"raced": value(), "quiet": value(), "two": two, "counted": counter})
+    monkeypatch.setattr(Batch, "restore", write_first)
+    result = site.run("recover", "-o", "json")
+    assert {version.value for version in site.stored("raced").versions} == {b"old", b"new"}
+    assert re.findall("raced|quiet|two|counted", result.stderr) == ["raced"]
+    assert (result.code, result.document["restored"]) == (ExitCode.DONE, 4)
+    assert (result.document["new_siblings"], result.document["keys"]) == (["raced"], [])
+
+
+def test_restoring_a_value_warns_that_its_delete_may_have_been_lost(site: Site) -> None:
+    site.entry({"returning": value()})
+    warning = "delete was lost too"
+    assert warning in site.run("recover", "--dry-run").stderr
+    assert warning in site.run("recover").stderr
+    assert warning not in site.run("recover").stderr
+
+
+@pytest.mark.parametrize("is_lost_again", [False, True])
+def test_file_times_do_not_decide_whether_a_lock_was_restored(
+    site: Site, is_lost_again: bool
+) -> None:
+    """A copy of the home gives its files new times."""
+    key = f"lock-{is_lost_again}"
+    saved = Proposal(5, 5, b"alice", (0, 0), days_ago_ms(0.2)).client_view()
+    site.written("other")  # This conflict keeps the entry's check from being clean.
+    entry = site.entry({key: saved, "other": value()}, days_old=0.1, is_rebuilt=False)
+    assert site.run("recover", "-o", "json").document["restored"] == 1
+    site.client.put(key, "bob")
+    if is_lost_again:
+        site.lost_found.add("n1", "a later loss", may_be_last_copy=True)
+    file_time_s = time.time() + 60 if is_lost_again else 0
+    os.utime(entry / "restored-keys", (file_time_s, file_time_s))
+    listed = {row["key"] for row in site.run("recover", "-o", "json").document["keys"]}
+    assert listed == ({key, "other"} if is_lost_again else {"other"})
