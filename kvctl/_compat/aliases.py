@@ -590,7 +590,6 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.cli.render.load_summary": {"Outcome": "LoadReporter", "exit_code": "load_exit_code"},
     "kvctl.cli.render.siblings": {
-        "clock_in_words": "describe_clock",
         "dot_in_words": "describe_dot",
         "traced": "maybe_trace",
     },

@@ -26,4 +26,5 @@ Other modules:
 * `suggestions`: hints for typos and for commands from other tools.
 * `equivalents`: the tables of those commands, and of common mistakes.
 * `render`: human-readable output that several commands share.
+* `request_explanation`: the `--explain` output of reads and writes.
 """

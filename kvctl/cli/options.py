@@ -124,6 +124,11 @@ InitialTtl = Annotated[
     "Time until the key expires, if this command creates it (default: never).",
     Capability.EXPIRY,
 ]
+ExplainWrite = Annotated[
+    bool,
+    "Explain on stderr what each replica did with the write, and whether it counted.",
+    Capability.TRACING,
+]
 Trace = Annotated[
     Path | None,
     "File to append a trace of the request to, in OTLP JSON format.",

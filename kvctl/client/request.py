@@ -29,6 +29,7 @@ from kvctl.client.clock import ClientClock
 from kvctl.client.results import GetResult, IncrementResult, PutResult, SetResult
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.command_hints import kvctl_command
+from kvctl.text.write_waits import fast_write_advice
 from kvctl_node.config.data_centers import Quorum, quorum_size
 from kvctl_node.errors import (
     ERROR_BY_FAILURE,
@@ -532,6 +533,8 @@ def rejection_error(pending: Pending, failed: Failed) -> StoreError:
         hint = hint.replace(_RESOLVE_PLACEHOLDER, kvctl_command("resolve", pending.key.decode()))
     if failed.kind == FailureKind.INDETERMINATE and (pending.is_update or not hint):
         hint = _indeterminate_hint(pending)
+    if failed.sufficient_w:
+        hint = f"{hint}; {fast_write_advice(failed.sufficient_w)}"
     error = failure_error(failed, hint)
     if pending.writes and pending.unanswered_by and not isinstance(error, IndeterminateError):
         return IndeterminateError(

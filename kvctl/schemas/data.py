@@ -62,7 +62,7 @@ class ReadAnswerDocument(Document, kw_only=True):
     """Vector clock of the node's record, as `[node, counter]` pairs. Null if the node had no record
     of the key."""
     current: bool
-    """Whether the node's record was up to date."""
+    """Whether the record that the node returned equals the read's merged result."""
 
 
 class ReadPathDocument(Document, kw_only=True):
@@ -98,7 +98,7 @@ class ExplanationDocument(Document, kw_only=True):
     silent: list[str]
     """Nodes that had not responded when the read completed."""
     repair: list[str]
-    """Nodes that returned stale data and receive a read repair."""
+    """Primary replicas that returned stale data and receive a read repair."""
     storage: dict[str, ReadPathDocument | None] | UnsetType = UNSET
     """Each responding node's read path, or null if it is unknown."""
 
@@ -181,7 +181,7 @@ class PutDocument(Document, kw_only=True):
     revision: int | UnsetType = UNSET
     """The revision of a write to a linearizable key. Absent on other keys."""
     explanation: WriteExplanationDocument | UnsetType = UNSET
-    """Present only with `put --explain`."""
+    """Present only with `--explain`."""
 
 
 class IncrementDocument(PutDocument, kw_only=True):

@@ -97,17 +97,22 @@ def print_error_lines(text: str) -> None:
         write_stderr(escape_unprintable(line) + "\n")
 
 
+def terminal_width(stream: TextIO) -> int:
+    """Return the number of columns of the stream's terminal, or 0 if it is unknown."""
+    if not stream.isatty():
+        return 0
+    try:
+        return os.get_terminal_size(stream.fileno()).columns
+    except (OSError, io.UnsupportedOperation):
+        return 0
+
+
 def wrap_for_stream(stream: TextIO, text: str) -> list[str]:
     """Wrap text to the width of the stream's terminal.
 
     If the stream is not a terminal, return the text as a single row.
     """
-    if not stream.isatty():
-        return [text]
-    try:
-        width = os.get_terminal_size(stream.fileno()).columns
-    except (OSError, io.UnsupportedOperation):
-        width = 0
+    width = terminal_width(stream)
     if not width or len(text) <= width // 2:  # No character is wider than two cells.
         return [text]
     return wrap_text(text, width)

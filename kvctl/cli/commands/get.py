@@ -8,20 +8,13 @@ code 6 instead.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Literal
-
-import msgspec
 
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, ReadQuorum, RequestMode, Trace, Via
-from kvctl.cli.render.siblings import (
-    KeyNotFoundError,
-    conflict_hint,
-    explain_read,
-    maybe_trace,
-    show_siblings,
-)
+from kvctl.cli.render.siblings import KeyNotFoundError, conflict_hint, maybe_trace, show_siblings
 from kvctl.cli.suggestions import hint_for_pattern
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
@@ -44,7 +37,8 @@ def get(
     mode: RequestMode = None,
     via: Via = None,
     explain: Annotated[
-        bool, "Explain on stderr what each replica returned, and where in its storage it looked."
+        bool,
+        "Explain on stderr what each replica returned, where it looked, and whether it counted.",
     ] = False,
     repair: Annotated[
         Literal["async", "blocking"],
@@ -74,18 +68,17 @@ def get(
     worst = ExitCode.DONE
     with run.connect(at, r=r) as client:
         for key in keys:
+            read = partial(
+                client.get, key, r=r, mode=mode, level=at.level, repair=repair, via=via,
+                explain=explain,
+            )  # fmt: skip
             try:
                 with maybe_trace(run, client, trace, explain=explain) as traced:
-                    result = client.get(
-                        key, r=r, mode=mode, level=at.level, repair=repair, via=via, explain=explain
-                    )
-                    paths = _add_read_paths(result, traced) if explain and traced else ()
+                    result = _read_and_explain(run, read, traced) if explain else read()
             except StoreError as error:
                 if len(keys) > 1:
                     error.message = f"cannot read key '{_abbreviate(key)}': {error.message}"
                 raise
-            if explain and not run.out.is_json:
-                run.out.explain(_explain(run, result, paths))
             worst = max(worst, _show_get(run, result, is_only_key=len(keys) == 1))
     run.out.note_truncated()
     return worst
@@ -95,25 +88,18 @@ def _abbreviate(key: bytes) -> str:
     return escape_line(key[:VALUE_PREVIEW_CHARS]) + "..." * (len(key) > VALUE_PREVIEW_CHARS)
 
 
-def _add_read_paths(result: GetResult, traced: RequestTrace) -> Iterable[str]:
-    """Add the replicas' storage paths to the result's explanation, and return them as sentences."""
-    from kvctl.cli.render import storage_path  # noqa: PLC0415 - only for --explain
+def _read_and_explain(
+    run: Invocation, read: Callable[[], GetResult], traced: RequestTrace | None
+) -> GetResult:
+    """Read, and explain the read from its trace, or as an engine without tracing does."""
+    if traced is not None:
+        from kvctl.cli.request_explanation.commands import explain_read  # noqa: PLC0415 - only for --explain
 
-    if result.explanation is None:
-        return ()
-    paths = storage_path.read_paths(traced.spans(wait=False), result.explanation["answers"])
-    result.explanation["storage"] = msgspec.to_builtins(paths)
-    return storage_path.explain_read_paths(paths)
-
-
-def _explain(run: Invocation, result: GetResult, paths: Iterable[str]) -> Iterable[str]:
-    if (sentences := run.engine.explain_read(result)) is not None:
-        return sentences
-    if result.explanation is None:
-        return ()
-    config = run.engine.config
-    # Omit the write quorum if it is defined per data center.
-    return explain_read(result, None if config.replicas else config.quorum, paths)
+        return explain_read(run, traced, read)
+    result = read()
+    if not run.out.is_json:
+        run.out.explain(run.engine.explain_read(result) or ())
+    return result
 
 
 def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool) -> ExitCode:

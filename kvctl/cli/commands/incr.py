@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import DcOptions, InitialTtl, Key, RequestMode, Trace, Via, WriteQuorum
-from kvctl.cli.render.siblings import maybe_trace, show_put
+from kvctl.cli.options import (
+    DcOptions,
+    ExplainWrite,
+    InitialTtl,
+    Key,
+    RequestMode,
+    Trace,
+    Via,
+    WriteQuorum,
+)
+from kvctl.cli.render.siblings import run_write, show_put
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import InvalidRequestError
+
+if TYPE_CHECKING:
+    from kvctl.client.results import IncrementResult
 
 
 @command("incr", needs=Capability.DATA_TYPES, ignore_broken_pipe=True)
@@ -22,6 +35,7 @@ def incr(
     w: WriteQuorum = None,
     mode: RequestMode = None,
     via: Via = None,
+    explain: ExplainWrite = False,
     at: DcOptions,
     trace: Trace = None,
 ) -> None:
@@ -40,11 +54,18 @@ def incr(
       kvctl incr hits:alice --ttl 1m    start over one minute after the first hit
     """
     by = choose_amount(amount, by)
-    with run.connect(at, w=w) as client, maybe_trace(run, client, trace):
-        result = client.increment(key, by, w=w, mode=mode, level=at.level, via=via, ttl_s=ttl_s)
+    with run.connect(at, w=w) as client:
+        write = partial(
+            client.increment, key, by, w=w, mode=mode, level=at.level, via=via, ttl_s=ttl_s
+        )
+        show = partial(_show_increment, run)
+        run_write(run, client, "increment", write, show, trace=trace, explain=explain)
+
+
+def _show_increment(run: Invocation, result: IncrementResult, extra: dict[str, Any]) -> None:
     if not run.out.is_json:
         run.out.line(str(result.total))
-    show_put(run, result, "incremented")
+    show_put(run, result, "incremented", extra)
 
 
 def choose_amount(amount: int | None, by: int | None) -> int:

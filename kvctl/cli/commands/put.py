@@ -6,15 +6,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import (
     Context,
     DcOptions,
+    ExplainWrite,
     Key,
     RequestMode,
     Trace,
@@ -23,20 +23,14 @@ from kvctl.cli.options import (
     check_mutually_exclusive,
 )
 from kvctl.cli.parameters import Between, Ttl
-from kvctl.cli.render.siblings import maybe_trace, show_put
+from kvctl.cli.render.siblings import run_write, show_put
 from kvctl.cli.suggestions import hint_for_pattern, usage_hint
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.streams import open_stdin
-from kvctl_node.errors import (
-    IndeterminateError,
-    InvalidRequestError,
-    TooLargeError,
-    UnavailableError,
-)
+from kvctl_node.errors import InvalidRequestError, TooLargeError
 
 if TYPE_CHECKING:
-    from kvctl.cli.render.trace import RequestTrace
     from kvctl.client import PutResult
     from kvctl.client.operations import WriteOptions
 
@@ -49,9 +43,6 @@ IfRevision = Annotated[
     Capability.REVISIONS,
 ]
 IfValue = Annotated[bytes | None, "V", "Value that the key must have."]
-ExplainWrite = Annotated[
-    bool, "Explain on stderr what each replica did to store the write.", Capability.TRACING
-]
 
 
 @command("put", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
@@ -113,42 +104,18 @@ def put(
         raise InvalidRequestError("missing argument VALUE", hint=_HINT_NO_VALUE)
     if value == b"-":
         value = _read_stdin(run)
-    with run.connect(at, w=w) as client, maybe_trace(run, client, trace, explain=explain) as traced:
+    with run.connect(at, w=w) as client:
         write = partial(
             client.put, key, value, w=w, mode=mode, level=at.level, context=context, blind=blind,
             via=via, ttl_s=ttl_s, if_revision=if_revision, if_value=if_value, if_absent=if_absent,
         )  # fmt: skip
-        if explain and traced:
-            _put_and_explain(run, key, write, traced)
-            return
-        result = write()
-    show_put(run, result, "stored")
+        run_write(
+            run, client, "write", write, partial(_show_put, run), trace=trace, explain=explain
+        )
 
 
-def _put_and_explain(
-    run: Invocation, key: bytes, write: Callable[[], PutResult], traced: RequestTrace
-) -> None:
-    """Write, and explain what the replicas did, even if the write misses its quorum."""
-    from kvctl.cli.render.storage_path import WriteReport, explain_write  # noqa: PLC0415 - only for --explain
-
-    partitions = run.engine.config.partitions
-    try:
-        result = write()
-    except (UnavailableError, IndeterminateError):
-        if not run.out.is_json and (spans := traced.spans(wait=True)):
-            run.out.explain(
-                explain_write(WriteReport.from_spans(spans, partitions, key, None), None)
-            )
-        raise
-    if not run.out.is_json:
-        show_put(run, result, "stored")  # Do not wait for the slower replicas to print this.
-    report = WriteReport.from_spans(traced.spans(wait=True), partitions, key, result)
-    if run.out.is_json:
-        document = {**result.to_json(), "explanation": report.to_json()}
-        run.out.record(lambda: document)
-        run.out.json_line(document)
-    else:
-        run.out.explain(explain_write(report, result))
+def _show_put(run: Invocation, result: PutResult, extra: dict[str, Any]) -> None:
+    show_put(run, result, "stored", extra)
 
 
 def _read_stdin(run: Invocation) -> bytes:
@@ -183,6 +150,7 @@ def delete(
     if_revision: IfRevision = None,
     if_value: IfValue = None,
     via: Via = None,
+    explain: ExplainWrite = False,
     at: DcOptions,
     trace: Trace = None,
 ) -> ExitCode:
@@ -209,6 +177,7 @@ def delete(
     check_mutually_exclusive(prefix=key_prefix, context=context, if_revision=if_revision)
     check_mutually_exclusive(prefix=key_prefix, context=context, if_value=if_value)
     check_mutually_exclusive(prefix=key_prefix, trace=trace)
+    check_mutually_exclusive(prefix=key_prefix, explain=explain)
     if key_prefix is not None:
         if key is not None:
             hint = ""
@@ -224,18 +193,13 @@ def delete(
         raise InvalidRequestError("missing argument KEY", hint=usage_hint("del"))
     if dry_run:
         raise InvalidRequestError("--dry-run requires --prefix")
-    with run.connect(at, w=w) as client, maybe_trace(run, client, trace):
-        result = client.delete(
-            key,
-            context=context,
-            w=w,
-            mode=mode,
-            level=at.level,
-            via=via,
-            if_revision=if_revision,
-            if_value=if_value,
-        )
-    _show_delete(run, result, context)
+    with run.connect(at, w=w) as client:
+        write = partial(
+            client.delete, key, context=context, w=w, mode=mode, level=at.level, via=via,
+            if_revision=if_revision, if_value=if_value,
+        )  # fmt: skip
+        show = partial(_show_delete, run, context)
+        run_write(run, client, "delete", write, show, trace=trace, explain=explain)
     return ExitCode.DONE
 
 
@@ -251,15 +215,17 @@ def _delete_prefix(
             delete_prefix.delete_prefix(run, client, prefix, options)
 
 
-def _show_delete(run: Invocation, result: PutResult, context: str | None) -> None:
+def _show_delete(
+    run: Invocation, context: str | None, result: PutResult, extra: dict[str, Any]
+) -> None:
     has_clock = Capability.SIBLINGS in run.engine.capabilities
     is_first_write = has_clock and sum(count for _, count in result.version) == 1
     # Nodes up to release 0.7.0 never report `was_absent`.
     if context is not None or result.degraded or not (result.was_absent or is_first_write):
-        show_put(run, result, "deleted")
+        show_put(run, result, "deleted", extra)
         return
     if run.out.is_json:
-        run.out.json_line({**result.to_json(), "found": False})
+        run.out.json_line({**result.to_json(), "found": False, **extra})
     else:
         run.out.note_if_table(f"key '{result.text}' not found; nothing to delete")
         if hint := hint_for_pattern(result.text):

@@ -1,24 +1,25 @@
-"""Human-readable output for write results, siblings, vector clocks and `get --explain`."""
+"""Human-readable output for write results, siblings and vector clocks."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from kvctl.cli.context import Invocation
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import Output, Table
 from kvctl.text.command_hints import kvctl_command
-from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.cli.render.trace import RequestTrace
+    from kvctl.cli.request_explanation.evidence import Operation
     from kvctl.client import GetResult, KeyValueClient, PutResult, Version
-    from kvctl_node.config import QuorumConfig
+
+ResultT = TypeVar("ResultT", bound="PutResult")
 
 
 class KeyNotFoundError(KvctlError):
@@ -42,17 +43,46 @@ def maybe_trace(
         )
     from kvctl.cli.render.trace import trace  # noqa: PLC0415 - only for tracing
 
-    return trace(client, *run.builtin().open(), file)
+    return trace(client, *run.builtin().open(), file, run.request_timeout_s)
 
 
 # ------------------------------------------------------------------ writes and versions
 
 
-def show_put(run: Invocation, result: PutResult, verb: str) -> None:
-    """Print a write's result as JSON, or as status messages with a warning about siblings."""
-    run.out.record(result.to_json)
+def run_write(
+    run: Invocation,
+    client: KeyValueClient,
+    operation: Operation,
+    write: Callable[[], ResultT],
+    show: Callable[[ResultT, dict[str, Any]], None],
+    *,
+    trace: Path | None,
+    explain: bool,
+) -> None:
+    """Call `write` under `--trace` and `--explain`, and pass its result to `show`.
+
+    `show` also receives the fields that `--explain` adds to the JSON document.
+    """
+    with maybe_trace(run, client, trace, explain=explain) as traced:
+        if explain and traced:
+            from kvctl.cli.request_explanation.commands import explain_write  # noqa: PLC0415 - only for --explain
+
+            explain_write(run, traced, operation, write, show)
+            return
+        result = write()
+    show(result, {})
+
+
+def show_put(
+    run: Invocation, result: PutResult, verb: str, extra: Mapping[str, Any] | None = None
+) -> None:
+    """Print a write's result as JSON, or as status messages with a warning about siblings.
+
+    `extra` has fields to add to the JSON document.
+    """
+    run.out.record(lambda: {**result.to_json(), **(extra or {})})
     if run.out.is_json:
-        run.out.json_line(result.to_json())
+        run.out.json_line({**result.to_json(), **(extra or {})})
         return
     if Capability.SIBLINGS not in run.engine.capabilities:  # There is no vector clock to show.
         run.out.note_if_table(f"{verb} {result.text} (coordinator {result.coordinator})")
@@ -135,130 +165,7 @@ def describe_dot(dot: str) -> str:
     )
 
 
-def _join_with_and(items: Sequence[str]) -> str:
-    """Join items as in "n1, n2 and n3"."""
-    return f"{', '.join(items[:-1])} and {items[-1]}" if len(items) > 1 else "".join(items)
-
-
-def _format_braced_clock(version: Sequence[tuple[str, int]]) -> str:
-    """Format a vector clock for use inside a sentence: `{n1:3, n2:1}`."""
-    return f"{{{', '.join(map(format_dot, version))}}}"
-
-
-def describe_clock(version: Sequence[tuple[str, int]]) -> str:
-    """Return a sentence that explains the counters in a vector clock."""
-    parts = [
-        f"{count:,} by {node}" if index else f"{pluralize(count, 'write')} coordinated by {node}"
-        for index, (node, count) in enumerate(version)
-    ]
-    return (
-        f"Vector clock {_format_braced_clock(version)} records "
-        f"{_join_with_and(parts) or 'no writes'}."
-    )
-
-
-# ------------------------------------------------------------------ read explanation
-
-
-def explain_read(
-    result: GetResult, quorum: QuorumConfig | None = None, paths: Iterable[str] = ()
-) -> Iterator[str]:
-    """Explain a read: the key's replicas, their responses, and the resulting versions.
-
-    If `quorum` is given, also explain whether the read quorum overlaps its write quorum.
-    `paths` are the sentences about the replicas' storage paths.
-    """
-    explanation = result.explanation or {}
-    primaries, r = explanation.get("primaries", []), explanation.get("r", 0)
-    fallbacks: dict[str, str] = explanation.get("stand_ins", {})
-    responses_by_node: dict[str, Any] = explanation.get("answers", {})
-    token_range = explanation.get("partition")
-    yield f"The key is in token range {token_range}, replicated on {_join_with_and(primaries)}."
-    if "rounds" in explanation:
-        from kvctl.cli.render.paxos_read import explain_paxos_read  # noqa: PLC0415 - only for --explain
-
-        yield from explain_paxos_read(result)
-        yield from paths
-        return
-    responses = "response" if r == 1 else "responses"
-    yield f"{result.coordinator} coordinated the read and waited for R={r} {responses}."
-    if fallbacks:
-        yield "Fallback nodes were queried in place of unreachable primary replicas."
-    responding_primaries = [node for node in sorted(responses_by_node) if node not in fallbacks]
-    if quorum is not None and len(responding_primaries) < r and r + quorum.w > len(primaries):
-        others = _join_with_and([node for node in primaries if node not in responding_primaries])
-        responders = (
-            f"only {_join_with_and(responding_primaries)}"
-            if responding_primaries
-            else "none of them"
-        )
-        yield (
-            "The R+W > N guarantee does not apply to this read: it counts primary replicas, and "
-            f"{responders} responded in time."
-        )
-        yield f"The read would miss a write stored only on {others}."
-    elif quorum is not None:
-        from kvctl.cluster.config.quorum_overlap import describe_overlap  # noqa: PLC0415 - only for --explain
-
-        yield describe_overlap(len(primaries), r, quorum.w, quorum.mode)
-    unreachable = explanation.get("unreachable", [])
-    if unreachable:
-        yield f"{_join_with_and(unreachable)} could not be reached."
-    for node, response in sorted(responses_by_node.items()):
-        role = f", the fallback node for {fallbacks[node]}," if node in fallbacks else ""
-        yield f"{node}{role} {_describe_response(response)}."
-    silent = [node for node in explanation.get("silent", []) if node not in unreachable]
-    if silent:
-        yield f"{_join_with_and(silent)} had not responded when the read completed."
-    yield from paths
-    yield from _explain_result(result, responses_by_node)
-
-
-def _explain_result(result: GetResult, responses_by_node: dict[str, Any]) -> Iterator[str]:
-    from kvctl.analysis.typed_values import explain_parts  # noqa: PLC0415 - only for --explain
-
-    if result.type in ("value", None):
-        yield _describe_outcome(result)
-    for version in result.siblings:
-        if version.type != "value":
-            yield f"The key holds a {version.type}, which the read combines from these parts:"
-            yield from explain_parts(version)
-    current_clocks = [
-        response["version"] for response in responses_by_node.values() if response["current"]
-    ]
-    if result.found and current_clocks and result.type == "value":
-        yield describe_clock(current_clocks[0])
-        context = _format_braced_clock(current_clocks[0])
-        yield f"The causal context of this read is {context}; -o json prints its token."
-        yield (
-            "Pass the token to `put --context` to overwrite only the versions that this read saw "
-            "and keep concurrent writes as siblings."
-        )
-
-
 def is_tombstone(result: GetResult) -> bool:
     """Return True if a missing key still has a tombstone. The read must have used `explain`."""
     responses = (result.explanation or {}).get("answers", {}).values()
     return any(response.get("version") is not None for response in responses)
-
-
-def _describe_response(response: dict[str, Any]) -> str:
-    version = response.get("version")
-    if version is None:
-        return "has no record of the key"
-    age = "the newest among the responses" if response.get("current") else "stale or incomplete"
-    return f"returned version {_format_braced_clock(version)}, which is {age}"
-
-
-def _describe_outcome(result: GetResult) -> str:
-    if not result.found:
-        if is_tombstone(result):
-            return "The key was deleted: a tombstone supersedes all earlier versions."
-        return "No responding node has the key: it was never written, or was deleted long ago."
-    if len(result.siblings) == 1:
-        return "One version supersedes all others, so the read returns that version."
-    if result.type is None:
-        return "Different types were written concurrently, so the read returns them as siblings."
-    return (
-        f"The {len(result.siblings)} versions are concurrent, so the read returns them as siblings."
-    )

@@ -36,6 +36,7 @@ from kvctl.processes.polling import poll
 from kvctl.terminal.streams import print_error
 from kvctl_node.protocol.client_messages import ClientPut, GetDone, PutDone
 from kvctl_node.protocol.otlp import AttributeValue, Span, SpanKind, encode_trace
+from kvctl_node.protocol.request_facts import EXPLAIN, ExplainRequest, RequestFacts
 from kvctl_node.protocol.trace_messages import (
     TRACE,
     TRACED,
@@ -50,6 +51,8 @@ if TYPE_CHECKING:
     from kvctl_node.config import ClusterConfig
 
 _POLL_INTERVAL_S = 0.01
+_LEASE_MARGIN_S = 5.0
+"""How much longer than the request the lease lasts, to allow for nodes that hang."""
 _REQUEST_ID_BITS = 48
 """The number of random bits in a traced request's ID, enough to avoid other clients' IDs."""
 _RECENT_REQUESTS = 8
@@ -62,8 +65,12 @@ _CLOCK = "this machine's monotonic clock, aligned to the client's wall clock"
 class RequestTrace:
     """A lease on the nodes' tracers, and the spans of the request that a client makes under it."""
 
-    def __init__(self, client: Client, nodes: AdminClient, timeout_s: float) -> None:
+    def __init__(
+        self, client: Client, nodes: AdminClient, timeout_s: float, request_timeout_s: float
+    ) -> None:
+        """Take out the lease. `timeout_s` limits the wait for the spans of slow nodes."""
         self._client, self._nodes, self._timeout_s = client, nodes, timeout_s
+        self._lease_s = request_timeout_s + _LEASE_MARGIN_S
         self._holder = 1 + secrets.randbits(_REQUEST_ID_BITS)
         self._responsive = list(self._query(nodes.names))
         self._complete: list[Span] | None = None
@@ -78,16 +85,13 @@ class RequestTrace:
         """
         if self._complete is not None:
             return self._complete
-        sent = [
-            request
-            for request in self._client.remembered
-            if isinstance(request, PendingPut | PendingGet) and request.done
-        ]
-        if not sent:
+        if (sent := self._last_request()) is None:
             return []
-        spans = [root := _client_span(sent[-1])]
+        spans = [root := _client_span(sent)]
+        reported: dict[str, TraceAnswer] = {}
         for _ in poll(self._timeout_s if wait else 0.0, every_s=_POLL_INTERVAL_S):
-            responses = self._query(self._responsive).values()
+            reported |= self._query(self._responsive)  # A node that stalls keeps its last report.
+            responses = reported.values()
             spans = assemble_trace(
                 root, [span for response in responses for span in response.spans]
             )
@@ -97,18 +101,42 @@ class RequestTrace:
         self._complete = spans if wait else None
         return spans
 
+    def attempts(self) -> list[RequestFacts]:
+        """Return the facts that the coordinators have about the request, oldest attempt first."""
+        if (sent := self._last_request()) is None:
+            return []
+        coordinators = {
+            span.process for span in self.spans(wait=True) if span.name.startswith("coordinate")
+        }
+        queries = dict.fromkeys(sorted(coordinators), ExplainRequest(sent.request.id))
+        answers = self._nodes.query(queries, EXPLAIN, may_refuse=True).values()
+        attempts = [attempt for answer in answers for attempt in answer.attempts]
+        return sorted(attempts, key=lambda attempt: attempt.began_s)
+
+    def _last_request(self) -> PendingPut | PendingGet | None:
+        sent = [
+            request
+            for request in self._client.remembered
+            if isinstance(request, PendingPut | PendingGet) and request.done
+        ]
+        return sent[-1] if sent else None
+
     def release(self) -> None:
         """End the lease, so that later requests do not pay for tracing."""
         self._query(self._responsive, release=True)
 
     def _query(self, names: Iterable[str], *, release: bool = False) -> dict[str, TraceAnswer]:
-        request = TraceRequest(self._holder, release)
+        request = TraceRequest(self._holder, release, self._lease_s)
         return self._nodes.query(dict.fromkeys(names, request), TRACE, may_refuse=True)
 
 
 @contextmanager
 def trace(
-    client: KeyValueClient, directory: ClusterDirectory, config: ClusterConfig, file: Path | None
+    client: KeyValueClient,
+    directory: ClusterDirectory,
+    config: ClusterConfig,
+    file: Path | None,
+    request_timeout_s: float,
 ) -> Iterator[RequestTrace]:
     """Trace the request that the client makes inside the `with` block, and append it to `file`.
 
@@ -117,7 +145,9 @@ def trace(
     """
     assert isinstance(client, Client)  # Only the built-in engine has `Capability.TRACING`.
     with _open(file) if file else nullcontext() as output, AdminClient(directory, config) as nodes:
-        request = RequestTrace(client, nodes, config.timing.replica_timeout_ms / 1000)
+        request = RequestTrace(
+            client, nodes, config.timing.replica_timeout_ms / 1000, request_timeout_s
+        )
         try:
             yield request
         finally:

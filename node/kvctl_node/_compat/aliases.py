@@ -263,9 +263,9 @@ NAMES: dict[str, dict[str, str]] = {
         "Slots": "ReplicaPlan",
         "WHO_IS_AWAY": "kvctl_node.coordinator.errors:UNREACHABLE_HINT",
         "what_is_needed": "kvctl_node.coordinator.errors:describe_required",
-        "who_is_silent": "kvctl_node.coordinator.errors:describe_unresponsive",
+        "who_is_silent": "kvctl_node.coordinator.errors:describe_shortfall",
         "who_is_there": "kvctl_node.coordinator.errors:describe_reachable",
-        "why_too_few": "kvctl_node.coordinator.errors:explain_missed_read",
+        "why_too_few": "kvctl_node.coordinator.errors:describe_shortfall",
     },
     "kvctl_node.coordinator.routing": {
         "FORWARDS_KNOWN_MAX": "kvctl_node.coordinator.forward_filter:SEEN_FORWARDS_MAX",

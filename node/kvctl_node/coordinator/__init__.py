@@ -16,5 +16,6 @@ Suggested reading order:
 9. `forwarding`, `forward_filter`: passing a request to a replica, which detects duplicates.
 10. `linearizable`: the Paxos rounds that replace steps 5 to 8 for linearizable keys.
 
-`tracer`, `storage_tracer` and `recent_operations` record request activity on demand.
+`tracer`, `storage_tracer`, `fact_recorder` and `recent_operations` record request activity on
+demand.
 """

@@ -41,6 +41,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaScanReply,
 )
 from kvctl_node.protocol.register_messages import RegisterReply
+from kvctl_node.protocol.request_facts import RequestFacts
 from kvctl_node.protocol.trace_messages import TRACED
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import MintedVersion, Replica
@@ -135,6 +136,8 @@ class RequestCoordinator(ABC):
 
     size = 1
     """The number of client requests that this coordinator represents."""
+    timed_out = False
+    """Whether the coordinator has stopped waiting for replies because its deadline passed."""
 
     def __init__(
         self, here: CoordinatingNode, origin: Origin, deadline_ms: int, now: Instant
@@ -184,6 +187,36 @@ class RequestCoordinator(ABC):
     def subject(self) -> RequestSubject | None:
         """Return the request's operation, key and replica plan, or None if it has no such plan."""
         return None
+
+    def facts(self) -> RequestFacts | None:
+        """Return what `--explain` reports about the request, or None if it has no replica plan.
+
+        The tracer calls this method when a traced request is answered. Subclasses add their
+        quorums and their own read, and the `FactRecorder` adds the other exchanges.
+        """
+        if (subject := self.subject()) is None:
+            return None
+        here, plan = self.here, subject.plan
+        preference = here.ring.map.preference_list(subject.partition)
+        unreachable = [node for node in here.ring.map.members if not here.liveness.can_reach(node)]
+        return RequestFacts(
+            coordinator=here.name,
+            forwarder=self.origin.forwarded_by,
+            began_s=self.began.monotonic_s,
+            wall_ms=self.began.wall_ms,
+            partition=subject.partition,
+            primaries=list(preference.primaries),
+            others=list(preference.fallbacks),
+            planned=list(plan.by_node),
+            stand_ins=dict(plan.fallbacks),
+            unreachable=sorted({*plan.unreachable, *unreachable} - {*plan.by_node}),
+            timed_out=self.timed_out,
+        )
+
+    @property
+    def client_request_id(self) -> int:
+        """The ID that the client gave the request, which all its attempts share."""
+        return self.origin.request_id
 
     @property
     def current_quorum(self) -> Quorum | None:

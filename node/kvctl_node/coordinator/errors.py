@@ -1,16 +1,16 @@
 """The text of the errors that describe a missed quorum.
 
 The messages name the unreachable nodes, because all nodes may be up while a link between them is
-cut.
+cut. Every number and name comes from the quorum's tally. A request can fail before its deadline, as
+soon as its quorum is out of reach, and the nodes that it did not wait for are then not blamed.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
-from kvctl_node.coordinator.quorum import Quorum
+from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.membership.peer_health_check import PeerLiveness
 
 UNREACHABLE_HINT: Final = (
     "run `kvctl status` to check for down nodes and `kvctl faults` for network faults"
@@ -43,35 +43,54 @@ def describe_required(plan: ReplicaPlan, letter: str, count: int) -> str:
     return "majority required" if plan.groups else f"{letter}={count} required"
 
 
-def describe_unresponsive(quorum: Quorum) -> str:
-    """Return ` (no response from n2, n3)`, or "" if every node responded."""
-    return _format_unresponsive([node for node in quorum.nodes if node not in quorum.acked])
+class Wording(NamedTuple):
+    """The words that describe one kind of quorum."""
+
+    letter: str
+    """`R` or `W`, or "" if the size of the quorum is neither."""
+    verb: str
+    """What the nodes that counted did."""
+    silence: str
+    """What was missing from the nodes that timed out."""
 
 
-def explain_missed_read(quorum: Quorum, plan: ReplicaPlan, liveness: PeerLiveness, r: int) -> str:
-    """Explain why a read missed its quorum.
+READS: Final = Wording("R", "available", "no response from")
+REPORTS: Final = Wording("R", "reported their versions", "no report from")
+WRITES: Final = Wording("W", "acknowledged", "no acknowledgment from")
+REPAIRS: Final = Wording("", "confirmed the result", "no confirmation from")
+VOTES: Final = Wording("", "available", "no response from")
 
-    An example is `1 of R=2 required replicas available (unavailable: n3)`.
 
-    Two kinds of node do not count toward R but are not listed as unresponsive: a fallback that
-    responded without the key, and a node that was still pending when the request could no longer
-    succeed.
+def describe_shortfall(
+    quorum: Quorum, plan: ReplicaPlan, wording: Wording, *, timed_out: bool
+) -> str:
+    """Describe a quorum that timed out or is out of reach, and name the nodes that caused it.
+
+    An example is `1 of W=2 required replicas acknowledged (no acknowledgment from n2, n3)`.
     """
-    empty = [node for node in quorum.failed if node in plan.fallbacks and liveness.can_reach(node)]
-    if quorum.is_missed:
-        pending = [node for node in quorum.nodes if quorum.is_waiting_for(node)]
-        available = len(quorum.acked) + sum(node not in plan.fallbacks for node in pending)
-        unavailable = [*(node for node in quorum.failed if node not in empty), *plan.missing]
-        summary = f"{available} of R={r} required replicas available"
-        summary += f" (unavailable: {', '.join(unavailable)})" if unavailable else ""
-    else:
-        unresponsive = [
-            node for node in quorum.nodes if node not in quorum.acked and node not in empty
-        ]
-        summary = (
-            f"{len(quorum.acked)} of R={r} required replicas "
-            f"responded{_format_unresponsive(unresponsive)}"
-        )
+    pending = [node for node in quorum.nodes if quorum.is_waiting_for(node)]
+    not_awaited = [] if timed_out else pending
+    counts = [
+        _describe_count(quorum, group, wording, not_awaited)
+        for group in quorum.groups
+        if group.count_members([*quorum.acked, *not_awaited]) < group.needed
+    ]
+    empty = [
+        node
+        for node, has_record in quorum.inconclusive.items()
+        if node in plan.fallbacks and not has_record
+    ]
+    failed = [node for node in quorum.failed if node not in quorum.inconclusive]
+    left_out = [node for node in plan.unreachable if node not in quorum.nodes]
+    nodes_by_cause = {
+        wording.silence: pending if timed_out else [],
+        "unavailable:": [*failed, *left_out],
+        "rebuilding or corrupt:": find_rebuilding(quorum, plan),
+    }
+    causes = [
+        f"{cause} {', '.join(sorted(nodes))}" for cause, nodes in nodes_by_cause.items() if nodes
+    ]
+    summary = ", ".join(counts) + (f" ({'; '.join(causes)})" if causes else "")
     if not empty:
         return summary
     owners = ", ".join(plan.fallbacks[node] for node in empty)
@@ -82,5 +101,28 @@ def explain_missed_read(quorum: Quorum, plan: ReplicaPlan, liveness: PeerLivenes
     )
 
 
-def _format_unresponsive(nodes: list[str]) -> str:
-    return f" (no response from {', '.join(nodes)})" if nodes else ""
+def _describe_count(
+    quorum: Quorum, group: QuorumGroup, wording: Wording, not_awaited: list[str]
+) -> str:
+    count, verb = str(group.count_members(quorum.acked)), wording.verb
+    if group.count_members(not_awaited):
+        count, verb = f"at most {group.count_members([*quorum.acked, *not_awaited])}", "available"
+    if group.dc:
+        return (
+            f"{count} of {group.size} replicas in data center {group.dc} {verb}, majority required"
+        )
+    if group is not quorum.groups[0]:
+        return (
+            f"{count} of {group.needed} required replicas {verb} in the range's other replica set"
+        )
+    setting = f"{wording.letter}=" if wording.letter else ""
+    return f"{count} of {setting}{group.needed} required replicas {verb}"
+
+
+def find_rebuilding(quorum: Quorum, plan: ReplicaPlan) -> list[str]:
+    """Return the nodes that responded, but are rebuilding or have a corrupt record."""
+    return [
+        node
+        for node, has_record in quorum.inconclusive.items()
+        if has_record or node not in plan.fallbacks
+    ]

@@ -28,7 +28,14 @@ from kvctl_node.coordinator.base import (
     RequestCoordinator,
     UnfinishedRequest,
 )
-from kvctl_node.coordinator.errors import UNREACHABLE_HINT, describe_reachable, explain_missed_read
+from kvctl_node.coordinator.errors import (
+    READS,
+    REPAIRS,
+    UNREACHABLE_HINT,
+    describe_reachable,
+    describe_shortfall,
+    find_rebuilding,
+)
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.read_repair import ReadRepair
 from kvctl_node.coordinator.read_resolver import ReadResolver
@@ -45,6 +52,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaSame,
     ReplicaState,
 )
+from kvctl_node.protocol.request_facts import Exchange, RequestFacts
 from kvctl_node.replication.replica.peer_request_handlers import make_replica_report
 
 # Use plain integers, because accessing an enum member costs as much as a small function call.
@@ -55,6 +63,9 @@ _BLOCKING = int(RepairMode.BLOCKING)
 
 class GetCoordinator(RequestCoordinator):
     """Coordinator for a single get, on a node that is in the key's replica plan."""
+
+    _held_before_repair: dict[str, bytes] | None = None
+    """The record that each node returned, once blocking read repair has started to replace them."""
 
     def __init__(
         self,
@@ -79,12 +90,12 @@ class GetCoordinator(RequestCoordinator):
 
     def start(self, now: Instant) -> None:
         here, request, plan = self.here, self._request, self._plan
+        needed = self._r if request.repair != _BLOCKING else self._blocking_quorum_size()
+        quorum = self._quorum = plan.quorum(needed)
         if self._r > len(plan.by_node):
             reason = f"read quorum not met: {describe_reachable(plan)}, R={self._r} required"
             self.fail(FailureKind.UNAVAILABLE, reason, UNREACHABLE_HINT)
             return
-        needed = self._r if request.repair != _BLOCKING else self._blocking_quorum_size()
-        quorum = self._quorum = plan.quorum(needed)
         own = here.name
         local, is_authoritative = here.replica.read_for_quorum(self._partition, request.key)
         self._local = local
@@ -130,7 +141,8 @@ class GetCoordinator(RequestCoordinator):
         if state == _ABSENT and self._local is None and self._resolver is None:
             self._quorum.add_ack(node)
         elif state == _NOT_AUTHORITATIVE and node in self._plan.fallbacks:
-            self._quorum.add_failure(node)  # A fallback is not expected to have the key.
+            # A fallback is not expected to have the key.
+            self._quorum.add_inconclusive(node, has_record=False)
         else:
             self._ensure_resolver().add(node, state, content, recent)
 
@@ -183,29 +195,21 @@ class GetCoordinator(RequestCoordinator):
         return max(self._r, self._plan.size - self._r + 1)
 
     def _fail(self) -> None:
-        message = (
-            "read quorum not met: "
-            f"{explain_missed_read(self._quorum, self._plan, self.here.liveness, self._r)}"
-        )
-        hint = UNREACHABLE_HINT
-        non_authoritative = self._non_authoritative_primaries()
-        if non_authoritative:
-            message = (
-                f"read quorum not met: fewer than R={self._r} replicas have authoritative data "
-                f"for the key (rebuilding or corrupt: {', '.join(non_authoritative)})"
-            )
+        quorum, wording, reason, hint = self._quorum, READS, "", UNREACHABLE_HINT
+        if self._read_repair_quorum is not None:
+            quorum, wording = self._read_repair_quorum, REPAIRS
+            reason = "; blocking read repair needs N - R + 1 replicas to hold it"
+        elif quorum.groups[0].needed != self._r:
+            wording = READS._replace(letter="")
+            reason = f"; with R={self._r}, blocking read repair needs N - R + 1 responses"
+        if find_rebuilding(quorum, self._plan):
             hint = (
                 "rebuilding needs more replicas online; run `kvctl start NODE` for any that are "
                 "down, and `kvctl doctor` if a disk is corrupt or lost"
             )
+        shortfall = describe_shortfall(quorum, self._plan, wording, timed_out=self.timed_out)
+        message = f"read quorum not met: {shortfall}{reason}"
         self.respond(Failed(self.origin.request_id, FailureKind.UNAVAILABLE, message, hint))
-
-    def _non_authoritative_primaries(self) -> list[str]:
-        """Return the primaries that responded but are rebuilding or have a corrupt record."""
-        if self._resolver is None:
-            return []
-        responded = {*self._resolver.contents, *self._resolver.inconclusive}
-        return [node for node in self._quorum.failed if node in responded]
 
     # ------------------------------------------------------------ read repair
 
@@ -214,7 +218,9 @@ class GetCoordinator(RequestCoordinator):
         return ReadRepair(self.here, self.id, self._partition, key, self._plan, resolver)
 
     def _start_blocking_read_repair(self, now: Instant) -> None:
-        repair = self._read_repair(self._ensure_resolver())
+        resolver = self._ensure_resolver()
+        self._held_before_repair = dict(resolver.contents)
+        repair = self._read_repair(resolver)
         self._read_repair_quorum = repair.start_blocking(self._r, now)
         self._check_read_repair(now)
 
@@ -248,6 +254,7 @@ class GetCoordinator(RequestCoordinator):
 
     def on_deadline(self, now: Instant) -> None:
         if not self.answered:
+            self.timed_out = True
             self._fail()
         if self._read_repair_quorum is None:
             self._finish(now)
@@ -270,11 +277,7 @@ class GetCoordinator(RequestCoordinator):
     def _explain(self) -> dict[str, Any]:
         """Return the `--explain` data: each replica's vector clock and whether it is current."""
         content = self._content
-        held_by = (
-            dict.fromkeys(self._quorum.acked, content)
-            if self._resolver is None
-            else self._resolver.contents
-        )
+        held_by = self._returned_records()
         preference = self.here.ring.map.preference_list(self._partition)
         answers = {
             node: {
@@ -294,8 +297,34 @@ class GetCoordinator(RequestCoordinator):
             "answers": answers,
             "stand_ins": dict(self._plan.fallbacks),
             "silent": [node for node in self._plan.by_node if node not in held_by],
-            "repair": [node for node, held in held_by.items() if held != content],
+            "repair": [
+                node
+                for node, held in held_by.items()
+                if held != content and node not in self._plan.fallbacks
+            ],
         }
+
+    def _returned_records(self) -> dict[str, bytes]:
+        """Return the encoded object that each responding node returned, or b"" for none."""
+        if self._held_before_repair is not None:
+            returned = self._held_before_repair
+        elif self._resolver is not None:
+            returned = self._resolver.contents
+        else:
+            returned = dict.fromkeys(self._quorum.acked, self._content)
+        return dict.fromkeys(self._quorum.inconclusive, b"") | returned
+
+    def facts(self) -> RequestFacts | None:
+        facts, quorum, own = super().facts(), self._quorum, self.here.name
+        assert facts is not None
+        facts.r, facts.content, facts.tallies = self._r, self._content, [quorum.tally("read")]
+        if self._read_repair_quorum is not None:
+            facts.tallies.append(self._read_repair_quorum.tally("repair"))
+        if not quorum.is_waiting_for(own):
+            content = b"" if self._local is None else self._local.content
+            counts = own in quorum.acked
+            facts.reads[own] = Exchange(reply="done", content=content, is_authoritative=counts)
+        return facts
 
     @property
     def is_operation(self) -> bool:

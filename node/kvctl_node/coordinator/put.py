@@ -33,7 +33,7 @@ from enum import Enum, auto
 from typing import Final
 
 from kvctl_node.causality.backup_restore import restore_object
-from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot, fold_dot
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.expiry import count_versions, has_live_value
@@ -69,6 +69,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaPutReport,
     ReplicaRefused,
 )
+from kvctl_node.protocol.request_facts import RequestFacts
 from kvctl_node.protocol.trace_messages import NEXT_ROUND, ROUND_BITS
 from kvctl_node.replication.replica.local_replica import MintedVersion
 from kvctl_node.replication.replica.overwrite_fixups import (
@@ -145,6 +146,8 @@ class PutCoordinator(RequestCoordinator):
 
     _prior_read: PriorRead
     """The read that precedes the write. Set on entering READING."""
+    _read_quorum: Quorum | None = None
+    """The tally toward R of the prior read or of the first round's reports, once there is one."""
     _minted: MintedVersion
     """The locally stored version. Set at the start of each replication round."""
     _older_dots: frozenset[Dot]
@@ -259,6 +262,7 @@ class PutCoordinator(RequestCoordinator):
             self._check_acks(now)
 
     def on_deadline(self, now: Instant) -> None:
+        self.timed_out = True
         if self._state is _READING:
             self._fail_reading(self._prior_read)
             return
@@ -324,7 +328,7 @@ class PutCoordinator(RequestCoordinator):
 
     def _start_read(self, now: Instant) -> None:
         prior = PriorRead(self.here, self._request, self._partition, self._plan.read_plan)
-        self._state, self._prior_read = _READING, prior
+        self._state, self._prior_read, self._read_quorum = _READING, prior, prior.quorum
         prior.send(self.id, self.deadline_ms)
         self._check_read(prior, now)
 
@@ -341,7 +345,14 @@ class PutCoordinator(RequestCoordinator):
             self._fail_reading(prior)
 
     def _fail_reading(self, prior: PriorRead) -> None:
-        self.reject(put_responses.prior_read_failed(self.origin.request_id, prior.quorum))
+        failure = put_responses.prior_read_failed(
+            self.origin.request_id,
+            self._request,
+            prior.quorum,
+            self._plan,
+            timed_out=self.timed_out,
+        )
+        self.reject(self._note_sufficient_w(failure, prior.quorum))
 
     def _write_after_read(self, prior: PriorRead, now: Instant) -> None:
         """Write the put after reading from the replicas.
@@ -370,7 +381,7 @@ class PutCoordinator(RequestCoordinator):
     def _write_new_version(self, prior: PriorRead, now: Instant) -> None:
         if self.is_expired(now):
             # A node that stalled during the read must not apply a request that has expired.
-            self._fail_reading(prior)
+            self.reject(put_responses.expired_after_read(self.origin.request_id))
         elif self._request.kind == _OVERWRITE:
             self._replicate_new(prior.context_to_supersede(), now)
         else:
@@ -458,6 +469,7 @@ class PutCoordinator(RequestCoordinator):
             quorum = read_plan.quorum(here.quorum.r).add_all(self._quorum)
             recent_max = here.limits.recent_requests_max
             self._reports = ReadResolver(quorum, None, recent_max=recent_max)
+            self._read_quorum = quorum
         return self._reports
 
     def _check_reports(self, reports: ReadResolver, now: Instant) -> None:
@@ -471,13 +483,13 @@ class PutCoordinator(RequestCoordinator):
             else:
                 self._succeed()
         elif reports.quorum.is_missed and not self._sloppy:
-            self.respond(put_responses.too_few_reports(self.origin.request_id, reports.quorum))
+            self._fail_replicating()
 
     def _replace(self, reports: ReadResolver, now: Instant) -> None:
         """Give the write a replacement dot that supersedes the reported versions, and replicate."""
         here, request, dot, known = self.here, self._request, self._minted.dot, reports.merged
         if self.is_expired(now) or not here.storage.accepts_writes():
-            self._fail_replicating()
+            self.respond(put_responses.not_replaced(self.origin.request_id))
             return
         target = (here.replica, self._partition, request.key)
         applied = reports.idempotency_log.find_other_dot(request.client, request.sequence, dot)
@@ -492,7 +504,7 @@ class PutCoordinator(RequestCoordinator):
         if minted is not None:
             self._replicate_again(_REPLACING, minted, now)
         elif applied is not None:
-            self._fail_replicating()
+            self.respond(put_responses.not_replaced(self.origin.request_id))
         elif older := find_older_dots(reports, self.began.wall_ms):
             here.replica.adopt(self._partition, request.key, known, reports.idempotency_log)
             self._wait_for_successor(older, now)
@@ -578,13 +590,16 @@ class PutCoordinator(RequestCoordinator):
         )
 
     def _fail_replicating(self) -> None:
-        request_id, stored = self.origin.request_id, self._quorum
-        if self._state is _SUPERSEDING and stored.is_reached:
-            self.respond(put_responses.not_replaced(request_id))
-            return
-        reports = self._quorum if self._reports is None else self._reports.quorum
-        reads = reports if self._state is _OVERWRITING else None
-        self.respond(put_responses.replication_failure(request_id, stored, self._w, reads))
+        reads = self._ensure_reports().quorum if self._state is _OVERWRITING else None
+        failure = put_responses.replication_failure(
+            self.origin.request_id, self._quorum, reads, self._plan, timed_out=self.timed_out
+        )
+        self.respond(failure if reads is None else self._note_sufficient_w(failure, reads))
+
+    def _note_sufficient_w(self, failure: Failed, reads: Quorum) -> Failed:
+        return put_responses.note_sufficient_w(
+            failure, self._request, reads, self._quorum, timed_out=self.timed_out
+        )
 
     # ------------------------------------------------------------ queries
 
@@ -599,6 +614,19 @@ class PutCoordinator(RequestCoordinator):
     @property
     def current_quorum(self) -> Quorum:
         return self._prior_read.quorum if self._state is _READING else self._quorum
+
+    def facts(self) -> RequestFacts | None:
+        facts = super().facts()
+        assert facts is not None
+        reads = self._ensure_reports().quorum if self._state is _OVERWRITING else self._read_quorum
+        facts.tallies = [self._quorum.tally("write"), *([reads.tally("read")] if reads else [])]
+        facts.is_overwrite = self._request.kind == _OVERWRITE
+        if hasattr(self, "_prior_read"):
+            facts.reads[self.here.name] = self._prior_read.own_exchange()
+        if self._state not in (_PREPARING, _READING):
+            facts.dot = fold_dot(self._minted.dot, self._minted.answer)
+            facts.rounds += (self.id & ROUND_BITS) // NEXT_ROUND
+        return facts
 
     def subject(self) -> RequestSubject:
         op = "del" if self._request.value is None else "put"

@@ -10,13 +10,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from kvctl_node.causality.causal_context import fold_dot, fold_gaps, fold_version, highest_by_actor
 from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.coordinator.errors import (
+    READS,
+    REPORTS,
     UNREACHABLE_HINT,
+    WRITES,
     describe_reachable,
     describe_required,
-    describe_unresponsive,
+    describe_shortfall,
 )
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
@@ -155,15 +160,45 @@ def storage_backpressure(request_id: int, node: str) -> Failed:
     )
 
 
-def prior_read_failed(request_id: int, reads: Quorum) -> Failed:
+def prior_read_failed(
+    request_id: int, request: ClientPut, reads: Quorum, plan: ReplicaPlan, *, timed_out: bool
+) -> Failed:
     """Return the failure for a read-before-write that got fewer than R responses."""
+    if request.attempt:
+        purpose = "to look for an earlier attempt"
+    elif request.kind == PutKind.UPDATE:
+        purpose = "before updating it"
+    elif request.value is None:
+        purpose = "before deleting it"
+    else:
+        purpose = "before overwriting it"
+    shortfall = describe_shortfall(reads, plan.read_plan, READS, timed_out=timed_out)
+    message = f"cannot read the key {purpose}: {shortfall}; nothing was stored"
+    return Failed(request_id, FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT)
+
+
+def note_sufficient_w(
+    failure: Failed, request: ClientPut, reads: Quorum, writes: Quorum, *, timed_out: bool
+) -> Failed:
+    """Mark the failure of a plain put that would have met its write quorum without reading."""
+    is_plain_put = request.kind == PutKind.OVERWRITE and request.value is not None
+    if not is_plain_put or request.attempt or reads.is_reached or writes.groups[0].dc:
+        return failure
+    responsive = [*reads.acked, *reads.inconclusive, *writes.acked]
+    if not (timed_out or writes.acked):
+        responsive += [node for node in writes.nodes if node not in reads.failed]
+    if any(group.count_members({*responsive}) < group.needed for group in writes.groups):
+        return failure
+    return replace(failure, sufficient_w=writes.groups[0].needed)
+
+
+def expired_after_read(request_id: int) -> Failed:
+    """Return the failure for a put whose read-before-write finished after the deadline."""
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
-        f"cannot read the key before overwriting it: {len(reads.acked)} of R={reads.needed} "
-        f"required replicas responded{describe_unresponsive(reads)}; nothing was stored",
-        f"{UNREACHABLE_HINT}; use --blind to write without reading first, which may create "
-        "siblings",
+        "the deadline passed while the key was read before the write; nothing was stored",
+        "retry the request",
     )
 
 
@@ -178,29 +213,26 @@ def idempotency_undecidable(request_id: int) -> Failed:
     )
 
 
-def too_few_acknowledged(request_id: int, stored: Quorum, w: int) -> Failed:
+def too_few_acknowledged(
+    request_id: int, stored: Quorum, plan: ReplicaPlan, *, timed_out: bool
+) -> Failed:
     """Return the failure for a put that was stored but missed its write quorum."""
-    summary = f"{stored.min_acks} of W={w} required replicas acknowledged"
-    if short := stored.dcs_without_quorum():
-        summary = ", ".join(
-            f"{acked} of {size} replicas in data center {name} acknowledged"
-            for name, (acked, size) in short.items()
-        )
-        summary += ", majority required"
+    shortfall = describe_shortfall(stored, plan, WRITES, timed_out=timed_out)
     return _indeterminate(
-        request_id, f"write quorum not met: {summary}; the write may still take effect"
+        request_id, f"write quorum not met: {shortfall}; the write may still take effect"
     )
 
 
-def too_few_reports(request_id: int, reads: Quorum) -> Failed:
+def too_few_reports(
+    request_id: int, reads: Quorum, plan: ReplicaPlan, *, timed_out: bool
+) -> Failed:
     """Return the failure for an overwrite with W acknowledgments but fewer than R reports.
 
     In strict mode, an overwrite must supersede everything that a read quorum held.
     """
+    shortfall = describe_shortfall(reads, plan.read_plan, REPORTS, timed_out=timed_out)
     return _indeterminate(
-        request_id,
-        "the value was stored, but older versions may remain as siblings: only "
-        f"{len(reads.acked)} of R={reads.needed} required replicas reported their versions",
+        request_id, f"the write was stored, but older versions may remain as siblings: {shortfall}"
     )
 
 
@@ -212,7 +244,7 @@ def not_replaced(request_id: int) -> Failed:
     """
     return _indeterminate(
         request_id,
-        "the value was stored, but the existing versions could not be replaced and may remain as "
+        "the write was stored, but the existing versions could not be replaced and may remain as "
         "siblings",
     )
 
@@ -226,16 +258,18 @@ def local_copy_lost(request_id: int, node: str) -> Failed:
     )
 
 
-def replication_failure(request_id: int, stored: Quorum, w: int, reads: Quorum | None) -> Failed:
+def replication_failure(
+    request_id: int, stored: Quorum, reads: Quorum | None, plan: ReplicaPlan, *, timed_out: bool
+) -> Failed:
     """Return the appropriate `indeterminate` failure for a put that is stored locally.
 
     `reads` counts the version reports of an overwrite, and is None for other puts.
     """
-    if reads is None or not stored.is_reached:
-        return too_few_acknowledged(request_id, stored, w)
-    if reads.is_reached:
+    if not stored.is_reached:
+        return too_few_acknowledged(request_id, stored, plan, timed_out=timed_out)
+    if reads is None or reads.is_reached:
         return not_replaced(request_id)
-    return too_few_reports(request_id, reads)
+    return too_few_reports(request_id, reads, plan, timed_out=timed_out)
 
 
 def _indeterminate(request_id: int, message: str) -> Failed:

@@ -15,6 +15,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from kvctl_node.protocol.request_facts import GroupTally, Step, Tally
+
 
 class QuorumGroup(NamedTuple):
     """A set of nodes, and the number of them that must acknowledge."""
@@ -39,6 +41,10 @@ class QuorumGroup(NamedTuple):
 
 class Quorum:
     """A tally of replies, at most one per node, against the thresholds of its groups."""
+
+    inconclusive: Mapping[str, bool] = {}
+    """Maps each failed node that did respond, but not authoritatively, to whether it had a record.
+    """
 
     def __init__(self, groups: Sequence[QuorumGroup], nodes: Collection[str]) -> None:
         """Create a tally for all contacted `nodes`. Nodes outside every group do not count."""
@@ -78,6 +84,12 @@ class Quorum:
                 for group in self.groups
             )
 
+    def add_inconclusive(self, node: str, *, has_record: bool) -> None:
+        """Record a response that is not authoritative, and therefore does not count."""
+        if self.is_waiting_for(node):
+            self.add_failure(node)
+            self.inconclusive = {**self.inconclusive, node: has_record}
+
     def add_all(self, other: Quorum) -> Quorum:
         """Add the acknowledgments and failures of `other` to this quorum, and return `self`."""
         for node in other.acked:
@@ -95,21 +107,13 @@ class Quorum:
         """The total number of acknowledgments required, for use in error messages."""
         return sum([group.needed for group in self.groups])
 
-    @property
-    def min_acks(self) -> int:
-        """The lowest number of acknowledgments in any group."""
-        return min([group.count_members(self.acked) for group in self.groups])
-
-    def dcs_without_quorum(self) -> Mapping[str, tuple[int, int]]:
-        """Map each data center that lacks its quorum to (acknowledgments, replicas).
-
-        The result is empty if the quorum has no per-data-center groups.
-        """
-        return {
-            group.dc: (acked, group.size)
+    def tally(self, step: Step) -> Tally:
+        """Return the current counts, for an explanation of the request."""
+        groups = [
+            GroupTally(group.needed, group.dc, [node for node in self.acked if node in group.nodes])
             for group in self.groups
-            if group.dc and (acked := group.count_members(self.acked)) < group.needed
-        }
+        ]
+        return Tally(step, groups, list(self.failed))
 
     @property
     def is_complete(self) -> bool:

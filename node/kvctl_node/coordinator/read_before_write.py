@@ -45,6 +45,7 @@ from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaGetReply, ReplicaSame
+from kvctl_node.protocol.request_facts import Exchange
 from kvctl_node.replication.replica.local_replica import MintedVersion
 from kvctl_node.replication.replica.overwrite_fixups import reissue_version
 
@@ -106,8 +107,9 @@ class PriorRead(ReadResolver):
         if is_authoritative:
             quorum.add_ack(here.name)
         else:
-            quorum.add_failure(here.name)
+            quorum.add_inconclusive(here.name, has_record=local is not None)
         super().__init__(quorum, local, recent_max=here.limits.recent_requests_max)
+        self._local = local
         self._here = here
         self._request = request
         self._partition = partition
@@ -128,6 +130,12 @@ class PriorRead(ReadResolver):
             return False
         self.add(sender, message.state, message.content, message.recent)
         return True
+
+    def own_exchange(self) -> Exchange:
+        """Return what the coordinator read from its own replica, for an explanation."""
+        content = b"" if self._local is None else self._local.content
+        counts = self._here.name in self.quorum.acked
+        return Exchange(reply="done", content=content, is_authoritative=counts)
 
     def is_covered_locally(self) -> bool:
         """Return whether the local record is known to reflect everything that was read.

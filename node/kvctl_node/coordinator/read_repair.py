@@ -54,6 +54,8 @@ class ReadRepair(NamedTuple):
         if here.name in stale:
             if here.storage.accepts_writes():
                 here.replica.apply(self.partition, key, content, recent)
+                if here.tracer.active:
+                    here.tracer.facts.on_stored(self.message_id)
             else:
                 stale.remove(here.name)
         if not stale:

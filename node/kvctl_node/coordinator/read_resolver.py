@@ -74,7 +74,7 @@ class ReadResolver:
         if state in _AUTHORITATIVE:
             self.quorum.add_ack(node)
         else:
-            self.quorum.add_failure(node)
+            self.quorum.add_inconclusive(node, has_record=bool(content))
 
     @property
     def content(self) -> bytes:

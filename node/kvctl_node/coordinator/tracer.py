@@ -27,6 +27,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
+from kvctl_node.coordinator.fact_recorder import ExplainableRequest, FactRecorder
 from kvctl_node.coordinator.recent_operations import RecentOperations, RequestSubject
 from kvctl_node.coordinator.storage_tracer import Attributes, StorageTracer
 from kvctl_node.membership.cluster_clock import ClusterClock
@@ -61,6 +62,8 @@ from kvctl_node.protocol.trace_messages import (
 
 LEASE_S: Final = 5.0
 """How long tracing stays enabled after the last `operations` or `trace` command."""
+LEASE_MAX_S: Final = 120.0
+"""The longest lease that a `trace` command can request."""
 BUFFERED_SPANS_MAX: Final = 512
 """Maximum number of spans buffered for the next `trace` command."""
 REMEMBERED_MAX: Final = 1024
@@ -81,10 +84,9 @@ def is_sampled(message_id: int, one_in: int) -> bool:
     return ((message_id * 0x9E3779B97F4A7C15 & 0xFFFFFFFFFFFFFFFF) >> 32) % one_in == 0
 
 
-class TraceableRequest(Protocol):
+class TraceableRequest(ExplainableRequest, Protocol):
     """The tracer's view of a `RequestCoordinator`, which may represent a batch."""
 
-    id: int
     size: int
     began: Instant
     done: bool
@@ -128,6 +130,8 @@ class RequestTracer:
         """Whether a recent `operations` or `trace` command holds a lease."""
         self.on_sampled: Callable[[Sequence[tuple[str, Span]]], None] = lambda _: None
         """Callback that receives each turn's sampled spans as (trace ID, span) pairs."""
+        self.facts = FactRecorder(name)
+        """The recorder of what the coordinators of traced requests observe."""
         self._name, self._one_in = name, one_in
         self._outbox, self._clock, self._storage = outbox, clock, storage
         self._lease_ends_s: dict[int, float] = {}
@@ -169,22 +173,24 @@ class RequestTracer:
         if arguments.release:
             self._lease_ends_s.pop(arguments.holder, None)
         else:
-            self._renew_lease(now, arguments.holder)
+            lease_s = min(max(LEASE_S, arguments.lease_s), LEASE_MAX_S)
+            self._renew_lease(now, arguments.holder, lease_s)
         return TraceAnswer(
             list(self._traced_spans), any(not request.done for request in self._coordinated)
         )
 
-    def _renew_lease(self, now: Instant, holder: int = 0) -> None:
+    def _renew_lease(self, now: Instant, holder: int = 0, lease_s: float = LEASE_S) -> None:
         if not self.is_watched:
             self.is_watched = self.active = True
             self._operations.begin(now)
         leases = self._lease_ends_s.items()
         self._lease_ends_s = {other: ends_s for other, ends_s in leases if ends_s > now.monotonic_s}
-        self._lease_ends_s[holder] = now.monotonic_s + LEASE_S
+        self._lease_ends_s[holder] = now.monotonic_s + lease_s
 
     def _end_lease(self) -> None:
         self.is_watched, self.active = False, self._one_in > 0
         self._operations.clear()
+        self.facts.clear()
         self._coordinating.clear()
         for buffer in (self._traced_spans, self._coordinated, self._contacted, self._forwarded):
             buffer.clear()
@@ -223,6 +229,7 @@ class RequestTracer:
 
         Return the new span if a client is tracing its request.
         """
+        self.facts.on_received(sender, message)
         if isinstance(message, RelayedPut):
             sender, message = message.origin, message.put
         if isinstance(message, HandoffAck) and (sender, message.id) in self._handoffs:
@@ -275,6 +282,7 @@ class RequestTracer:
         The request starts next, so the next quorum read is its own if it makes one right away.
         """
         attributes: Attributes = {}
+        self.facts.on_begin(request)
         self._coordinated.append(request)
         self._coordinating.append((request, attributes))
         self._storage.trace_next_read(attributes, partial(_is_get_of, request))
@@ -282,6 +290,7 @@ class RequestTracer:
     def on_stored(self, message_id: int) -> None:
         """Record that a put coordinated by this node has been stored locally."""
         if self._should_record(message_id):
+            self.facts.on_stored(message_id)
             self._stored.append(message_id)
 
     def on_response(self, request: TraceableRequest, reply: ClientReply | None) -> None:
@@ -311,6 +320,7 @@ class RequestTracer:
             _key_attributes(subject.key) if is_single else {"kvctl.requests": request.size}
         )
         span.error = reply.message if isinstance(reply, Failed) else ""
+        self.facts.on_response(request, span.error)
         self._ending.append(RecordedSpan(self._name, request.id, span))
 
     def commit(self, began: Instant, store: Callable[[], None], now: Callable[[], Instant]) -> None:
@@ -362,11 +372,11 @@ class RequestTracer:
     def _on_sent(self, peer: str, message: PeerMessage, began: Instant) -> None:
         """Update the spans of recorded requests for a message that this node is sending."""
         if isinstance(message, _ReplicaRequest | RegisterRequest):
-            self._add_contacted(message.id, peer)
+            self._add_contacted(message, peer)
             if isinstance(message, KeyAccept):
                 self._written.add(message.id)
         elif isinstance(message, RelayedPut) and message.origin == self._name:
-            self._add_contacted(message.put.id, peer, *message.onward)
+            self._add_contacted(message.put, peer, *message.onward)
         elif isinstance(message, ReplicaRefused):
             for coordinator, message_id, span in self._ending:
                 if (coordinator, message_id) == (peer, message.id):
@@ -392,9 +402,11 @@ class RequestTracer:
             span.asked = [peer]
             _remember(self._forwarded, message.id, RecordedSpan(self._name, request.id, span))
 
-    def _add_contacted(self, message_id: int, *nodes: str) -> None:
-        if message_id & TRACED and self.is_watched:
-            self._contacted_list(request_span_id(self._name, message_id)).extend(nodes)
+    def _add_contacted(self, message: _ReplicaRequest | RegisterRequest, *nodes: str) -> None:
+        if message.id & TRACED and self.is_watched:
+            self._contacted_list(request_span_id(self._name, message.id)).extend(nodes)
+            for node in nodes:
+                self.facts.on_sent(node, message)
 
     def _contacted_list(self, span_id: str) -> list[str]:
         """Return a span's list of contacted nodes, which can still grow after the response."""

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from kvctl_node.coordinator import put_responses
 from kvctl_node.coordinator.base import UnfinishedRequest
-from kvctl_node.coordinator.errors import UNREACHABLE_HINT, describe_unresponsive
 from kvctl_node.coordinator.put import PutCoordinator, PutState
 from kvctl_node.coordinator.read_before_write import PriorRead
 from kvctl_node.errors import FailureKind, InvalidRequestError
@@ -66,7 +65,7 @@ class UpdateCoordinator(PutCoordinator):
     def _write_after_read(self, prior: PriorRead, now: Instant) -> None:
         replica, request = self.here.replica, self._request
         if self.is_expired(now):
-            self._fail_reading(prior)
+            self.reject(put_responses.expired_after_read(self.origin.request_id))
             return
         if not self.here.storage.accepts_writes():
             self.reject(put_responses.storage_backpressure(self.origin.request_id, self.here.name))
@@ -79,15 +78,6 @@ class UpdateCoordinator(PutCoordinator):
             self.fail_with(error, put_responses.failure_kind_of(error))
         else:
             self.replicate_stored(minted, now)
-
-    def _fail_reading(self, prior: PriorRead) -> None:
-        reads = prior.quorum
-        self.fail(
-            FailureKind.UNAVAILABLE,
-            f"cannot read the key before updating it: {len(reads.acked)} of R={reads.needed} "
-            f"required replicas responded{describe_unresponsive(reads)}; nothing was stored",
-            UNREACHABLE_HINT,
-        )
 
     def _success(self) -> PutDone:
         return replace(super()._success(), result=b"%d" % self._result)

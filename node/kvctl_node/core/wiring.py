@@ -30,6 +30,7 @@ from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import GOSSIP, OPERATIONS, SALVAGE
 from kvctl_node.protocol.event_clock import EventClock
+from kvctl_node.protocol.request_facts import EXPLAIN
 from kvctl_node.protocol.trace_messages import IDS_PER_GENERATION, TRACE
 from kvctl_node.replication.anti_entropy.admin import AntiEntropyCommands
 from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
@@ -178,6 +179,7 @@ def register_admin_commands(parts: NodeParts, admin: AdminCommands) -> None:
     admin.register(OPERATIONS, parts.requests.tracer.on_operations)
     admin.register(SALVAGE, parts.quarantine.on_salvage)
     admin.register(TRACE, parts.requests.tracer.on_trace)
+    admin.register(EXPLAIN, parts.requests.tracer.facts.on_explain)
     TopologyHandlers(
         parts.consensus,
         parts.ring,

@@ -37,5 +37,6 @@ also typed, and kvctl decodes it with these same types:
 * `event_text`: the description of each event, for the node's log and kvctl's event views.
 * `trace_messages`, `otlp`: request tracing and its export format.
 * `storage_paths`: what a traced request did in the storage engine.
+* `request_facts`: what the coordinator of a traced request observed.
 * `link_fault`, `host_fault`: injected network and host faults.
 """

@@ -373,6 +373,8 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     """The record's size if it exceeds the `bytes_max` of a read, otherwise 0."""
     stopping: bool = False
     """True if the node is stopping. It rejects every further request on this connection."""
+    sufficient_w: int = 0
+    """The put's write quorum if it lacked only the read quorum of an overwrite, otherwise 0."""
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

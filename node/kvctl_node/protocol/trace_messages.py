@@ -58,6 +58,8 @@ class TraceRequest(msgspec.Struct, frozen=True):
     """The ID of the client's lease. Tracing stays enabled while any lease is held."""
     release: bool = False
     """Whether to end the lease, rather than renew it."""
+    lease_s: float = 0.0
+    """How long the lease must last, if that is longer than the default."""
 
 
 class TraceAnswer(msgspec.Struct, frozen=True):

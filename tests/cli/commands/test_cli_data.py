@@ -5,14 +5,9 @@ from __future__ import annotations
 import sys
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from kvctl.cli.render.siblings import explain_read
-from kvctl.client import GetResult
-from kvctl.cluster.config.quorum_overlap import describe_overlap
-from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object
@@ -269,45 +264,6 @@ def test_data_commands_accept_level_and_dc_options(
         assert (store.connected["level"], store.connected["dc"]) == ("local", "b")
     assert store.calls_to("scan")[1][1]["r"] is None, "the consistency level should determine R"
     assert kvctl("backup", str(tmp_path / "x"), "--level", "each", "-r", "2").code == 2
-
-
-# ------------------------------------------------------------ get --explain
-
-
-def explain_lines(quorum: QuorumConfig | None = None, **explanation: Any) -> list[str]:
-    fields = {"partition": 7, "primaries": ["n1", "n2", "n3"], "r": 2, **explanation}
-    result = GetResult(b"k", b"", cluster_id="c", coordinator="n1", explanation=fields)
-    return list(explain_read(result, quorum))
-
-
-def test_explain_reports_each_replica_response() -> None:
-    newest, absent = {"version": [["n1", 2]], "current": True}, {"version": None, "current": False}
-    unreachable = {"unreachable": ["n3"], "silent": ["n3"]}
-    assert explain_lines(answers={"n1": newest, "n2": absent}, **unreachable) == [
-        "The key is in token range 7, replicated on n1, n2 and n3.",
-        "n1 coordinated the read and waited for R=2 responses.",
-        "n3 could not be reached.",
-        "n1 returned version {n1:2}, which is the newest among the responses.",
-        "n2 has no record of the key.",
-        "The key was deleted: a tombstone supersedes all earlier versions.",
-    ]
-    assert explain_lines(answers={"n1": absent})[-1].startswith("No responding node has the key")
-
-
-def test_explain_distinguishes_fallback_nodes_from_primary_replicas() -> None:
-    """The R + W > N guarantee does not apply if fewer than R primary replicas respond."""
-    response, quorum = {"version": [["n1", 1]], "current": True}, QuorumConfig()
-    fallbacks = {"n5": "n3", "n4": "n2"}
-    text = " ".join(
-        explain_lines(quorum, answers={"n1": response, "n5": response}, stand_ins=fallbacks)
-    )
-    assert "n5, the fallback node for n3, returned version {n1:1}" in text
-    assert "it counts primary replicas, and only n1 responded in time" in text
-    assert describe_overlap(3, 2, 2, quorum.mode) not in text
-    text = " ".join(
-        explain_lines(quorum, answers={"n1": response, "n2": response}, stand_ins=fallbacks)
-    )
-    assert describe_overlap(3, 2, 2, quorum.mode) in text
 
 
 @pytest.mark.parametrize("line", ["get key -r 4", "put key value -w 4"])

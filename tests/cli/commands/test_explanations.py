@@ -19,7 +19,7 @@ from kvctl.cli.render.explain import (
     explain_ring,
     explain_siblings,
 )
-from kvctl.cli.render.siblings import describe_clock, describe_dot
+from kvctl.cli.render.siblings import describe_dot
 from kvctl.cluster.config.explain import explain_levels
 from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl.engine.up_config import new_config
@@ -204,10 +204,7 @@ def test_a_prediction_says_if_writes_with_a_context_need_fewer_replicas(
     assert ("W=1 is enough" in " ".join(describe_exclusions(linearizable, quorum))) == is_noted
 
 
-def test_vector_clocks_dots_and_ring_shares_are_described() -> None:
-    assert describe_clock([("n1", 3), ("n2", 1)]) == (
-        "Vector clock {n1:3, n2:1} records 3 writes coordinated by n1 and 1 by n2."
-    )
+def test_dots_and_ring_shares_are_described() -> None:
     assert describe_dot("n1:3") == (
         "version n1:3 is named after its coordinator, n1, and that node's counter for the key"
     )

@@ -1,6 +1,8 @@
-"""The report of `put --explain` after a failover."""
+"""The JSON report of `put --explain` after a failover."""
 
-from kvctl.cli.render.storage_path import WriteReport
+from kvctl.cli.request_explanation.storage_paths import write_explanation
+from kvctl.client import PutResult
+from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.protocol.otlp import Span, SpanKind
 
 
@@ -19,6 +21,10 @@ def test_only_the_last_attempt_is_described() -> None:
         span("n2", "store copy", "n1 coordinate put", 6),
         span("n4", "store copy", "n3 coordinate put", 2, error="the disk is full"),
     ]
-    report = WriteReport.from_spans(spans, 64, b"k", None)
-    assert (report.coordinator, report.attempts, report.forwarder) == ("n1", 2, "n5")
-    assert (list(report.paths), report.rejections) == (["n2"], {})
+    result = PutResult(b"k", PutDone(1, b"", 1, "n1", ("n1", "n2")), cluster_id="c")
+    report = write_explanation(spans, 64, result)
+    assert (list(report["storage"]), report["rejected"], report["attempts"]) == (
+        ["n1", "n2"],
+        {},
+        2,
+    )

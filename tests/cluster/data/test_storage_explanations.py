@@ -1,4 +1,4 @@
-"""Tests for the storage paths that `get --explain` and `put --explain` report, on real nodes."""
+"""Tests for the storage paths that `--explain` reports, on real nodes."""
 
 from __future__ import annotations
 
@@ -67,10 +67,20 @@ def test_get_reports_its_own_lookup_and_makes_no_other(run: Command, cluster: Cl
     assert sources(run, "missing") == dict.fromkeys(NODES, "none")
 
 
+def test_del_and_incr_are_explained(run: Command) -> None:
+    for command in (("incr", "counted"), ("del", "counted"), ("del", "never written")):
+        assert run(*command, "--explain").stderr.count("added it to its memtable") == 3
+    for command in (("incr", "counted"), ("del", "counted"), ("del", "never written")):
+        assert tuple(explanation(run, *command)["storage"]) == NODES
+    assert run("del", "--prefix", "counted", "--explain").code == 2
+
+
 def test_put_reports_hints_even_if_it_fails(run: Command, cluster: Cluster) -> None:
     with cluster.isolate("n3"):
         failed = run("put", "hinted", "a", "--via", "n1", "-w", "3", "--explain")
+        missed = run("get", "hinted", "--via", "n1", "-r", "3", "--explain")
         paths = explanation(run, "put", "hinted", "b", "--via", "n1")["storage"]
     assert failed.code in (3, 4)
     assert "token range" in failed.stderr
+    assert (missed.code, "\n  n3    no " in missed.stderr) == (3, True)
     assert {node: path["hints"] for node, path in paths.items()} == {"n1": ["n3"], "n2": []}

@@ -85,8 +85,8 @@ def test_rebuilding_node_never_reports_missing_key_as_absent(cluster, via):
     cluster.run_for(5)
     reply = cluster.get(via, "nothing")
     assert failure_kind(reply) == FailureKind.UNAVAILABLE
-    assert "fewer than R=2 replicas have authoritative data" in reply.message
-    assert "(rebuilding or corrupt: n2)" in reply.message
+    assert "1 of R=2 required replicas available" in reply.message
+    assert "; rebuilding or corrupt: n2)" in reply.message
     assert failure_kind(cluster.scan(via)) == FailureKind.UNAVAILABLE
 
 

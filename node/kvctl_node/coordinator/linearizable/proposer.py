@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from enum import Enum
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from msgspec.structs import replace
 
@@ -49,6 +49,7 @@ from kvctl_node.protocol.register_messages import (
     KeyState,
     RegisterRequest,
 )
+from kvctl_node.protocol.request_facts import Exchange, RequestFacts, Step
 from kvctl_node.protocol.trace_messages import NEXT_ROUND, ROUND_BITS
 from kvctl_node.replication.replica.acceptor import KeyAcceptor
 
@@ -200,6 +201,7 @@ class Proposer(RequestCoordinator):
         elif self._was_outbid:
             self._fail(responses.contended(self.origin.request_id))
         else:
+            self.timed_out = True
             self._fail(responses.no_majority(self.origin.request_id, self._quorum, self._plan))
 
     @property
@@ -301,6 +303,8 @@ class Proposer(RequestCoordinator):
             self._local_content, self._held, self._voters = record.content, {}, []
         elif self._write is not None and self._rejection is None:
             self._write, self._may_be_applied = None, True
+        if here.tracer.active and isinstance(reply, KeyAccepted):
+            here.tracer.facts.on_stored(self.id)
         here.outbox.send_to_all(self._plan.others, message)
         self.on_reply(here.name, reply, now)
 
@@ -470,6 +474,16 @@ class Proposer(RequestCoordinator):
     @property
     def current_quorum(self) -> Quorum | None:
         return None if self._phase in (Phase.QUEUED, Phase.BACKING_OFF) else self._quorum
+
+    def facts(self) -> RequestFacts | None:
+        facts, own = super().facts(), self.here.name
+        assert facts is not None
+        facts.paxos_rounds = list(self._rounds)
+        if self._rounds:
+            facts.tallies = [self._quorum.tally(cast("Step", self._rounds[-1]))]
+        if own in self._held:
+            facts.reads[own] = Exchange(reply="done", content=self._local_content)
+        return facts
 
     def subject(self) -> RequestSubject:
         request = self._request

@@ -9,7 +9,7 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.dvvset import encode_context, encode_object
 from kvctl_node.causality.register import ACTOR, Proposal, decode_proposal
 from kvctl_node.coordinator.base import CoordinatingNode
-from kvctl_node.coordinator.errors import UNREACHABLE_HINT
+from kvctl_node.coordinator.errors import UNREACHABLE_HINT, VOTES, describe_shortfall
 from kvctl_node.coordinator.put_responses import failure_kind_of
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
@@ -60,19 +60,9 @@ def not_applicable(request_id: int, error: StoreError, chosen: Proposal) -> Fail
 
 def no_majority(request_id: int, quorum: Quorum, plan: ReplicaPlan) -> Failed:
     """Return the failure for a round that too few replicas took part in."""
-    group = min(quorum.groups, key=lambda item: item.count_members(quorum.acked) - item.needed)
-    silent = [node for node in group.nodes if quorum.is_waiting_for(node)]
-    available = len(group.nodes) - group.count_members(quorum.failed)
-    absent = [*plan.missing, *quorum.failed]
-    if not quorum.is_missed:
-        available, absent = available - len(silent), absent + silent
-    return Failed(
-        request_id,
-        FailureKind.UNAVAILABLE,
-        f"no quorum for a linearizable key: {available} of {group.size} replicas available "
-        f"(unavailable: {', '.join(sorted(absent))}), {group.needed} required",
-        UNREACHABLE_HINT,
-    )
+    shortfall = describe_shortfall(quorum, plan, VOTES, timed_out=not quorum.is_missed)
+    message = f"no quorum for a linearizable key: {shortfall}"
+    return Failed(request_id, FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT)
 
 
 def contended(request_id: int, *, busy: bool = False) -> Failed:

@@ -15,8 +15,8 @@ def test_extra_acks_in_one_group_do_not_satisfy_another() -> None:
     for node in "abc":
         quorum.add_ack(node)
     assert not quorum.is_reached
-    assert quorum.min_acks == 1
-    assert quorum.dcs_without_quorum() == {"east": (1, 2)}
+    groups = quorum.tally("write").groups
+    assert [(group.dc, group.counted) for group in groups] == [("", [*"abc"]), ("east", ["c"])]
     quorum.add_ack("d")
     assert quorum.is_reached
 

@@ -1,0 +1,98 @@
+"""Descriptions of the records that replicas returned, in comparison with the result of a read."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from kvctl.analysis.event_format import join_with_and
+from kvctl.analysis.key_history import format_dot
+from kvctl.terminal.output import escape_line
+from kvctl.text.plural import pluralize
+from kvctl_node.causality.causal_context import fold_dot
+from kvctl_node.causality.crdt import elements_of, total_of
+from kvctl_node.causality.dvvset import (
+    Sibling,
+    StoredObject,
+    ValueType,
+    decode_object,
+    merge_objects,
+)
+from kvctl_node.causality.expiry import has_expired
+from kvctl_node.causality.register import is_proposal, to_proposal
+from kvctl_node.protocol.request_facts import VALUE_PREVIEW_BYTES
+
+VERSIONS_SHOWN_MAX = 3
+
+
+class Standing(Enum):
+    """How a replica's record compares with the merged result of a read."""
+
+    CURRENT = "current"
+    STALE = "stale"
+    """The result supersedes all its versions."""
+    INCOMPLETE = "incomplete"
+    """It has only some of the result's versions."""
+    MISSED = "missed"
+    """It has a version that the result neither includes nor supersedes."""
+
+
+def compare(content: bytes, result: bytes) -> Standing:
+    """Compare an encoded record with the encoded result of a read. b"" is a missing record."""
+    if not content or not result:
+        return Standing.MISSED if content else Standing.STALE if result else Standing.CURRENT
+    held, merged = decode_object(content), decode_object(result)
+    if not _dots(merge_objects(merged, held, ())) <= _dots(merged):
+        return Standing.MISSED
+    if _dots(held) >= _dots(merged):
+        return Standing.CURRENT
+    return Standing.INCOMPLETE if _dots(held) & _dots(merged) else Standing.STALE
+
+
+def _dots(stored: StoredObject) -> set[tuple[str, int]]:
+    return {(sibling.actor, sibling.counter) for sibling in stored.siblings}
+
+
+def describe_record(content: bytes, now_ms: int) -> str:
+    """Describe an encoded record as a noun phrase, such as `'alice' (n1:2)`."""
+    if not content:
+        return "no record"
+    stored = decode_object(content)
+    if is_proposal(stored):
+        return _describe_proposal(stored, now_ms)
+    plain = [sibling for sibling in stored.siblings if sibling.type is ValueType.VALUE]
+    parts = [_describe_version(sibling, stored, now_ms) for sibling in plain[:VERSIONS_SHOWN_MAX]]
+    if len(plain) > VERSIONS_SHOWN_MAX:
+        parts.append(pluralize(len(plain) - VERSIONS_SHOWN_MAX, "more version"))
+    for kind in (ValueType.COUNTER, ValueType.SET):
+        if typed := [sibling for sibling in stored.siblings if sibling.type is kind]:
+            parts.append(_describe_typed(typed, kind, now_ms))
+    return join_with_and(parts)
+
+
+def _describe_version(sibling: Sibling, stored: StoredObject, now_ms: int) -> str:
+    dot = format_dot(fold_dot(sibling.dot, stored.context))
+    if sibling.value is None:
+        return f"a tombstone ({dot})"
+    return f"{_quote(sibling.value)} ({dot}{', expired' if has_expired(sibling, now_ms) else ''})"
+
+
+def _describe_typed(siblings: list[Sibling], kind: ValueType, now_ms: int) -> str:
+    live = [sibling for sibling in siblings if not has_expired(sibling, now_ms)]
+    if not live:
+        return f"an expired {kind.label}"
+    if kind is ValueType.COUNTER:
+        return f"a counter at {total_of(live)}"
+    return f"a set of {pluralize(len(elements_of(live)), 'element')}"
+
+
+def _describe_proposal(stored: StoredObject, now_ms: int) -> str:
+    proposal = to_proposal(stored)
+    if proposal.value is None:
+        return f"no value (ballot {proposal.ballot})"
+    expired = ", expired" if proposal.has_expired(now_ms) else ""
+    return f"{_quote(proposal.value)} (revision {proposal.revision}{expired})"
+
+
+def _quote(value: bytes) -> str:
+    ellipsis = "..." if len(value) > VALUE_PREVIEW_BYTES else ""
+    return f"'{escape_line(value[:VALUE_PREVIEW_BYTES])}'{ellipsis}"

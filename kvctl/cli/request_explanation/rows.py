@@ -1,0 +1,171 @@
+"""One row for each replica: whether it counted toward a quorum, and what it did."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from kvctl.analysis.event_format import join_with_and
+from kvctl.cli.request_explanation.evidence import Evidence, find_tally
+from kvctl.cli.request_explanation.records import Standing, compare, describe_record
+from kvctl.cli.request_explanation.storage_paths import describe_read_path, describe_write_path
+from kvctl_node.protocol.request_facts import Exchange, RequestFacts
+from kvctl_node.protocol.storage_paths import ReadPath, WritePath
+
+_REMARKS = {
+    Standing.STALE: "which is stale",
+    Standing.INCOMPLETE: "which lacks a concurrent version",
+    Standing.MISSED: "which the result misses",
+}
+
+
+class Row(NamedTuple):
+    """What one node did for a request."""
+
+    node: str
+    counted: str
+    """`yes` or `no`, or the quorums that the node counted toward if the request had two."""
+    text: str
+
+
+def build_rows(evidence: Evidence, facts: RequestFacts) -> list[Row]:
+    """Return a row for each primary replica, followed by the other nodes that took part."""
+    guests = {*facts.planned, *facts.writes} - {*facts.primaries}
+    return [
+        Row(node, _describe_counted(facts, node), "; ".join(_clauses(evidence, facts, node)))
+        for node in (*sorted(facts.primaries), *sorted(guests))
+    ]
+
+
+def has_stored(evidence: Evidence, write: Exchange) -> bool:
+    """Return whether a node is known to have stored a write, even if its acknowledgment is lost."""
+    if write.reply != "none":
+        return write.reply == "done"
+    span = evidence.span_of(write)
+    if span is None or span.error:
+        return False
+    if span.name != "accept":
+        return True
+    path = WritePath.from_attributes(span.attributes)  # An outbid proposal is not an error.
+    return path is not None and path.sequence > 0
+
+
+def _find_write_path(evidence: Evidence, write: Exchange) -> WritePath | None:
+    span = evidence.span_of(write)
+    return None if span is None else WritePath.from_attributes(span.attributes)
+
+
+def _describe_counted(facts: RequestFacts, node: str) -> str:
+    reads, writes = find_tally(facts, "read"), find_tally(facts, "write")
+    if reads is None or writes is None:
+        return "yes" if facts.tallies and node in facts.tallies[0].counted else "no"
+    if node in reads.counted:
+        return "R and W" if node in writes.counted else "R only"
+    return "W only" if node in writes.counted else "no"
+
+
+def _clauses(evidence: Evidence, facts: RequestFacts, node: str) -> Iterator[str]:
+    if node in facts.stand_ins:
+        yield f"fallback node for {facts.stand_ins[node]}"
+    elif node not in facts.primaries:
+        yield "replica of the range while it moves"
+    read, write = facts.reads.get(node), facts.writes.get(node)
+    if read is None and write is None:
+        yield _describe_not_contacted(facts, node)
+    is_repair = evidence.operation == "read" and facts.paxos_rounds is None
+    # If a node did not reply to the write either, its silence is described only once.
+    if read is not None and (read.reply != "none" or write is None or is_repair):
+        yield from _describe_read(evidence, facts, node, read)
+    if write is not None and is_repair:
+        yield _describe_repair(evidence, write)
+    elif write is not None:
+        yield from _describe_write(evidence, facts, node, write)
+
+
+def _describe_not_contacted(facts: RequestFacts, node: str) -> str:
+    if node in facts.unreachable:
+        return f"not contacted, because {facts.coordinator} considers it unreachable"
+    if node not in facts.planned:
+        return "not contacted, because the consistency level reads another data center"
+    return "not used, because the request failed first"
+
+
+def _describe_silence(facts: RequestFacts, node: str, reply: str) -> str:
+    """Say why the coordinator has no `reply` from a node, without guessing what the node did."""
+    if any(node in tally.failed for tally in facts.tallies):
+        return f"{facts.coordinator} lost contact with it before any {reply} arrived"
+    if facts.timed_out:
+        return f"no {reply} reached {facts.coordinator} before the deadline"
+    return f"{facts.coordinator} did not wait for it, and has received no {reply}"
+
+
+def _describe_lateness(facts: RequestFacts, reply: str) -> str:
+    return f"its {reply} came {'after the deadline' if facts.timed_out else 'too late to count'}"
+
+
+def _describe_read(
+    evidence: Evidence, facts: RequestFacts, node: str, read: Exchange
+) -> Iterator[str]:
+    if read.reply == "none":
+        yield _describe_silence(facts, node, "response")
+        return
+    if read.reply == "rejected":
+        yield f"rejected the request: {read.reason}"
+        return
+    returned = f"returned {describe_record(read.content or b'', facts.wall_ms)}"
+    has_result = evidence.operation == "read" and not facts.error and facts.paxos_rounds is None
+    if has_result and read.content:
+        remark = _REMARKS.get(compare(read.content, facts.content))
+        returned = f"{returned}, {remark}" if remark else returned
+    span = evidence.span_of(read)
+    path = None if span is None else ReadPath.from_attributes(span.attributes)
+    yield returned
+    if not read.is_authoritative:
+        yield _describe_doubt(facts, node, read)
+    if path is not None and evidence.operation == "read":
+        yield from describe_read_path(path)
+    if read.is_late and (evidence.operation == "read" or node not in facts.writes):
+        yield _describe_lateness(facts, "response")
+
+
+def _describe_doubt(facts: RequestFacts, node: str, exchange: Exchange) -> str:
+    """Say why a response that is not authoritative cannot count toward R."""
+    if node not in facts.primaries and not exchange.content:
+        return "only a primary replica can confirm that a key is absent"
+    return "it is rebuilding or its record is corrupt, so it cannot count toward R"
+
+
+def _describe_repair(evidence: Evidence, repair: Exchange) -> str:
+    if repair.reply == "rejected":
+        return f"rejected the read repair: {repair.reason}"
+    if not has_stored(evidence, repair):
+        return "was sent a read repair, but has not confirmed it"
+    path = _find_write_path(evidence, repair)
+    if path is not None and not path.sequence:
+        return "received a read repair, which did not change its record"
+    if repair.reply == "done" and not repair.is_late:
+        return "repaired before the read returned"
+    return "repaired by this read"
+
+
+def _describe_write(
+    evidence: Evidence, facts: RequestFacts, node: str, write: Exchange
+) -> Iterator[str]:
+    subject = "the write" if facts.paxos_rounds is None else "the proposal"
+    span = evidence.span_of(write)
+    if reason := write.reason or (span.error if span and write.reply == "none" else ""):
+        yield f"rejected {subject}: {reason}"
+        return
+    if write.content is not None and node not in facts.reads:
+        yield f"had {describe_record(write.content, facts.wall_ms)}"
+        if not write.is_authoritative:
+            yield _describe_doubt(facts, node, write)
+    if has_stored(evidence, write):
+        path = _find_write_path(evidence, write)
+        yield describe_write_path(path, subject)
+        if path is not None and path.hints:
+            yield f"its record has a hint for {join_with_and(path.hints)}"
+    if write.reply == "none":
+        yield _describe_silence(facts, node, "acknowledgment")
+    elif write.is_late:
+        yield _describe_lateness(facts, "acknowledgment")

@@ -1,0 +1,141 @@
+"""The layout of an explanation: an introduction, one row per replica, and the outcome."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from kvctl.cli.request_explanation.evidence import Evidence, find_tally
+from kvctl.cli.request_explanation.outcome import describe_outcome
+from kvctl.cli.request_explanation.rows import Row, build_rows
+from kvctl.cli.request_explanation.storage_paths import (
+    describe_read_path,
+    describe_write_path,
+    read_paths,
+    write_paths,
+)
+from kvctl.client import GetResult
+from kvctl.text.plural import pluralize
+from kvctl.text.wrap import wrap_text
+from kvctl_node.errors import StoreError
+from kvctl_node.protocol.request_facts import RequestFacts, Tally
+
+_HEADINGS = Row("NODE", "COUNTED", "WHAT HAPPENED")
+_TEXT_WIDTH_MIN = 30
+_UNITS = {
+    "read": ("R=", "response"),
+    "write": ("W=", "acknowledgment"),
+    "repair": ("", "replica"),
+}
+
+
+def explain_request(evidence: Evidence, width: int = 0) -> Iterator[str]:
+    """Yield the lines of an explanation. The rows are wrapped to `width` cells unless it is 0."""
+    facts = evidence.facts
+    if facts is None:
+        yield _describe_missing_facts(evidence)
+        rows = _rows_without_facts(evidence)
+    else:
+        yield from _introduce(evidence, facts)
+        rows = build_rows(evidence, facts)
+    yield from _format_table(rows, width)
+    yield from describe_outcome(evidence)
+    if facts is not None and facts.paxos_rounds is None:
+        yield "See `kvctl help guarantees` for what R+W > N does and does not ensure."
+
+
+def _introduce(evidence: Evidence, facts: RequestFacts) -> Iterator[str]:
+    coordinator, operation = facts.coordinator, evidence.operation
+    forwarded = f", which {facts.forwarder} forwarded to it" if facts.forwarder else ""
+    yield (
+        f"{coordinator} coordinated the {operation}{forwarded}. The key is in token range "
+        f"{facts.partition}."
+    )
+    if facts.paxos_rounds is not None:
+        yield _describe_paxos_quorum(facts)
+    elif facts.tallies:
+        needs = [_describe_quorum(facts, tally) for tally in facts.tallies]
+        yield f"It needed {', and '.join(needs)}."
+    if len(evidence.attempts) > 1 or len(_entry_nodes(evidence)) > 1:
+        yield "The client tried more than once, and the rows describe only this attempt."
+
+
+def _entry_nodes(evidence: Evidence) -> list[str]:
+    """Return the node that received each attempt from the client, as far as it was reported."""
+    return [span.process for span in evidence.spans if span.parent == evidence.spans[0].id]
+
+
+def _describe_quorum(facts: RequestFacts, tally: Tally) -> str:
+    """Describe what a quorum needed, such as `R=2 responses`."""
+    letter, unit = _UNITS[tally.step]
+    first, *others = tally.groups
+    suffix = ""
+    if tally.step == "repair":
+        suffix = " to hold the result (blocking read repair)"
+    elif tally.step == "read" and find_tally(facts, "write") is not None:
+        suffix = " with the key's versions"
+    elif tally.step == "read" and first.needed != facts.r:
+        letter, suffix = "", f" (N-R+1, for blocking read repair with R={facts.r})"
+    if first.dc:
+        text = f"{pluralize(first.needed, unit)} in data center {first.dc}"
+    else:
+        text = letter + pluralize(first.needed, unit)
+    for index, group in enumerate(others, start=1):
+        is_other_set = not group.dc or any(group.dc == item.dc for item in tally.groups[:index])
+        place = f" in data center {group.dc}" if group.dc else ""
+        text += f" plus {group.needed}{place}"
+        text += " among the range's other replicas, because it is moving" if is_other_set else ""
+    return text + suffix
+
+
+def _describe_paxos_quorum(facts: RequestFacts) -> str:
+    if not facts.tallies:
+        return "The key is linearizable, and no Paxos round was started."
+    tally, replicas = facts.tallies[0], len(facts.primaries)
+    needed = tally.groups[0].needed
+    quorum = "a majority" if needed == replicas // 2 + 1 else "the requested quorum"
+    moving = ", in both replica sets of the moving range" if len(tally.groups) > 1 else ""
+    return (
+        f"The key is linearizable, so each Paxos round needed {quorum}, {needed} of {replicas}"
+        f"{moving}. COUNTED refers to the last round ({tally.step})."
+    )
+
+
+def _describe_missing_facts(evidence: Evidence) -> str:
+    outcome, causes = evidence.outcome, "may be slow or down, or run release 0.10.0 or earlier"
+    if isinstance(outcome, StoreError):
+        return f"No coordinator reported on the {evidence.operation}; the nodes {causes}."
+    return (
+        f"{outcome.coordinator} coordinated the {evidence.operation}, but did not report the "
+        f"details; it {causes}."
+    )
+
+
+def _rows_without_facts(evidence: Evidence) -> list[Row]:
+    """Return rows for the nodes that the client's result names, with their storage paths."""
+    outcome = evidence.outcome
+    if isinstance(outcome, StoreError):
+        return []
+    if isinstance(outcome, GetResult):
+        return [
+            Row(node, "yes", "; ".join(describe_read_path(path)) if path else "responded")
+            for node, path in read_paths(evidence.spans, outcome.replied).items()
+        ]
+    paths = write_paths(evidence.spans, outcome)
+    return [
+        Row(node, "yes", describe_write_path(paths[node], "the write"))
+        for node in sorted(outcome.acked)
+    ]
+
+
+def _format_table(rows: Sequence[Row], width: int) -> Iterator[str]:
+    if not rows:
+        return
+    rows = [_HEADINGS, *rows]
+    node_width = max(len(row.node) for row in rows)
+    counted_width = max(len(row.counted) for row in rows)
+    for row in rows:
+        prefix = f"  {row.node:<{node_width}}  {row.counted:<{counted_width}}  "
+        text_width = width - len(prefix)
+        lines = wrap_text(row.text, text_width) if text_width >= _TEXT_WIDTH_MIN else [row.text]
+        yield prefix + lines[0]
+        yield from (" " * len(prefix) + line.lstrip() for line in lines[1:])

@@ -1,0 +1,203 @@
+"""What explanations and quorum errors say about the anomalies that users cause on purpose."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.cli.request_explanation.text import explain_request
+from kvctl.sim.network import LinkQuality
+from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.errors import IndeterminateError, UnavailableError
+from kvctl_node.protocol.peer_messages import ReplicaPut
+from tests.scenarios.explanations.explained_cluster import KEY, ExplainedCluster
+
+DETECTION_S = 8
+
+
+def slow_down(cluster: ExplainedCluster, node: str, delay_s: float) -> None:
+    cluster.network.quality[node, "n1"] = LinkQuality(delay_s=delay_s)
+
+
+def make_n3_stale(cluster: ExplainedCluster) -> None:
+    """Let n3 miss a write. Its hint is not stored until the write's deadline."""
+    cluster.write("n1", "old", w=3)
+    cluster.cut.add(("n1", "n3"))
+    cluster.client.put(KEY, "new", via="n1")
+    cluster.heal()
+
+
+def test_a_stale_read_names_the_replica_that_it_did_not_hear_from() -> None:
+    cluster = ExplainedCluster()
+    cluster.write("n1", "old", w=3)
+    cluster.isolate(["n1"])
+    cluster.write("n1", "new", w=1, blind=True)
+    read = cluster.read("n2")
+    assert read.rows["n2"] == read.rows["n3"] == ("yes", "returned 'old' (n1:1)")
+    assert "would miss a write stored only on n1." in read.prose
+
+
+def test_a_late_response_shows_what_the_read_missed() -> None:
+    cluster = ExplainedCluster()
+    make_n3_stale(cluster)
+    read = cluster.read("n3", r=1)
+    assert read.rows["n3"] == ("yes", "returned 'old' (n1:1); repaired by this read")
+    assert read.rows["n1"] == (
+        "no",
+        "returned 'new' (n1:2), which the result misses; its response came too late to count",
+    )
+    assert "misses a version that is stored on n1 and n2." in read.prose
+
+
+def test_a_missing_key_may_be_on_the_other_side_of_a_partition() -> None:
+    cluster = ExplainedCluster(5, mode="sloppy")
+    primaries, fallbacks = cluster.ring.preference_list(cluster.ring.partition_of(KEY))
+    cluster.isolate(fallbacks)
+    cluster.run_for(DETECTION_S)
+    write = cluster.write(fallbacks[0], "alice")
+    assert all(write.rows[node][1].startswith("fallback node for") for node in fallbacks)
+    read = cluster.read(primaries[0])
+    assert not read.evidence.outcome.found
+    assert f"stored only on fallback nodes {' and '.join(sorted(fallbacks))}." in read.prose
+
+
+def test_a_write_that_times_out_has_an_unknown_outcome() -> None:
+    cluster = ExplainedCluster()
+    for node in ("n2", "n3"):
+        slow_down(cluster, node, 2.2)
+    write = cluster.write("n1", "v")
+    assert isinstance(write.evidence.outcome, IndeterminateError)
+    assert write.rows["n2"] == (
+        "no",
+        "stored the write; its acknowledgment came after the deadline",
+    )
+    assert (
+        "outcome is unknown: the write was not confirmed, but n1, n2 and n3 stored" in write.prose
+    )
+
+
+def test_blocking_read_repair_reports_the_record_that_it_replaced() -> None:
+    cluster = ExplainedCluster()
+    make_n3_stale(cluster)
+    read = cluster.read("n3", r=3, repair="blocking")
+    assert read.rows["n3"] == (
+        "yes",
+        "returned 'old' (n1:1), which is stale; repaired before the read returned",
+    )
+    explanation = read.evidence.outcome.explanation
+    assert (explanation["answers"]["n3"]["current"], explanation["repair"]) == (False, ["n3"])
+
+
+def test_siblings_are_named_by_their_dots() -> None:
+    cluster = ExplainedCluster()
+    for node in ("n1", "n2"):
+        cluster.write(node, node, blind=True, w=3)
+    read = cluster.read("n1")
+    assert read.rows["n1"] == ("yes", "returned 'n1' (n1:1) and 'n2' (n2:1)")
+    assert "2 concurrent versions as siblings: n1:1 and n2:1." in read.prose
+
+
+@pytest.mark.parametrize("has_facts", [True, False])
+def test_expiry_is_told_from_deletion(has_facts: bool) -> None:
+    def conclusion() -> str:
+        evidence = cluster.read("n1").evidence
+        return " ".join(explain_request(evidence if has_facts else evidence._replace(attempts=())))
+
+    cluster = ExplainedCluster()
+    assert "found no record" in conclusion()
+    cluster.write("n1", "v", ttl_s=1)
+    assert "The key has expired" in conclusion()
+    cluster.explain("delete", lambda client: client.delete(KEY))
+    assert "The key was deleted" in conclusion()
+
+
+def test_only_the_first_read_of_an_expired_linearizable_key_can_tell() -> None:
+    nodes = tuple(map(NodeSpec, ("n1", "n2", "n3")))
+    config = ClusterConfig(nodes=nodes, partitions=16, cluster_id="c", linearizable=("k",))
+    cluster = ExplainedCluster(config=config)
+    cluster.write("n1", "v", ttl_s=1)
+    assert "The key has expired" in cluster.read("n1").prose
+    assert "cannot tell whether it was deleted" in cluster.read("n1").prose
+
+
+def test_a_read_that_misses_its_quorum_is_explained() -> None:
+    cluster = ExplainedCluster()
+    cluster.write("n1", "v", w=3)
+    cluster.pause("n2")
+    cluster.kill("n3")
+    assert cluster.read("n1").rows == {
+        "n1": ("yes", "returned 'v' (n1:1)"),
+        "n2": ("no", "no response reached n1 before the deadline"),
+        "n3": ("no", "not contacted, because n1 considers it unreachable"),
+    }
+
+
+def test_values_are_shortened_and_escaped() -> None:
+    cluster = ExplainedCluster()
+    cluster.write("n1", "\x1b\n" + 100 * "x")
+    assert cluster.read("n1").rows["n1"][1] == f"returned '\\x1b\\n{22 * 'x'}'... (n1:1)"
+
+
+def test_rows_wrap_within_their_column() -> None:
+    cluster = ExplainedCluster()
+    make_n3_stale(cluster)
+    lines = list(explain_request(cluster.read("n1", r=3).evidence, 60))
+    table = [line for line in lines if line.startswith("  ")]
+    assert max(map(len, table)) <= 60
+    assert table[-1].index("by this read") > table[0].index("WHAT") - 1
+
+
+# ------------------------------------------------------------ errors and advice
+
+
+def test_an_error_blames_only_the_replica_that_is_down() -> None:
+    cluster = ExplainedCluster(r=3, w=1)
+    cluster.kill("n3")
+    with pytest.raises(UnavailableError) as failure:
+        cluster.client.put(KEY, "v", via="n1")
+    assert "at most 2 of R=3 required replicas available (unavailable: n3)" in failure.value.message
+    assert "`--context TOKEN`" in failure.value.hint
+    cluster.client.put(KEY, "v", via="n1", blind=True)  # The advice works.
+
+
+@pytest.mark.parametrize(("w", "is_advised"), [(1, True), (2, True), (3, False)])
+def test_a_timed_out_put_is_advised_only_if_it_met_its_write_quorum(w: int, is_advised) -> None:
+    cluster = ExplainedCluster(r=3, w=1)
+    cluster.pause("n3")
+    with pytest.raises(IndeterminateError) as failure:
+        cluster.client.put(KEY, "v", via="n1", w=w)
+    assert "from n3)" in failure.value.message
+    assert (f"only W={w}" in failure.value.hint) == is_advised
+
+
+def test_deletes_and_increments_are_not_advised_to_use_options_that_they_lack() -> None:
+    cluster = ExplainedCluster(r=3, w=1)
+    cluster.kill("n3")
+    for request in (cluster.client.delete, cluster.client.increment):
+        with pytest.raises(UnavailableError) as failure:
+            request(KEY, via="n1")
+        assert "--blind" not in failure.value.hint
+
+
+@pytest.mark.parametrize(
+    ("r", "options", "is_advised"),
+    [(3, {}, True), (3, {"blind": True}, False), (3, {"w": 3}, False), (1, {}, False)],
+)
+def test_a_put_that_waited_for_r_is_told_the_faster_way(r: int, options, is_advised) -> None:
+    write = ExplainedCluster(r=r, w=1).write("n1", "v", **options)
+    assert ("--blind" in write.prose) == is_advised
+
+
+def test_a_blocking_read_reports_the_quorum_that_it_needed() -> None:
+    cluster = ExplainedCluster(r=1)
+    cluster.pause("n3")
+    with pytest.raises(UnavailableError, match=r"2 of 3 required replicas .*no response from n3"):
+        cluster.client.get(KEY, via="n1", repair="blocking")
+
+
+def test_a_blocking_read_whose_repair_fails_says_so() -> None:
+    cluster = ExplainedCluster()
+    make_n3_stale(cluster)
+    cluster.kill("n2")
+    cluster.tap = lambda _, __, message: not isinstance(message, ReplicaPut)
+    with pytest.raises(UnavailableError, match="1 of 2 required replicas confirmed the result"):
+        cluster.client.get(KEY, via="n1", repair="blocking")
