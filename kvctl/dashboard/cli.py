@@ -51,7 +51,10 @@ class DashboardOptions(Struct, frozen=True):
     """Options that select the dashboard's data source and display."""
 
     read_only: Annotated[bool, "Disable all actions that change the cluster."] = False
-    record: Annotated[Path | None, "Record the session to a new file."] = None
+    record: Annotated[
+        Path | None,
+        "Record the session to a new file, which grows by about 860 MB a day for five idle nodes.",
+    ] = None
     replay: Annotated[Path | None, "Replay a recording; no cluster is needed."] = None
     cast: Annotated[
         Path | None, "OUT", "Output file for an asciinema export of the --replay recording."
