@@ -66,6 +66,7 @@ def three_nodes(options: Options, **changes: object) -> Options:
         "durability": "os",
         "focus": "",
         "linger_s": 0.0,
+        "awake_s": 0.0,
     }
     return replace(options, **{**defaults, **changes})  # type: ignore[arg-type]
 
@@ -118,6 +119,8 @@ RESTORE_AFTER_REAP = make_profile(
 """Tombstones are reaped, a member leaves, and a disk is restored to before the deletes."""
 LONE_CLOCK = make_profile(faults={Fault.LONE_CLOCK: 1}, fault_interval_s=1.0, ttl_share=0.6)
 """One host's clock is off by a day while one node is down and another restarts."""
+SLEEPS = make_profile(awake_s=1.0, ttl_share=0.6)
+"""The machine sleeps repeatedly."""
 CRASHES = make_profile(faults={Fault.KILL: 1}, fault_interval_s=0.1)
 """Processes crash at every step of a turn."""
 DUPLICATES = make_profile(
@@ -316,6 +319,7 @@ CASES = [
     Case(mutants.shared_actor_proves_no_reap, {8}, RESTORE_AFTER_REAP),
     Case(mutants.clock_follows_the_nodes_it_hears, {28}, LONE_CLOCK),
     Case(mutants.restarted_node_trusts_its_clock, {28}, LONE_CLOCK),
+    Case(mutants.sleep_is_taken_for_a_clock_step, {28}, SLEEPS),
     Case(mutants.batch_ack_ignores_exceptions, {6, 8, 10}, FULL_FRAMES),
     Case(
         mutants.grace_period_runs_from_the_expiry,

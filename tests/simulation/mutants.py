@@ -41,7 +41,7 @@ from kvctl_node.core.node import Node
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.identity import NodeIdentity, open_identity
-from kvctl_node.ports import Record, StorageEngine
+from kvctl_node.ports import Instant, Record, StorageEngine
 from kvctl_node.protocol.client_messages import ClientPut, PutKind
 from kvctl_node.protocol.peer_messages import RelayedPut, ReplicaPut, ReplicaPutAck, ReplicaState
 from kvctl_node.protocol.repair_messages import MerkleReply
@@ -386,6 +386,11 @@ def restarted_node_trusts_its_clock(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ClusterClock, "agreed_correction_ms", None)
     never = property(lambda self: False, lambda self, value: None)
     patch.setattr(ClusterClock, "is_disputed", never, raising=False)
+
+
+def sleep_is_taken_for_a_clock_step(patch: pytest.MonkeyPatch) -> None:
+    """Compare the wall clock with the monotonic clock, which stands still during a sleep."""
+    patch.setattr(Instant, "since_boot_s", property(lambda self: self.monotonic_s))
 
 
 def new_replica_lacks_reap_watermark(patch: pytest.MonkeyPatch) -> None:

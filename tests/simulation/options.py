@@ -116,6 +116,8 @@ FOCUSES = {
     "restore": Focus((), (Fault.KILL, Fault.RESTORE, Fault.FALSE_ALARM)),
 }
 FOCUS_SHARE = 0.3
+SLEEP_SHARE = 0.1
+"""The share of the seeds with faults in which the machine also sleeps."""
 RESTORE_SHARE = 0.2
 """The share of the remaining seeds that have the focus `restore`, which has many cases to cover."""
 RESTORE_SHAPES = ((1, 1), (2, 1), (3, 1), (2, 2), (2, 2), (3, 2), (3, 3), (3, 3), (3, 3), (4, 3))
@@ -221,6 +223,8 @@ class Options:
     """A key of `FOCUSES`, or "" if faults strike only at random times."""
     linger_s: float = 0.0
     """How long the faults continue after the clients have finished."""
+    awake_s: float = 0.0
+    """The mean time between two sleeps of the whole machine, or 0 if it never sleeps."""
 
     def config(self) -> ClusterConfig:
         """Build and validate the cluster configuration."""
@@ -265,7 +269,8 @@ class Options:
     def is_fault_free(self) -> bool:
         """Whether the run has no faults, and its links are reliable and fast enough."""
         is_fast = self.latency_s == self.healthy_latency_s and self.timeout_s >= 1.5
-        return is_fast and not (self.faults or self.focus) and self.links == LinkQuality()
+        has_faults = self.faults or self.focus or self.awake_s
+        return is_fast and not has_faults and self.links == LinkQuality()
 
     @property
     def names(self) -> list[str]:
@@ -288,6 +293,7 @@ def draw_options(seed: int, required: Collection[str] = ()) -> Options:
         _with_power_faults,
         _with_focus,
         _with_fault_budget,
+        _with_sleep,
     )
     for step in steps:
         options = step(options, modes, random.Random(f"{seed} {step.__name__}"))
@@ -521,6 +527,12 @@ def _with_fault_budget(options: Options, modes: set[str], rng: random.Random) ->
         return replace(options, expendable=tuple(sorted(rng.sample(options.names, count))))
     faults = {fault: weight for fault, weight in options.faults.items() if fault not in DESTRUCTIVE}
     return replace(options, faults=faults)
+
+
+def _with_sleep(options: Options, modes: set[str], rng: random.Random) -> Options:
+    if options.faults and rng.random() < SLEEP_SHARE:
+        return replace(options, awake_s=rng.choice([1.0, 4.0]))
+    return options
 
 
 def _expendable_max(options: Options) -> int:

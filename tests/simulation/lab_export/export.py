@@ -53,8 +53,8 @@ def export_failure(options: Options) -> str:
         if run.violation is not None and run.violation.number == violation.number:
             return _format_script(_shrink(run))
     raise ExportError(
-        "no replay reproduced the violation; the replay has no scans, restores, client link faults "
-        "or limits below the validated minimums"
+        "no replay reproduced the violation; the replay has no scans, restores, sleep, client link "
+        "faults or limits below the validated minimums"
     )
 
 

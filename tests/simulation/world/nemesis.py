@@ -34,6 +34,8 @@ BRIEFLY_DOWN_S = (0.0, 0.2)
 READ_ERROR_S = (0.01, 0.1, 0.5, 3.0)
 SLOW_TURN_S = (0.002, 0.08)
 DAY_MS = 24 * 60 * 60 * 1000
+SLEEPS_MS = (300, 3_000, 20 * 60 * 1000, 2 * DAY_MS)
+"""Lengths of a sleep, from less than a timeout to more than every grace period."""
 WRITE_BACK_S = 1.0
 """How often the operating system syncs a disk."""
 OPENINGS = {"gc": Fault.CLOCK_JUMP, "streaming": Fault.WIPE}
@@ -149,6 +151,15 @@ class Nemesis:
             self._later(self._rng.uniform(*CUT_S), partial(self.strike, opening))
         if self._options.faults:
             self._schedule_fault()
+        if self._options.awake_s:
+            self._schedule_sleep(random.Random(f"{self._options.seed} sleep"))
+
+    def _schedule_sleep(self, rng: random.Random) -> None:
+        def sleep() -> None:
+            self._cluster.suspend_machine(rng.choice(SLEEPS_MS))
+            self._schedule_sleep(rng)
+
+        self._later(rng.expovariate(1 / self._options.awake_s), sleep)
 
     def _schedule_fault(self) -> None:
         wait_s = self._rng.expovariate(1 / self._options.fault_interval_s)

@@ -153,6 +153,10 @@ class RecordingHosts(CheckedHosts):
             offset = f" {abs(ahead_ms)}ms" if ahead_ms else ""
             self.record_step(f"clock {name}{offset}{' --behind' if ahead_ms < 0 else ''}")
 
+    def suspend_machine(self, duration_ms: int) -> None:
+        self.record_step(f"# the machine sleeps for {duration_ms} ms")
+        super().suspend_machine(duration_ms)
+
     def set_slow(self, name: str, turn_s: float) -> None:
         """Set the duration of each of a node's turns."""
         host = self.hosts[name]
