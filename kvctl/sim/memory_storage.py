@@ -229,9 +229,9 @@ class MemoryStorageEngine:
                 continue
             total_bytes += len(record.content)
             if len(entries) == limit or (entries and total_bytes > bytes_max):
-                return ScanPage(entries, position, frozenset(unreadable))
+                return ScanPage.from_entries(entries, position, unreadable)
             entries.append(StoredEntry(*position, record))
-        return ScanPage(entries, None, frozenset(unreadable))
+        return ScanPage.from_entries(entries, None, unreadable)
 
     def metadata(self, name: str) -> bytes | None:
         return self._pending_metadata.get(name, self._committed_metadata.get(name))

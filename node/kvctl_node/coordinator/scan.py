@@ -9,6 +9,18 @@ earliest of these positions, the *horizon*:
     n2     a   c d e f g      this response ends at g
     page   a b c d e          each key is merged across replicas; the next page starts after e
 
+**Stop hints.** Whatever a member reads beyond the horizon is discarded, and read again for the next
+page. A member holds only a fraction of the ranges, so in a large cluster that would be most of its
+response. A client therefore names a range at which it expects the page to be full
+(`stop_partition`), and every member ends its response there. The hint cannot change a result:
+
+* A member that stops there reports that position, never the end of the ring, just as if it had
+  reached its limit. Each response is still complete up to the position that it reports.
+* The coordinator only forwards the hint. It still queries every member, and derives the horizon and
+  the quorums from the responses alone. A member may therefore ignore the hint, as those up to
+  release 0.10.0 do. They also read at most 512 records, which only brings the horizon closer.
+* A member ignores a hint that is not beyond the page's first range, so every page makes progress.
+
 R replicas of every range in the page must respond, or the scan fails with `unavailable`, so a page
 never silently omits a key. A partial scan returns the page anyway, with a list of the ranges that
 had no quorum. It also returns the readable records of a replica that has corrupt ones.
@@ -30,8 +42,11 @@ A scan is not a snapshot: concurrent writes may or may not appear.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import chain
+from operator import attrgetter
 
 from kvctl_node.causality.dvvset import (
     Sibling,
@@ -44,6 +59,7 @@ from kvctl_node.causality.dvvset import (
 )
 from kvctl_node.causality.expiry import without_expired
 from kvctl_node.causality.idempotency import decode_idempotency_log
+from kvctl_node.causality.register import ACTOR as REGISTER_ACTOR
 from kvctl_node.causality.register import is_proposal, to_proposal
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel, majority
@@ -68,19 +84,19 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaRefused,
     ReplicaScan,
     ReplicaScanReply,
+    ScanEntry,
 )
 from kvctl_node.protocol.trace_messages import NEXT_ROUND
 from kvctl_node.replication.replica.range_scan import END_OF_SCAN, PAGE_KEYS_MAX, read_range
 from kvctl_node.ring.partition_map import ReplicaSet
 
 _LIMIT_GROWTH = 8
-"""The factor by which each round raises the replicas' limit. A page takes at most four rounds."""
+"""The factor by which each round raises the replicas' limit. A page takes at most five rounds."""
 
 MERGED_BYTES_MAX = 4 * 1024 * 1024
 """The size at which a page ends. The pages of many nodes could otherwise overflow a frame."""
 
-_EncodedRecord = tuple[bytes, bytes]
-"""(encoded object, encoded idempotency log)."""
+_position_of = attrgetter("partition", "key")
 
 
 class ScanCoordinator(RequestCoordinator):
@@ -130,6 +146,7 @@ class ScanCoordinator(RequestCoordinator):
             self._is_reading_strays,
             request.keys_only,
             skip_corrupt=request.partial and not request.complete,
+            stop_partition=request.stop_partition,
         )
         for node in nodes:
             if node != here.name:
@@ -315,43 +332,80 @@ class ScanCoordinator(RequestCoordinator):
         self, horizon: Position | None
     ) -> tuple[list[tuple[bytes, bytes]], Position | None]:
         """Return up to `limit` merged keys before the horizon, and the start of the next page."""
-        records: dict[Position, set[_EncodedRecord]] = {}
-        for response in self._all_pages():
-            for entry in response.entries:
-                position = Position(entry.partition, entry.key)
-                if horizon is None or position < horizon:
-                    records.setdefault(position, set()).add((entry.content, entry.recent))
+        responses = [_entries_before(page.entries, horizon) for page in self._all_pages()]
+        entries, divergent = _group_by_key(list(chain.from_iterable(responses)))
         page: list[tuple[bytes, bytes]] = []
         size_bytes = 0
-        for position in sorted(records):
+        for entry in entries:
             if len(page) == self._limit or size_bytes >= MERGED_BYTES_MAX:
-                return page, position
-            content = self._merge_and_filter(records[position])
+                return page, Position(entry.partition, entry.key)
+            copies = divergent.get(entry.key)
+            content = self._client_view(_merge_copies(copies) if copies else entry.content)
             if content:
-                page.append((position.key, content))
+                page.append((entry.key, content))
                 size_bytes += len(content)
         return page, horizon
 
-    def _merge_and_filter(self, records: set[_EncodedRecord]) -> bytes:
-        """Merge and encode a key's records, or return b"" if the scan should omit the key."""
-        merged, *others = map(decode_object, {content for content, _ in records})
-        if others:
-            requests = [
-                entry for _, recent in records for entry in decode_idempotency_log(recent).applied
-            ]
-            for other in others:
-                merged = merge_objects(merged, other)
-            merged = drop_superseded_attempts(merged, requests)
-        merged = without_expired(merged, self.began.wall_ms)
-        if merged.deleted:
+    def _client_view(self, content: bytes) -> bytes:
+        """Return a merged object as the client receives it, or b"" if the scan omits it. HOT PATH.
+
+        Most objects need no change, and are not encoded again.
+        """
+        visible = stored = decode_object(content)
+        if not _is_plain_value(stored):
+            visible = without_expired(stored, self.began.wall_ms)
+            if visible.deleted:
+                return b""
+            if is_proposal(visible):
+                visible = to_proposal(visible).client_view()
+        request = self._request
+        if request.conflicts_only and len(visible.versions) < 2:
             return b""
-        if is_proposal(merged):
-            merged = to_proposal(merged).client_view()
-        if self._request.conflicts_only and len(merged.versions) < 2:
-            return b""
-        if self._request.keys_only:
-            merged = _without_values(merged, with_expiry=self._request.with_expiry)
-        return encode_object(merged)
+        if request.keys_only:
+            visible = _without_values(visible, with_expiry=request.with_expiry)
+        return content if visible is stored else encode_object(visible)
+
+
+def _entries_before(entries: Sequence[ScanEntry], horizon: Position | None) -> Sequence[ScanEntry]:
+    if horizon is None:
+        return entries
+    return entries[: bisect_left(entries, tuple(horizon), key=_position_of)]
+
+
+def _group_by_key(
+    copies: Sequence[ScanEntry],
+) -> tuple[list[ScanEntry], dict[bytes, list[ScanEntry]]]:
+    """Return one entry per key in scan order, and all copies of the keys whose objects differ.
+
+    A key determines its token range, so the key alone identifies a position. HOT PATH.
+    """
+    by_key = {copy.key: copy for copy in copies}
+    divergent: dict[bytes, list[ScanEntry]] = {
+        copy.key: [] for copy in copies if copy.content != by_key[copy.key].content
+    }
+    if divergent:
+        for copy in copies:
+            if copy.key in divergent:
+                divergent[copy.key].append(copy)
+    return sorted(by_key.values(), key=_position_of), divergent
+
+
+def _merge_copies(copies: Sequence[ScanEntry]) -> bytes:
+    """Return the encoded merge of a key's records."""
+    merged, *others = map(decode_object, {copy.content for copy in copies})
+    for other in others:
+        merged = merge_objects(merged, other)
+    logs = map(decode_idempotency_log, {copy.recent for copy in copies})
+    requests = [request for log in logs for request in log.applied]
+    return encode_object(drop_superseded_attempts(merged, requests))
+
+
+def _is_plain_value(stored: StoredObject) -> bool:
+    """Return whether an object is a single value that neither expires nor is linearizable."""
+    if len(stored.siblings) != 1:
+        return False
+    [only] = stored.siblings
+    return only.value is not None and type(only.tail) is int and only.actor != REGISTER_ACTOR
 
 
 def _without_values(stored: StoredObject, *, with_expiry: bool) -> StoredObject:

@@ -70,14 +70,33 @@ class StoredEntry(NamedTuple):
 class ScanPage(msgspec.Struct, frozen=True):
     """One page of a scan, in order. `next` is the start of the next page, or None at the end.
 
-    `entries` contains every record between the requested start and `next`, except in the
-    partitions listed in `unreadable`.
+    The page contains every record between the requested start and `next`, except in the partitions
+    listed in `unreadable`. `partitions`, `keys` and `records` have one item per record.
     """
 
-    entries: Sequence[StoredEntry]
+    partitions: Sequence[int]
+    keys: Sequence[bytes]
+    records: Sequence[Record]
     next: Position | None
     unreadable: frozenset[int] = frozenset()
     """The partitions in which the scan skipped corrupt data. They may extend beyond `next`."""
+
+    @classmethod
+    def from_entries(
+        cls, entries: Sequence[StoredEntry], next: Position | None, unreadable: Set[int]
+    ) -> ScanPage:
+        return cls(
+            [entry.partition for entry in entries],
+            [entry.key for entry in entries],
+            [entry.record for entry in entries],
+            next,
+            frozenset(unreadable),
+        )
+
+    @property
+    def entries(self) -> list[StoredEntry]:
+        """A new list of the records with their positions."""
+        return list(map(StoredEntry, self.partitions, self.keys, self.records))
 
 
 class HintedKey(NamedTuple):

@@ -202,6 +202,10 @@ class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
     partial: bool = False
     with_expiry: bool = False
     complete: bool = False
+    stop_partition: int = 0
+    """A token range before which the page may end, or 0 for none. This is only a hint, which keeps
+    the nodes from reading records that the page has no room for. Always continue at the position
+    in the reply."""
 
 
 class ClientDescribe(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=4):

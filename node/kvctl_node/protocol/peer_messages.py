@@ -212,6 +212,8 @@ class ReplicaScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=70
     """Whether the receiver may replace values with b"". Nodes up to release 0.6.0 never do."""
     skip_corrupt: bool = False
     """Whether the receiver may omit corrupt records, and list their ranges as `unproven`."""
+    stop_partition: int = 0
+    """The range before which the receiver may end the page. Nodes up to release 0.10.0 do not."""
 
 
 CORRUPT_RECORDS = "corrupt records"

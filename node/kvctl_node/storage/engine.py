@@ -269,7 +269,7 @@ class SqliteStorageEngine:
         unreadable: set[int] = set()
         tables = self.tables
         page = read([ReadableRecords(table, tables, unreadable) for table in tables.newest_first])
-        return ScanPage(page.entries, page.next, frozenset(unreadable))
+        return ScanPage(page.partitions, page.keys, page.records, page.next, frozenset(unreadable))
 
     # ------------------------------------------------------------ write path
 

@@ -24,8 +24,8 @@ from collections.abc import Iterator, Sequence
 
 from kvctl_node.ports import Record
 from kvctl_node.ring.partitioner import PlacedKeys
-from kvctl_node.storage.sstable.block import decode_sort_key, encode_sort_key, encode_sort_keys
-from kvctl_node.storage.sstable.record_codec import ABSENT, encode_payload
+from kvctl_node.storage.sstable.block import decode_sort_key, encode_sort_keys
+from kvctl_node.storage.sstable.record_codec import ABSENT, ScanBatch, encode_payload
 
 ENTRY_OVERHEAD_BYTES = 320
 """CPython's memory overhead per entry: a `Record`, four `bytes` headers, the digest, and the
@@ -92,15 +92,18 @@ class Memtable:
         index = bisect_left(keys, prefix)
         return index < len(keys) and keys[index].startswith(prefix)
 
-    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, Record | None]]:
-        """Yield (sort key, record) for the keys in [start, stop). Event loop thread only."""
+    def scan(self, start: bytes, stop: bytes) -> Iterator[ScanBatch]:
+        """Yield the entries in [start, stop) in order. Event loop thread only."""
+        if not self.entries:
+            return
         first, last = decode_sort_key(start), decode_sort_key(stop)
         for partition in range(first.partition, last.partition + 1):
             keys = self._sorted_keys(partition)
             begin = bisect_left(keys, first.key) if partition == first.partition else 0
             end = bisect_left(keys, last.key) if partition == last.partition else len(keys)
-            for key in keys[begin:end]:
-                yield encode_sort_key(partition, key), self.entries[key]
+            for offset in range(begin, end, BATCH_ROWS):
+                chunk = keys[offset : min(offset + BATCH_ROWS, end)]
+                yield encode_sort_keys(partition, chunk), [self.entries[key] for key in chunk]
 
     def batches(self, *, keep_markers: bool = True) -> Iterator[EntryBatch]:
         """Yield all entries in key order, encoded. Safe on any thread once frozen.

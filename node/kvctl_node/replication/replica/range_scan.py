@@ -12,7 +12,7 @@ from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.topology.active_ring import ActiveRing
 
-PAGE_KEYS_MAX = 512
+PAGE_KEYS_MAX = 2048
 PAGE_BYTES_MAX = 1024 * 1024
 KEYS_ONLY_READ_FACTOR = 8
 """A page without values may read this multiple of `PAGE_BYTES_MAX` from storage."""
@@ -31,26 +31,30 @@ def read_range(ring: ActiveRing, replica: Replica, scan: ReplicaScan) -> Replica
     may be omitted. Raise `CorruptRecordError` if a record is unreadable, unless the scan may
     skip it.
     """
-    if scan.strays_only and not _may_hold_strays(ring, replica, scan.partition):
-        return ReplicaScanReply(scan.id, (), *END_OF_SCAN)
+    stop = replica.merkle.partitions
+    at_stop = None
+    if scan.partition < scan.stop_partition < stop:
+        stop, at_stop = scan.stop_partition, Position(scan.stop_partition, b"")
+    if scan.strays_only and not _may_hold_strays(ring, replica, range(scan.partition, stop)):
+        return ReplicaScanReply(scan.id, (), *(at_stop or END_OF_SCAN))
     limit = min(scan.limit, PAGE_KEYS_MAX)
     bytes_max = PAGE_BYTES_MAX * (KEYS_ONLY_READ_FACTOR if scan.keys_only else 1)
     if scan.conflicts_only and len(replica.conflicted) <= CONFLICTS_SORTED_MAX:
         page = _read_conflicts(replica, scan, limit, bytes_max)
+        after = page.next
     else:
         page = replica.storage.scan(
             Position(scan.partition, scan.key),
-            replica.merkle.partitions,
+            stop,
             prefix=scan.prefix,
             limit=limit,
             bytes_max=bytes_max,
             skip_corrupt=scan.skip_corrupt,
         )
-    entries = [
-        ScanEntry(partition, key, record.content, record.recent)
-        for partition, key, record in page.entries
-    ]
-    after = page.next
+        after = page.next or at_stop
+    contents = [record.content for record in page.records]
+    logs = [record.recent for record in page.records]
+    entries = list(map(ScanEntry, page.partitions, page.keys, contents, logs))
     if scan.keys_only:
         entries, after = _strip_values(entries, after)
     all_unverified = sorted(replica.authority.unverified_partitions() | page.unreadable)
@@ -86,13 +90,10 @@ def _strip_entry(entry: ScanEntry) -> ScanEntry:
     return replace(entry, content=encode_object(replace(stored, siblings=tuple(siblings))))
 
 
-def _may_hold_strays(ring: ActiveRing, replica: Replica, first: int) -> bool:
-    """Return whether a range from `first` onward may have records that this node does not own."""
+def _may_hold_strays(ring: ActiveRing, replica: Replica, partitions: range) -> bool:
+    """Return whether this node may have records in one of `partitions` that it does not own."""
     merkle = replica.merkle
-    return not all(
-        ring.owns(partition) or merkle.is_empty(partition)
-        for partition in range(first, merkle.partitions)
-    )
+    return not all(ring.owns(partition) or merkle.is_empty(partition) for partition in partitions)
 
 
 def _read_conflicts(replica: Replica, scan: ReplicaScan, limit: int, bytes_max: int) -> ScanPage:
@@ -109,7 +110,7 @@ def _read_conflicts(replica: Replica, scan: ReplicaScan, limit: int, bytes_max: 
     total_bytes = 0
     for position in positions:
         if len(entries) == limit or total_bytes >= bytes_max:
-            return ScanPage(entries, position, frozenset(skipped))
+            return ScanPage.from_entries(entries, position, skipped)
         try:
             record = replica.storage.get(*position)
         except CorruptRecordError:
@@ -120,4 +121,4 @@ def _read_conflicts(replica: Replica, scan: ReplicaScan, limit: int, bytes_max: 
         if record is not None:
             entries.append(StoredEntry(*position, record))
             total_bytes += len(record.content) + len(record.recent)
-    return ScanPage(entries, None, frozenset(skipped))
+    return ScanPage.from_entries(entries, None, skipped)

@@ -20,6 +20,7 @@ the SQLite pages that led to it are.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from itertools import accumulate
 from operator import itemgetter
@@ -116,6 +117,17 @@ def encode_sort_keys(partition: int, keys: Sequence[bytes]) -> list[bytes]:
 
 extract_key: Callable[[bytes], bytes] = itemgetter(slice(_PARTITION_BYTES, None))
 """Return the key part of a sort key."""
+
+
+def extract_partitions(sort_keys: Sequence[bytes]) -> list[int]:
+    """Return the token range of each of `sort_keys`, which must be in ascending order."""
+    partitions: list[int] = []
+    while len(partitions) < len(sort_keys):
+        first = len(partitions)
+        [partition] = _PARTITION.unpack_from(sort_keys[first])
+        end = bisect_left(sort_keys, _pack_partition(partition + 1), first + 1)
+        partitions += [partition] * (end - first)
+    return partitions
 
 
 def decode_sort_key(sort_key: bytes) -> Position:

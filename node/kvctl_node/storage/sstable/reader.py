@@ -22,7 +22,7 @@ import os
 import sqlite3
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from operator import itemgetter
 from pathlib import Path
@@ -34,6 +34,7 @@ from kvctl_node.errors import CORRUPTION_HINT, CorruptRecordError
 from kvctl_node.ports import Position, Record
 from kvctl_node.storage.sstable.block import (
     Block,
+    BlockHeader,
     decode_block,
     decode_sort_key,
     encode_sort_key,
@@ -41,7 +42,13 @@ from kvctl_node.storage.sstable.block import (
 )
 from kvctl_node.storage.sstable.bloom_filter import BloomFilter
 from kvctl_node.storage.sstable.key_index import find_by_prefix
-from kvctl_node.storage.sstable.record_codec import ABSENT, Absent, LazyRecord, decode_payload
+from kvctl_node.storage.sstable.record_codec import (
+    ABSENT,
+    Absent,
+    ScanBatch,
+    decode_payload,
+    decode_payloads,
+)
 
 PAGE_CACHE_KIB = 256
 COLUMNS = "first, checksum, header, records"
@@ -50,12 +57,15 @@ LARGE_BLOCK_BYTES = 32 * 1024
 
 A scan needs the next key of every SSTable, but the records of only a few.
 """
+BLOCKS_AHEAD_MAX = 11
+"""The most blocks that a scan reads in addition to the one that it needs."""
 _SELECT = (
     f"SELECT rowid, checksum, header, CASE WHEN length(records) > {LARGE_BLOCK_BYTES} THEN x'' "
     "ELSE records END FROM blocks"
 )
 _SELECT_BLOCK = f"{_SELECT} WHERE first <= ? ORDER BY first DESC LIMIT 1"
 _SELECT_ROW = f"{_SELECT} WHERE rowid = ?"
+_SELECT_FOLLOWING = f"{_SELECT} WHERE rowid > ? ORDER BY rowid LIMIT ?"
 _SELECT_RECORDS = "SELECT records FROM blocks WHERE rowid = ?"
 _SELECT_NEXT = "SELECT min(first) FROM blocks WHERE first > ?"
 
@@ -228,27 +238,63 @@ class SSTable:
             self._raise_corrupt(RECORD_CORRUPT)
         return decode_payload(payloads[0])
 
-    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes | LazyRecord]]:
-        """Yield (sort key, payload or lazy record) for the keys in [start, stop), in order.
+    def scan(self, start: bytes, stop: bytes) -> Iterator[ScanBatch]:
+        """Yield the entries in [start, stop) in order, in batches of one or more blocks.
 
-        Raises `CorruptRecordError` instead of skipping unreadable records.
+        The batches grow, so that a caller that needs few entries reads few blocks. Raises
+        `CorruptRecordError` instead of skipping unreadable records.
         """
         sort_key = max(start, self.low)
+        blocks_ahead = 0
         while sort_key < stop and sort_key <= self.high:
             block = self._block_at(sort_key)
-            sort_keys = block.header.sort_keys
-            begin, end = bisect_left(sort_keys, sort_key), bisect_left(sort_keys, stop)
-            if block.records:
+            header = block.header
+            begin, end = (bisect_left(header.sort_keys, bound) for bound in (sort_key, stop))
+            sort_keys = header.sort_keys[begin:end]
+            if sort_keys and block.records:
                 payloads = block.payloads(begin, end)
                 if payloads is None:
                     self._raise_corrupt(RECORD_CORRUPT)
-                yield from zip(sort_keys[begin:end], payloads, strict=True)
-            else:
-                for index in range(begin, end):
-                    yield sort_keys[index], partial(self._read_record, block, index)
-            if end < len(sort_keys) or not block.header.next_sort_key:
+                for header, more in self._blocks_after(block, stop, blocks_ahead):
+                    sort_keys += header.sort_keys
+                    payloads += more
+                blocks_ahead = min(2 * blocks_ahead + 1, BLOCKS_AHEAD_MAX)
+                yield sort_keys, decode_payloads(payloads)
+            elif sort_keys:
+                yield sort_keys, [partial(self._read_record, block, i) for i in range(begin, end)]
+            if not header.next_sort_key:
                 return
-            sort_key = block.header.next_sort_key
+            sort_key = header.next_sort_key
+
+    def _blocks_after(
+        self, block: Block, stop: bytes, count: int
+    ) -> list[tuple[BlockHeader, list[bytes]]]:
+        """Return the header and payloads of up to `count` blocks that follow, with one query.
+
+        Each block is verified, must start where the previous one says, and must end before `stop`.
+        Any other block ends the list, and is left to `_block_at`. Corruption is therefore reported
+        only if the scan gets that far.
+        """
+        found: list[tuple[BlockHeader, list[bytes]]] = []
+        expected = block.header.next_sort_key
+        if not count or not expected or expected >= stop or self._connection is None:
+            return found
+        with (
+            suppress(*CORRUPTION_ERRORS),
+            closing(self._connection.execute(_SELECT_FOLLOWING, (block.row_id, count))) as rows,
+        ):
+            for _, checksum, header, records in rows:
+                if header_checksum(self.description.table_id, header) != checksum:
+                    break
+                following = decode_block(header, records)
+                sort_keys = following.header.sort_keys
+                if sort_keys[0] != expected or sort_keys[-1] >= stop or not records:
+                    break
+                if (payloads := following.payloads()) is None:
+                    break
+                found.append((following.header, payloads))
+                expected = following.header.next_sort_key
+        return found
 
     def readable_keys(self, start: bytes, stop: bytes, unreadable: set[int]) -> Iterator[bytes]:
         """Yield the sort keys in [start, stop) of the blocks whose header is intact, in order.

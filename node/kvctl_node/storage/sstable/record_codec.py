@@ -10,7 +10,7 @@ has no checksums and would return flipped bits, so both containers of payloads c
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from typing import Final
 
@@ -32,6 +32,9 @@ ABSENT: Final = Absent.ABSENT
 LazyRecord = Callable[[], Record | None]
 """A function that reads a large record from disk. Raises `CorruptRecordError`."""
 
+ScanBatch = tuple[list[bytes], Sequence[Record | LazyRecord | None]]
+"""One or more sort keys in ascending order, and their records. None is a removal marker."""
+
 _PAYLOAD_DECODER: msgspec.msgpack.Decoder[Record | None] = msgspec.msgpack.Decoder(Record | None)
 
 encode_payload = msgspec.msgpack.Encoder().encode
@@ -44,5 +47,13 @@ def decode_payload(payload: bytes) -> Record | None:
     """Decode a payload, returning None for a removal marker. Raises `CorruptRecordError`."""
     try:
         return _PAYLOAD_DECODER.decode(payload)
+    except msgspec.DecodeError as error:
+        raise CorruptRecordError(f"cannot decode a stored record: {error}") from error
+
+
+def decode_payloads(payloads: Iterable[bytes]) -> list[Record | None]:
+    """Decode several payloads as `decode_payload` does. HOT PATH."""
+    try:
+        return list(map(_PAYLOAD_DECODER.decode, payloads))
     except msgspec.DecodeError as error:
         raise CorruptRecordError(f"cannot decode a stored record: {error}") from error

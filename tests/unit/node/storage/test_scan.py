@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import sqlite3
 from contextlib import closing
 
@@ -122,3 +123,45 @@ def test_key_index_returns_exactly_keys_with_prefix(partition_of, prefix):
     assert sorted(found) == [
         sort_key for sort_key in sort_keys if extract_key(sort_key).startswith(prefix)
     ]
+
+
+def test_corrupt_record_fails_only_the_page_that_reaches_it(tmp_path, table):
+    """A scan reads blocks ahead, and must leave their corruption to the page that needs them."""
+    positions = sorted(USERS + OTHERS)
+    with closing(sqlite3.connect(table)) as connection:
+        query = "SELECT first FROM blocks WHERE first <= ? ORDER BY first DESC LIMIT 1"
+        [first] = connection.execute(query, (encode_sort_key(*positions[800]),)).fetchone()
+    alter(table, f"UPDATE blocks SET records = zeroblob(99) WHERE first = x'{first.hex()}'")
+    intact = [position for position in positions if encode_sort_key(*position) < first]
+    with closing(open_store(tmp_path)) as engine:
+        page = engine.scan(Position(0, b""), PARTITIONS, limit=len(intact) - 1, bytes_max=10**6)
+        assert [*zip(page.partitions, page.keys, strict=True), page.next] == intact
+        assert not engine.tables.quarantined_tables()
+        with pytest.raises(CorruptRecordError):
+            engine.scan(Position(0, b""), PARTITIONS, limit=len(intact) + 1, bytes_max=10**6)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_pages_have_the_newest_entry_of_each_key_in_any_number_of_tables(tmp_path, seed):
+    rng, expected = random.Random(seed), {}
+    with closing(open_store(tmp_path)) as engine:
+        for layer in range(4):
+            flush(engine)
+            for position in rng.sample(OTHERS[:900], rng.choice([30, 700])):
+                if rng.random() < 0.2:
+                    engine.drop(*position)
+                    expected.pop(position, None)
+                else:
+                    expected[position] = record(layer, 40_000 if rng.random() < 0.01 else 100)
+                    engine.put(*position, expected[position])
+        found, start = [], Position(0, b"")
+        while start is not None:
+            limit, bytes_max = rng.choice([1, 20, 300]), rng.choice([2000, 10**6])
+            stop = rng.randint(start.partition + 1, PARTITIONS)
+            page = engine.scan(start, stop, limit=limit, bytes_max=bytes_max)
+            assert len(page.keys) <= limit
+            assert len(page.keys) <= 1 or sum(len(r.content) for r in page.records) <= bytes_max
+            found += [((partition, key), stored) for partition, key, stored in page.entries]
+            start = page.next or (Position(stop, b"") if stop < PARTITIONS else None)
+    assert found == sorted(expected.items())

@@ -16,7 +16,7 @@ from kvctl_node.ports import Position
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.sstable.block import encode_sort_key
 from kvctl_node.storage.sstable.reader import SSTable
-from kvctl_node.storage.sstable.record_codec import ABSENT, encode_payload
+from kvctl_node.storage.sstable.record_codec import ABSENT
 from kvctl_node.storage.sstable.writer import flush
 from tests.unit.node.storage.stores import key, record
 
@@ -29,7 +29,7 @@ def sort_key(number: int) -> bytes:
     return encode_sort_key(number // 40, key(number))
 
 
-FROM_95 = [(sort_key(number), encode_payload(record(number))) for number in STORED if number >= 95]
+FROM_95 = [(sort_key(number), record(number)) for number in STORED if number >= 95]
 
 
 def make_table(directory: Path, table_id: int = 1) -> SSTable:
@@ -39,8 +39,9 @@ def make_table(directory: Path, table_id: int = 1) -> SSTable:
     return flush(directory, memtable, table_id, 10, lambda step: None)
 
 
-def read_from(table: SSTable, start: Position) -> list[tuple[bytes, bytes]]:
-    return list(table.scan(encode_sort_key(*start), encode_sort_key(100, b"")))
+def read_from(table: SSTable, start: Position) -> list[tuple[bytes, object]]:
+    batches = table.scan(encode_sort_key(*start), encode_sort_key(100, b""))
+    return [entry for batch in batches for entry in zip(*batch, strict=True)]
 
 
 def count_read_errors(table: SSTable, step: int = 1) -> int:
