@@ -131,9 +131,7 @@ class AsyncClient(BaseClient):
         )
 
         async def read_page(query: PageQuery) -> Page:
-            pending = await self._call(
-                lambda: build(query.cursor, r=query.r, via=query.via, partial=query.partial)
-            )
+            pending = await self._call(lambda: build(query))
             return pending.result()
 
         async def reread(key: bytes, coordinator: str | None) -> PendingGet:

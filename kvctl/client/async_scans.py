@@ -44,14 +44,14 @@ class AsyncScan(ScanState):
         cursor: ScanCursor | None = (0, b"")
         count = 0
         while cursor is not None and count != limit:
-            page = await self._run(self._page(cursor))
+            page = await self._run(self._page(cursor, in_bulk=reread is None))
             cursor = page.following
             if reread is None:
                 results = self._live_entries(page, keys_only=keys_only)
             else:
                 keys = self._keys_to_reread(page)
                 reads = await asyncio.gather(*(reread(key, self._via) for key in keys))
-                results = iter(self._confirmed_conflicts(page, dict(zip(keys, reads, strict=True))))
+                results = self._confirmed_conflicts(page, dict(zip(keys, reads, strict=True)))
             for result in results:
                 yield result
                 count += 1

@@ -23,7 +23,7 @@ from kvctl.client.contract import KeyValueClient
 from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import register_for_fork
 from kvctl.client.operations import AnyOptions, Operation, wrong_type_error
-from kvctl.client.request import Page, Pending, PendingPage, ScanCursor
+from kvctl.client.request import Page, Pending, PendingPage
 from kvctl.client.request_builder import RequestBuilder
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult
@@ -45,10 +45,9 @@ from kvctl_node.protocol.status import NodeSnapshot
 
 if TYPE_CHECKING:
     from kvctl.client.batch import Batch
-    from kvctl.client.scans import ScanGaps
+    from kvctl.client.scans import PageQuery, ScanGaps
 
 DEFAULT_TIMEOUT_S = 5.0
-SCAN_PAGE_KEYS = 500
 _REQUESTS_BEFORE_TOPOLOGY = 3
 """A client that sends this many requests is long-lived enough to benefit from the topology."""
 
@@ -245,18 +244,27 @@ class BaseClient:
         keys_only: bool,
         conflicts_only: bool,
         complete: bool,
-    ) -> Callable[..., PendingPage]:
+    ) -> Callable[[PageQuery], PendingPage]:
         """Validate a scan's arguments, and return a function that builds its page requests."""
         if limit is not None:
             check_count(limit, "`limit`")
-        return partial(
-            self._builder.page,
-            prefix=as_bytes(prefix, "prefix"),
-            limit=max(1, min(limit or SCAN_PAGE_KEYS, SCAN_PAGE_KEYS)),
-            keys_only=keys_only,
-            conflicts_only=conflicts_only,
-            complete=complete,
-        )
+        prefix_bytes = as_bytes(prefix, "prefix")
+
+        def build(query: PageQuery) -> PendingPage:
+            return self._builder.page(
+                query.cursor,
+                prefix_bytes,
+                limit=min(limit or query.limit, query.limit),
+                r=query.r,
+                keys_only=keys_only,
+                conflicts_only=conflicts_only,
+                partial=query.partial,
+                complete=complete,
+                via=query.via,
+                stop_partition=query.stop_partition,
+            )
+
+        return build
 
     def _describe_request(self, via: str | None = None) -> Pending:
         return self._builder.generic_request(Pending, ClientDescribe(0), via)
@@ -352,23 +360,23 @@ class Client(BaseClient, KeyValueClient):
             `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
             `InvalidRequestError`: An argument is invalid.
         """
-        from kvctl.client.scans import Scan  # noqa: PLC0415 - keeps `kvctl get` fast
+        from kvctl.client.scans import Scan, ScanResults  # noqa: PLC0415 - keeps `kvctl get` fast
 
         build = self._page_builder(
             prefix, limit, keys_only=keys_only, conflicts_only=conflicts_only, complete=complete
         )
         self.check_replicas(r=r)  # Fail now rather than on the first iteration.
 
-        def read_page(
-            place: ScanCursor, *, r: Quorum | None, via: str | None, partial: bool
-        ) -> Page:
-            return self._send(build, place, r=r, via=via, partial=partial).result()
+        def request_page(query: PageQuery) -> Callable[[], Page]:
+            pending = self._send(build, query)
+            if query.is_early:
+                self._loop.catch_up()  # Otherwise, the request would not leave until it is awaited.
+            return pending.result
 
-        scan = Scan(read_page, self._config, r=r, via=via, gaps=gaps)
-        results = (
-            scan.conflicts(self.batch) if conflicts_only else scan.entries(keys_only=keys_only)
-        )
-        return islice(results, limit and min(limit, sys.maxsize))
+        scan = Scan(request_page, self._config, r=r, via=via, gaps=gaps)
+        if conflicts_only:
+            return islice(scan.conflicts(self.batch), limit and min(limit, sys.maxsize))
+        return ScanResults(scan, limit, keys_only=keys_only)
 
     def batch(
         self,

@@ -458,6 +458,7 @@ class RequestBuilder:
         partial: bool = False,
         complete: bool = False,
         via: str | None = None,
+        stop_partition: int = 0,
     ) -> PendingPage:
         """Build a request for a scan page of at most `limit` keys, starting at `cursor`."""
         partition, key = cursor
@@ -475,6 +476,7 @@ class RequestBuilder:
             partial=partial,
             with_expiry=True,
             complete=bool(complete),
+            stop_partition=stop_partition,
         )
         pending = self.generic_request(PendingPage, request, via)
         pending.quorum_name = _name_of(r)

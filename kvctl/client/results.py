@@ -12,7 +12,13 @@ from typing import Any, ClassVar, Literal, NamedTuple, NoReturn
 
 from kvctl.errors import ConflictError
 from kvctl.text.command_hints import kvctl_command
-from kvctl_node.causality.causal_context import CausalContext, Dot, fold_dot, fold_version
+from kvctl_node.causality.causal_context import (
+    CausalContext,
+    Dot,
+    fold_dot,
+    fold_version,
+    split_actor,
+)
 from kvctl_node.causality.context_token import encode_token, token_to_text
 from kvctl_node.causality.crdt import elements_of, parse_integer, split_by_expiry, total_of
 from kvctl_node.causality.dvvset import (
@@ -80,20 +86,22 @@ class Version(NamedTuple):
 
     def to_json(self) -> dict[str, Any]:
         """Return the version as a dict (see `kvctl help json VersionDocument`)."""
-        elements = self.elements
+        elements, expires_ms, data_type = self.elements, self.expires_ms, self.type
         text, encoding = encode_value(self.value if elements is None else None)
-        typed: dict[str, Any] = {} if self.type == "value" else {"type": self.type}
-        if elements is not None:
-            typed["elements"], encoding = encode_elements(elements)
-        return {
+        document: dict[str, Any] = {
             "value": text,
             "enc": encoding,
             "version": [list(entry) for entry in self.version],
             "dot": list(self.dot),
             "deleted": self.deleted,
-            **({} if self.expires_ms is None else {"expires_ms": self.expires_ms}),
-            **typed,
         }
+        if expires_ms is not None:
+            document["expires_ms"] = expires_ms
+        if data_type != "value":
+            document["type"] = data_type
+        if elements is not None:
+            document["elements"], document["enc"] = encode_elements(elements)
+        return document
 
 
 class _ExpiringVersion(Version):
@@ -255,6 +263,13 @@ class GetResult:
             return ()
         stored = self._decoded_object()
         context = stored.context
+        first = live[0]
+        has_one_actor = len(context.vector) == 1 and not context.detached
+        if has_one_actor and len(live) == 1 and type(first.tail) is int:
+            # This is the most common case, and its clock needs no folding.
+            node, _ = split_actor(first.actor)
+            clock = [(node, context.vector[0][1])]
+            return (Version(first.value, False, clock, (node, first.counter)),)
         clock = fold_version(context)
         return tuple(
             _combine(stored, item.tail.kind, has_values=self._has_values)
@@ -435,6 +450,17 @@ class GetResult:
                 )
             self._live = live
         return self._live
+
+
+def plain_value(result: object) -> bytes | None:
+    """Return the value of a `GetResult` that holds one plain value without an expiry, or None.
+
+    Listings use this to skip building `siblings`, whose clocks they do not print. HOT PATH.
+    """
+    if type(result) is not GetResult:
+        return None
+    live = result._live_siblings()
+    return live[0].value if len(live) == 1 and type(live[0].tail) is int else None
 
 
 def stored_object(result: GetResult) -> StoredObject:

@@ -3,13 +3,24 @@
 A partial scan lists whatever the reachable replicas hold, and records in a `ScanGaps` which token
 ranges were read from fewer than R replicas. During a network partition it reads from one side
 only, so that its keys and siblings are those that a `get` through the same coordinator can see.
+
+The first page is small, because many callers need no more. The rest are *bulk pages*, which are
+larger and name the token range at which to stop (see `kvctl_node.coordinator.scan`). Keys are
+hashed, so the ranges that have been read predict how many more will fill a page. A caller that
+reads everything can also have each bulk page requested early, while it handles the previous one.
+
+A bulk page can fail where small pages would not. It may include corrupt records of two different
+replicas, take too long on a slow link, or have been requested before a long pause of the caller.
+Its error is therefore never reported. The scan continues from the same position with small pages,
+which it requests on demand, and only those can fail it or leave gaps.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple, Protocol, cast
+from itertools import chain
+from typing import NamedTuple, TypeVar, cast
 
 from kvctl.client.batch import Batch
 from kvctl.client.operations import wrong_type_error
@@ -22,8 +33,20 @@ from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import OverloadedError, StoreError, UnavailableError
 from kvctl_node.ring.partitioner import partition_of
 
+SCAN_PAGE_KEYS = 500
+"""The limit of a small page."""
+BULK_PAGE_FACTOR = 4
+"""The limit of a bulk page, as a multiple of `SCAN_PAGE_KEYS`."""
+BULK_PAGE_FILL = 0.9
+"""The share of its limit that a bulk page aims for. The rest absorbs random variation."""
+BULK_PAGE_BYTES = 768 * 1024
+"""The size that a bulk page aims for, which is a little less than a replica sends at most."""
 OTHER_COORDINATORS_MAX = 3
 """Nodes to try in search of a larger side of a partition. Each may cost a request timeout."""
+
+_START: ScanCursor = (0, b"")
+
+RecordT = TypeVar("RecordT")
 
 
 class ScanGaps:
@@ -57,14 +80,6 @@ class ScanGaps:
         return text
 
 
-class PageReader(Protocol):
-    """A callable that reads the page starting at a cursor."""
-
-    def __call__(
-        self, place: ScanCursor, *, r: Quorum | None, via: str | None, partial: bool
-    ) -> Page: ...
-
-
 class PageQuery(NamedTuple):
     """The arguments of one request for a page."""
 
@@ -72,8 +87,14 @@ class PageQuery(NamedTuple):
     r: Quorum | None
     via: str | None
     partial: bool
+    limit: int
+    stop_partition: int = 0
+    is_early: bool = False
+    """Whether the caller has other work to do before it waits for the page."""
 
 
+PageRequester = Callable[[PageQuery], Callable[[], Page]]
+"""Sends a request, and returns a function that waits for its page."""
 PageSteps = Generator[PageQuery, Page, Page]
 """Yields each request that one page takes, receives its page or its error, and returns the page."""
 
@@ -93,15 +114,15 @@ class ScanState:
         self._r = r
         self._via = via
         self._gaps = gaps
+        self._keys_read = self._bytes_read = 0
+        self._may_use_bulk_pages = True
         if gaps is not None:
             gaps.total_ranges = config.partitions
 
-    def _live_entries(self, page: Page, *, keys_only: bool) -> Iterator[GetResult]:
-        kind = KeyOnlyResult if keys_only else GetResult
-        for key, content in page.entries:
-            result = kind(key, content, cluster_id=self._config.cluster_id)
-            if result.found:
-                yield result
+    def _live_entries(self, page: Page, *, keys_only: bool) -> list[GetResult]:
+        kind, cluster_id = KeyOnlyResult if keys_only else GetResult, self._config.cluster_id
+        results = [kind(key, content, cluster_id=cluster_id) for key, content in page.entries]
+        return [result for result in results if result.found]
 
     def _keys_to_reread(self, page: Page) -> list[bytes]:
         """Return the keys to reread, because another replica may have resolved their conflict."""
@@ -132,8 +153,40 @@ class ScanState:
     def _token_range(self, key: bytes) -> int:
         return partition_of(key, self._config.partitions)
 
-    def _page(self, cursor: ScanCursor) -> PageSteps:
-        """Read one page.
+    def _page(self, cursor: ScanCursor, *, in_bulk: bool) -> PageSteps:
+        """Read one page. With `in_bulk`, make it a bulk page if possible."""
+        page = None
+        if in_bulk and (query := self._bulk_query(cursor)) is not None:
+            try:
+                page = yield query
+            except StoreError:
+                self._may_use_bulk_pages = False  # A small page reports the error if it persists.
+        if page is None:
+            page = yield from self._small_page(cursor)
+        self._keys_read += len(page.entries)
+        self._bytes_read += sum([len(content) for _, content in page.entries])
+        return page
+
+    def _bulk_query(self, cursor: ScanCursor) -> PageQuery | None:
+        """Return the request for a bulk page, or None if the page must be a small one."""
+        if cursor == _START or self._gaps or not self._may_use_bulk_pages:
+            return None
+        limit = BULK_PAGE_FACTOR * SCAN_PAGE_KEYS
+        query = self._query(cursor)._replace(limit=limit)
+        pages_read = max(
+            self._keys_read / (BULK_PAGE_FILL * limit), self._bytes_read / BULK_PAGE_BYTES
+        )
+        if not pages_read:
+            return query
+        partition = cursor[0]
+        ranges_per_page = max(1, int(partition / pages_read))
+        return query._replace(stop_partition=partition + ranges_per_page)
+
+    def _query(self, cursor: ScanCursor, *, partial: bool = False) -> PageQuery:
+        return PageQuery(cursor, self._r, self._via, partial, SCAN_PAGE_KEYS)
+
+    def _small_page(self, cursor: ScanCursor) -> PageSteps:
+        """Read one small page.
 
         A page with gaps is accepted only after every coordinator has failed to return a complete
         one.
@@ -141,7 +194,7 @@ class ScanState:
         if self._gaps:
             return (yield from self._partial_page(cursor, self._gaps))
         try:
-            return (yield PageQuery(cursor, r=self._r, via=self._via, partial=False))
+            return (yield self._query(cursor))
         except UnavailableError as error:
             if self._gaps is None or isinstance(error, OverloadedError):
                 raise
@@ -149,12 +202,12 @@ class ScanState:
 
     def _partial_page(self, cursor: ScanCursor, gaps: ScanGaps) -> PageSteps:
         try:
-            page = yield PageQuery(cursor, r=self._r, via=self._via, partial=True)
+            page = yield self._query(cursor, partial=True)
         except OverloadedError:
             raise
         except UnavailableError:
             # Nodes up to release 0.3.0 reject the page instead of reporting its gaps.
-            page = yield PageQuery(cursor, r=1, via=self._via, partial=False)
+            page = yield self._query(cursor)._replace(r=1)
             gaps.is_exact = False
             last = self._config.partitions - 1 if page.following is None else page.following[0]
             gaps.ranges.update(range(cursor[0], last + 1))
@@ -179,7 +232,7 @@ class ScanState:
                 break
             # A node that is down is already listed among the unreachable nodes of `page`.
             with suppress(UnavailableError, ClusterUnreachableError):
-                other = yield PageQuery(cursor, r=self._r, via=untried.pop(), partial=True)
+                other = yield self._query(cursor, partial=True)._replace(via=untried.pop())
                 untried = [name for name in untried if name not in other.responded]
                 if len(other.responded) > len(page.responded):
                     page = other
@@ -191,7 +244,7 @@ class Scan(ScanState):
 
     def __init__(
         self,
-        read_page: PageReader,
+        request_page: PageRequester,
         config: ClusterConfig,
         *,
         r: Quorum | None,
@@ -199,16 +252,31 @@ class Scan(ScanState):
         gaps: ScanGaps | None,
     ) -> None:
         super().__init__(config, r=r, via=via, gaps=gaps)
-        self._read_page = read_page
+        self._request_page = request_page
+        self._early: Callable[[], Page] | None = None
+        """Waits for the next bulk page, if that has been requested early."""
+        self.reads_ahead = False
+        """Whether to request each bulk page before the previous page is handed to the caller."""
 
-    def entries(self, *, keys_only: bool) -> Iterator[GetResult]:
-        """Yield every key that is not deleted."""
-        for page in self._pages():
-            yield from self._live_entries(page, keys_only=keys_only)
+    def pages(self, limit: int | None, *, keys_only: bool) -> Iterator[list[GetResult]]:
+        """Yield up to `limit` keys that are not deleted, one page at a time."""
+        cursor: ScanCursor | None = _START
+        while cursor is not None and limit != 0:
+            page = self._run(self._page(cursor, in_bulk=True))
+            cursor = page.following
+            if self.reads_ahead and cursor and (limit is None or len(page.entries) < limit):
+                self._request_early(cursor)
+            results = self._live_entries(page, keys_only=keys_only)[:limit]
+            if limit is not None:
+                limit -= len(results)
+            yield results
 
     def conflicts(self, open_batch: Callable[[], Batch]) -> Iterator[GetResult]:
         """Yield the keys that have siblings."""
-        for page in self._pages():
+        cursor: ScanCursor | None = _START
+        while cursor is not None:
+            page = self._run(self._page(cursor, in_bulk=False))
+            cursor = page.following
             with open_batch() as batch:
                 reads = {
                     key: batch.get(key, r=self._r, via=self._via, lists=True)
@@ -216,24 +284,52 @@ class Scan(ScanState):
                 }
             yield from self._confirmed_conflicts(page, reads)
 
-    def _pages(self) -> Iterator[Page]:
-        cursor: ScanCursor | None = (0, b"")
-        while cursor is not None:
-            page = self._run(self._page(cursor))
-            yield page
-            cursor = page.following
+    def _request_early(self, cursor: ScanCursor) -> None:
+        if (query := self._bulk_query(cursor)) is not None:
+            with suppress(StoreError):  # The request is then made again when the page is needed.
+                self._early = self._request_page(query._replace(is_early=True))
 
     def _run(self, steps: PageSteps) -> Page:
         try:
             query = next(steps)
             while True:
+                early, self._early = self._early, None
                 try:
-                    page = self._read_page(
-                        query.cursor, r=query.r, via=query.via, partial=query.partial
-                    )
+                    wait_for_page = early or self._request_page(query)
+                    page = wait_for_page()
                 except StoreError as error:
                     query = steps.throw(error)
                 else:
                     query = steps.send(page)
         except StopIteration as finished:
             return cast(Page, finished.value)
+
+
+class ScanResults(Iterator[GetResult]):
+    """The iterator that `Client.scan` returns. `pages_of` consumes it faster."""
+
+    def __init__(self, scan: Scan, limit: int | None, *, keys_only: bool) -> None:
+        self._scan = scan
+        self._pages = scan.pages(limit, keys_only=keys_only)
+        self._page: Iterator[GetResult] = iter(())
+
+    def __next__(self) -> GetResult:
+        while (result := next(self._page, None)) is None:
+            self._page = iter(next(self._pages))
+        return result
+
+    def remaining_pages(self) -> Iterator[list[GetResult]]:
+        """Iterate over the remaining results by page, and request each page early."""
+        self._scan.reads_ahead = True
+        return chain([list(self._page)], self._pages)
+
+
+def pages_of(results: Iterable[RecordT]) -> Iterator[Sequence[RecordT]]:
+    """Group the results of any client's scan, for a caller that is going to read all of them.
+
+    Each group is available without waiting. The next one may not be, so flush any output after
+    each. The nodes of the built-in engine read the next page in the meantime.
+    """
+    if isinstance(results, ScanResults):
+        return cast("Iterator[Sequence[RecordT]]", results.remaining_pages())
+    return ([result] for result in results)

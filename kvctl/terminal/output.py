@@ -8,7 +8,8 @@ A command supplies its result once, as both a JSON document and a `Table`. The f
     json    one document on one line
     jsonl   one document per item and line; streaming commands also use this for `json`
 
-Every line is flushed immediately so that pipelines see it. Rich is imported only to render tables.
+Every line is flushed immediately so that pipelines see it, except inside `Output.batched`. Rich is
+imported only to render tables.
 
 Terminal output, tables and all stderr messages pass through `kvctl.text.escaping`, so stored data
 cannot control the terminal, break a row or be interpreted as markup. Data written to a pipe is
@@ -138,6 +139,8 @@ class Output:
             format = OutputFormat.TABLE if self.is_terminal else OutputFormat.PLAIN
         self.format = format
         self._recorded = active_recording()
+        self._batch: list[bytes] | None = None
+        """The output that `batched` is holding back."""
         self.quiet = quiet
         self.color = color and self.is_terminal and not os.environ.get("NO_COLOR")
 
@@ -164,6 +167,27 @@ class Output:
         Raises `ReaderGoneError` if the pipe is closed, unless `ignore_broken_pipe` is set. Raises
         `OutputError` for any other write failure.
         """
+        if self._batch is None:
+            self._write_now(data)
+        else:
+            self._batch.append(data)
+
+    @contextmanager
+    def batched(self) -> Iterator[None]:
+        """Combine the block's output into one write. The block must not wait for anything."""
+        self._batch = []
+        try:
+            yield
+            self._flush_batch()
+        finally:
+            self._batch = None
+
+    def _flush_batch(self) -> None:
+        if self._batch:
+            data, self._batch = b"".join(self._batch), []
+            self._write_now(data)
+
+    def _write_now(self, data: bytes) -> None:
         stream = sys.stdout.buffer
         try:
             stream.write(data)
@@ -277,6 +301,7 @@ class Output:
 
     def warn(self, message: str, hint: str = "") -> None:
         """Print a warning and an optional hint to stderr, even with `-q`."""
+        self._flush_batch()  # A warning follows the line that it is about.
         print_error(self._rewrite_message(f"warning: {message}"))
         if hint:
             print_error(self._rewrite_message(f"hint: {hint}"))
@@ -294,8 +319,10 @@ class Output:
         if value is None:
             return "(deleted)"
         may_truncate = self.is_terminal if terminal is None else terminal
+        if not may_truncate:
+            return escape_line(value)
         text = value.decode("utf-8", "surrogateescape")
-        if not may_truncate or len(text) <= VALUE_PREVIEW_CHARS:
+        if len(text) <= VALUE_PREVIEW_CHARS:
             return text.translate(_ESCAPES)
         self.truncated_count += 1
         return f"{text[:VALUE_PREVIEW_CHARS].translate(_ESCAPES)}... ({len(value):,} bytes)"
@@ -327,4 +354,7 @@ def escape_line(data: bytes) -> str:
 
     Use this when several values share a stream. For a single value, write the raw bytes instead.
     """
-    return data.decode("utf-8", "surrogateescape").translate(_ESCAPES)
+    text = data.decode("utf-8", "surrogateescape")
+    if text.isprintable() and "\\" not in text:  # This check is much faster than `translate`.
+        return text
+    return text.translate(_ESCAPES)

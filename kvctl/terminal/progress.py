@@ -56,7 +56,7 @@ class Progress:
         """Count one record of `size` bytes, and redraw if a redraw is due."""
         self.records += 1
         self._done += size
-        if self.is_due(REDRAW_INTERVAL_S):
+        if self._bar is not None and self.is_due(REDRAW_INTERVAL_S):
             self.show(f"{self._label}: {pluralize(self.records, self._unit)}", self._done)
 
     def is_due(self, interval_s: float) -> bool:

@@ -31,6 +31,8 @@ import msgspec
 
 from kvctl.client import Batch, Client, GetResult, Pending, Version
 from kvctl.client.batch_protocols import WriteBatch
+from kvctl.client.results import plain_value
+from kvctl.client.scans import pages_of
 from kvctl.schemas.data import BackupDocument
 from kvctl.text.json_stream import Fragment
 from kvctl.transfer.jsonl import (
@@ -162,13 +164,18 @@ def _write_records(
         path.open("wb") as file,
         gzip.GzipFile(RECORDS_FILE, "wb", _COMPRESSION, file, mtime=0) as compressed,
     ):
-        for result in results:
-            if versions := result.siblings:
-                compressed.write(backup_line(result) + b"\n")
-                siblings += len(versions) > 1
-                format_number = max(format_number, _format_for(versions))
+        for page in pages_of(results):
+            lines: list[bytes] = []
+            for result in page:
+                if plain_value(result) is None:
+                    if not (versions := result.siblings):
+                        continue
+                    siblings += len(versions) > 1
+                    format_number = max(format_number, _format_for(versions))
+                lines += (backup_line(result), b"\n")
                 keys += 1
                 on_key()
+            compressed.write(b"".join(lines))
     return keys, siblings, format_number
 
 

@@ -35,6 +35,7 @@ from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
 
 import msgspec
 
+from kvctl.client.results import encode_value, plain_value
 from kvctl.text.json_stream import UNCLOSED, Fragment, split_json_stream
 from kvctl.transfer.input_stream import ENCODING_HINT
 from kvctl.transfer.reader_types import LoadedRecord, RefusedRecordError, pack_expiry, pack_types
@@ -395,11 +396,14 @@ def from_base64(key: str, text: str, part: str) -> bytes:
 
 def record_document(result: KeyRecord) -> dict[str, Any]:
     """Return the JSON record for a key that was found."""
-    siblings = [version.to_json() for version in result.siblings]
     try:
         key = {"key": result.key.decode()}
     except UnicodeDecodeError:
         key = {"key_base64": base64.b64encode(result.key).decode("ascii")}
+    if (value := plain_value(result)) is not None:
+        text, encoding = encode_value(value)
+        return {**key, "value": text, "enc": encoding}
+    siblings = [version.to_json() for version in result.siblings]
     if len(siblings) == 1:
         [only] = siblings
         if "type" in only:

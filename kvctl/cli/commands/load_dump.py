@@ -14,8 +14,9 @@ import io
 import os
 import re
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
+from itertools import chain
 from typing import IO, Annotated, Literal
 
 from kvctl.cli.commands.load_external_store import ExternalLoader, connect, ensure_schema
@@ -25,6 +26,7 @@ from kvctl.cli.options import DcOptions, Prefix, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.client.batch_protocols import KeyRecord
+from kvctl.client.scans import pages_of
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.stores.client_adapter import StoreClient
@@ -40,6 +42,9 @@ from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, InputReport, ReadOptions
 from kvctl.transfer.token_sort import in_ring_order
 from kvctl_node.errors import InvalidRequestError
+
+_SORTED_PAGE_RECORDS = 32
+"""The number of records that `dump --sort` writes at once."""
 
 _FILE_NAME = r"\.{0,2}/[^*]*|[^*]*\.(jsonl?|ndjson|[ct]sv|tab|txt|[gx]z|bz2|zst|zip|out|dump|bak)"
 _InFlight = Annotated[
@@ -206,14 +211,19 @@ def dump(
         results: Iterable[KeyRecord] = client.scan(prefix, r=r)
         if format == "csv":
             run.out.content(csv_dump.header_row())
-        for result in sorted(results, key=lambda record: record.key) if sort else results:
-            if not result.found:
-                continue
-            if format == "csv":
-                run.out.content(csv_dump.dump_row(record_document(result)))
-            else:
-                run.out.json_line(record_document(result))
-            progress.advance()
+        pages = pages_of(results)
+        if sort:
+            pages = _sorted_by_key(pages)
+        for page in pages:
+            with run.out.batched():
+                for result in page:
+                    if not result.found:
+                        continue
+                    if format == "csv":
+                        run.out.content(csv_dump.dump_row(record_document(result)))
+                    else:
+                        run.out.json_line(record_document(result))
+                    progress.advance()
     if progress.records or not prefix:
         run.out.note(f"exported {pluralize(progress.records, 'record')}")
     else:
@@ -222,6 +232,12 @@ def dump(
     for template, count in skipped.items():
         run.out.warn(f"skipped {template.format(pluralize(count, 'key'))}")
     return ExitCode.NO if skipped else ExitCode.DONE
+
+
+def _sorted_by_key(pages: Iterable[Sequence[KeyRecord]]) -> Iterator[Sequence[KeyRecord]]:
+    records = sorted(chain.from_iterable(pages), key=lambda record: record.key)
+    for first in range(0, len(records), _SORTED_PAGE_RECORDS):
+        yield records[first : first + _SORTED_PAGE_RECORDS]
 
 
 def _explain_empty_dump(run: Invocation, prefix: bytes) -> None:

@@ -8,9 +8,11 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, Limit, Prefix, ReadQuorum, Via
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
 from kvctl.cli.render.siblings import format_content
+from kvctl.client.results import GetResult, plain_value
+from kvctl.client.scans import pages_of
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
-from kvctl.terminal.output import escape_line
+from kvctl.terminal.output import Output, escape_line
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 
@@ -53,24 +55,16 @@ def scan(
     """
     if null and run.out.is_json:
         raise InvalidRequestError(f"-0 and -o {run.out.format} cannot be used together")
-    keys_only, conflicts, found, skipped = keys_only or null, 0, 0, 0
+    keys_only, found = keys_only or null, 0
+    listing = _Listing(run.out, keys_only=keys_only)
+    show = listing.show_raw_key if null else listing.show
     with run.connect(at, r=r) as client, reporting_gaps(run, partial=partial) as gaps:
         results = client.scan(prefix, keys_only=keys_only, limit=limit, r=r, via=via, gaps=gaps)
-        for result in results:
-            found += 1
-            if null:
-                skipped += not _write_raw_key(run, result.key)
-                continue
-            siblings = () if keys_only else result.siblings
-            conflicts += len(siblings) > 1
-            if run.out.is_json:
-                run.out.json_line({"key": result.text} if keys_only else result.to_json())
-                continue
-            run.out.record(result.to_json if not keys_only else {"key": result.text}.copy)
-            value = f"\t{format_content(run.out, siblings[0])}" if len(siblings) == 1 else ""
-            run.out.line(escape_line(result.key) + value)
-            if len(siblings) > 1 and conflicts <= _CONFLICT_WARNINGS_MAX:
-                run.out.warn(f"key '{result.text}' has {len(siblings)} conflicting versions")
+        for page in pages_of(results):
+            found += len(page)
+            with run.out.batched():
+                for result in page:
+                    show(result)
     run.out.end_items()
     run.out.note_truncated()
     if not found:
@@ -78,23 +72,62 @@ def scan(
         message = "no reachable keys found" if gaps else "no keys found"
         run.out.note_if_table(f"{message} with prefix '{prefix_text}'" if prefix else message)
         run.warn_if_pattern("scan", prefix)
-    if conflicts:
-        keys = pluralize(conflicts, "key has", "keys have")
+    if listing.conflicts:
+        keys = pluralize(listing.conflicts, "key has", "keys have")
         operands = [prefix.decode(errors="surrogateescape")] if prefix else []
         raise ConflictError(
             f"{keys} conflicting versions{'' if gaps else '; the scan is otherwise complete'}",
             hint=f"run `{run.suggest('conflicts', *operands)}` to list the versions",
         )
-    return ExitCode.NO if skipped else ExitCode.DONE
+    return ExitCode.NO if listing.skipped else ExitCode.DONE
 
 
-def _write_raw_key(run: Invocation, key: bytes) -> bool:
-    """Print a key for `xargs -0`. Return False if it would be split into other keys."""
-    if b"\0" in key:
-        run.out.warn(f"skipped key '{escape_line(key)}', which contains NUL")
-        return False
-    if run.out.is_terminal:
-        run.out.line(escape_line(key))
-    else:
-        run.out.write(key + b"\0")
-    return True
+class _Listing:
+    """The output of a scan, which counts the keys that it cannot show properly."""
+
+    def __init__(self, out: Output, *, keys_only: bool) -> None:
+        self._out = out
+        self._keys_only = keys_only
+        self._is_json = out.is_json
+        self.conflicts = 0
+        self.skipped = 0
+
+    def show(self, result: GetResult) -> None:
+        """Print one key in the selected format. HOT PATH."""
+        out = self._out
+        if self._keys_only:
+            if self._is_json:
+                out.json_line({"key": result.text})
+            else:
+                out.record(lambda: {"key": result.text})
+                out.line(escape_line(result.key))
+        elif self._is_json:
+            document = result.to_json()
+            self.conflicts += len(document["siblings"]) > 1
+            out.json_line(document)
+        else:
+            out.record(result.to_json)
+            if (value := plain_value(result)) is not None:
+                out.line(f"{escape_line(result.key)}\t{out.format_value(value)}")
+            else:
+                self._show_versions(result)
+
+    def _show_versions(self, result: GetResult) -> None:
+        out, siblings = self._out, result.siblings
+        value = f"\t{format_content(out, siblings[0])}" if len(siblings) == 1 else ""
+        out.line(escape_line(result.key) + value)
+        if len(siblings) > 1:
+            self.conflicts += 1
+            if self.conflicts <= _CONFLICT_WARNINGS_MAX:
+                out.warn(f"key '{result.text}' has {len(siblings)} conflicting versions")
+
+    def show_raw_key(self, result: GetResult) -> None:
+        """Print a key for `xargs -0`, unless it would be split into other keys."""
+        out, key = self._out, result.key
+        if b"\0" in key:
+            self.skipped += 1
+            out.warn(f"skipped key '{escape_line(key)}', which contains NUL")
+        elif out.is_terminal:
+            out.line(escape_line(key))
+        else:
+            out.write(key + b"\0")

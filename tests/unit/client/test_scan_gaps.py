@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
-from kvctl.client.request import Page, ScanCursor
-from kvctl.client.scans import OTHER_COORDINATORS_MAX, PageReader, Scan, ScanGaps
+from kvctl.client.request import Page
+from kvctl.client.scans import OTHER_COORDINATORS_MAX, PageQuery, Scan, ScanGaps
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import OverloadedError, UnavailableError
@@ -15,28 +17,28 @@ MINORITY = Page([(b"minority", b"")], None, (1, 2, 3), ("n1", "n2"), ("n3", "n4"
 MAJORITY = Page([(b"majority", b"")], None, (4,), ("n5", "n3", "n4"), ("n1", "n2"))
 
 
-def scan(read_page: PageReader) -> tuple[list[bytes], ScanGaps]:
+def scan(read_page: Callable[[PageQuery], Page]) -> tuple[list[bytes], ScanGaps]:
     gaps = ScanGaps()
-    results = Scan(read_page, CONFIG, r=None, via=None, gaps=gaps).entries(keys_only=True)
-    return [result.key for result in results], gaps
+    scan = Scan(lambda query: lambda: read_page(query), CONFIG, r=None, via=None, gaps=gaps)
+    return [result.key for page in scan.pages(None, keys_only=True) for result in page], gaps
 
 
 def test_a_partial_scan_moves_to_the_larger_side() -> None:
-    def read_page(cursor: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
-        if not partial:
+    def read_page(query: PageQuery) -> Page:
+        if not query.partial:
             raise UnavailableError("no quorum")
-        return MINORITY if via is None else MAJORITY
+        return MINORITY if query.via is None else MAJORITY
 
     keys, gaps = scan(read_page)
     assert (keys, gaps.ranges, gaps.unreachable) == ([b"majority"], {4}, {"n1", "n2"})
 
 
 def test_a_partial_scan_stays_with_the_survivors_if_the_other_nodes_are_down() -> None:
-    def read_page(cursor: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
-        if not partial:
+    def read_page(query: PageQuery) -> Page:
+        if not query.partial:
             raise UnavailableError("no quorum")
-        if via is not None:
-            raise ClusterUnreachableError(f"{via} is down")
+        if query.via is not None:
+            raise ClusterUnreachableError(f"{query.via} is down")
         return MINORITY
 
     keys, gaps = scan(read_page)
@@ -44,8 +46,8 @@ def test_a_partial_scan_stays_with_the_survivors_if_the_other_nodes_are_down() -
 
 
 def test_nodes_without_partial_scans_are_read_with_r_1() -> None:
-    def read_page(cursor: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
-        if r != 1:
+    def read_page(query: PageQuery) -> Page:
+        if query.r != 1:
             raise UnavailableError("no quorum")
         return Page([(b"key", b"")], None)
 
@@ -57,10 +59,10 @@ def test_nodes_without_partial_scans_are_read_with_r_1() -> None:
 
 
 def test_an_overloaded_node_fails_a_partial_scan_instead_of_lowering_its_quorum() -> None:
-    def read_page(cursor: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
-        if r == 1:
+    def read_page(query: PageQuery) -> Page:
+        if query.r == 1:
             return MINORITY
-        raise OverloadedError("busy") if partial else UnavailableError("no quorum")
+        raise OverloadedError("busy") if query.partial else UnavailableError("no quorum")
 
     with pytest.raises(OverloadedError):
         scan(read_page)
@@ -69,10 +71,10 @@ def test_an_overloaded_node_fails_a_partial_scan_instead_of_lowering_its_quorum(
 def test_a_partial_scan_tries_only_a_few_of_many_unreachable_coordinators() -> None:
     down, tried = tuple(f"n{number}" for number in range(2, 12)), []
 
-    def read_page(cursor: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
-        if via is not None:
-            tried.append(via)
-        if via is not None or not partial:
+    def read_page(query: PageQuery) -> Page:
+        if query.via is not None:
+            tried.append(query.via)
+        if query.via is not None or not query.partial:
             raise UnavailableError("no quorum")
         return Page([(b"key", b"")], None, (1,), ("n1",), down)
 
