@@ -318,9 +318,8 @@ def _start_change(
     before = members.config.quorum
     plan = None
     while plan is None:
-        change = build_change(
-            members.config
-        )  # Picks unused names, or rejects an explicit name in use.
+        # The builder picks unused names, or rejects an explicit name that is in use.
+        change = build_change(members.config)
         try:
             plan = members.begin(change, version=options.commit, timeout_s=run.wait_timeout_s)
         except KeyboardInterrupt:
@@ -343,7 +342,14 @@ def _start_change(
         run.out.note(f"adding {new}" if new else f"removing {old}")
     if options.no_wait:
         members.detach(change)
-        return
+    else:
+        _follow_change(run, members, change, plan)
+
+
+def _follow_change(
+    run: Invocation, members: Membership, change: MembershipChange, plan: PlanAnswer
+) -> None:
+    """Report the phases and the progress of a change until it is complete."""
     unreported = list(_PHASES)
     try:
         timeout_s = run.options.timeout or REBALANCE_TIMEOUT_S

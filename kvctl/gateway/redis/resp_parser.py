@@ -104,12 +104,9 @@ class RespParser:
                 return None
             if buffer[self._offset] != _ARRAY:
                 return self._next_inline_command()
-            count = self._read_length("the argument count")
+            count = self._read_argument_count()
             if count is None:
                 return None
-            count_max = ARGUMENTS_MAX if self.trusted else UNAUTHENTICATED_ARGUMENTS_MAX
-            if count > count_max:
-                raise FrameError(f"too many arguments ({count}; the limit is {count_max})")
             if not count:
                 return []
             self._missing, self._arguments = count, []
@@ -135,6 +132,14 @@ class RespParser:
             self._offset = end + 2
             self._missing -= 1
         return self._arguments
+
+    def _read_argument_count(self) -> int | None:
+        """Parse and check a command's first line. Return None if the line is incomplete."""
+        count = self._read_length("the argument count")
+        count_max = ARGUMENTS_MAX if self.trusted else UNAUTHENTICATED_ARGUMENTS_MAX
+        if count is not None and count > count_max:
+            raise FrameError(f"too many arguments ({count}; the limit is {count_max})")
+        return count
 
     def _read_length(self, what: str) -> int | None:
         """Parse the number after a line's type byte. Return None if the line is incomplete."""

@@ -74,11 +74,10 @@ class RequestValidator:
                 return _invalid(request, f"unknown read repair mode {request.repair}")
         if now.wall_ms > request.deadline_ms:
             return deadline_exceeded(request, now)
-        if type(request) is not ClientScan:
-            if not 0 < len(request.key) <= limits.key_bytes_max:
-                return _invalid_key(request, limits.key_bytes_max)
-            if request.mode not in _MODES:
-                return _invalid(request, f"unknown quorum mode {request.mode}")
+        if type(request) is not ClientScan and not (
+            0 < len(request.key) <= limits.key_bytes_max and request.mode in _MODES
+        ):
+            return _invalid_key_or_mode(request, limits.key_bytes_max)
         n = here.quorum.n
         if not self._min_quorum <= requested <= n:
             message = f"{letter} must be between 1 and N={n}, not {requested}"
@@ -213,10 +212,12 @@ def _client_clock_ahead(request: ClientPut, now: Instant) -> Failed:
     )
 
 
-def _invalid_key(request: ClientPut | ClientGet, bytes_max: int) -> Failed:
+def _invalid_key_or_mode(request: ClientPut | ClientGet, bytes_max: int) -> Failed:
     if not request.key:
         return _invalid(request, "the key must not be empty")
-    return _too_large(request, "key", len(request.key), bytes_max)
+    if len(request.key) > bytes_max:
+        return _too_large(request, "key", len(request.key), bytes_max)
+    return _invalid(request, f"unknown quorum mode {request.mode}")
 
 
 def _too_large(

@@ -208,12 +208,10 @@ def open_identity(
     if is_inherited:
         storage.set_metadata(VOTES_SUSPENDED, b"1")
     _choose_uuid(storage, identity, reason, fresh_uuid, founding_uuid)
-    if reason or is_inherited or is_excused:
-        identity.retire_actors(storage, above=known_actor_epoch)
-    elif is_new:
-        identity.raise_actor_epoch(storage, above=known_actor_epoch)
-    elif _is_behind_generation(storage, PRUNING_SAFE_GENERATION):
-        identity.retire_actors(storage, above=known_actor_epoch, gap=0)
+    must_retire = bool(reason) or is_inherited or is_excused
+    _choose_actor_epoch(
+        storage, identity, known_actor_epoch, must_retire=must_retire, is_new=is_new
+    )
     identity.raise_generation(storage, above=known_generation)
     storage.set_metadata(OWNER, f"{cluster_id} {name}".encode())
     storage.set_metadata("boot_id", boot_id.encode())
@@ -221,6 +219,23 @@ def open_identity(
     storage.set_metadata("clean_stop", b"0")
     storage.commit()
     return identity
+
+
+def _choose_actor_epoch(
+    storage: StorageEngine,
+    identity: NodeIdentity,
+    known_epoch: int,
+    *,
+    must_retire: bool,
+    is_new: bool,
+) -> None:
+    """Start a new actor epoch, unless the node can safely keep writing under its current one."""
+    if must_retire:
+        identity.retire_actors(storage, above=known_epoch)
+    elif is_new:
+        identity.raise_actor_epoch(storage, above=known_epoch)
+    elif _is_behind_generation(storage, PRUNING_SAFE_GENERATION):
+        identity.retire_actors(storage, above=known_epoch, gap=0)
 
 
 def _may_have_unsynced_commits(storage: StorageEngine, durability: str) -> bool:

@@ -320,16 +320,10 @@ class SqliteStorageEngine:
         if on_step is not None:
             on_step(CrashPoint.COMMIT_STARTED)
         try:
-            if statements:
-                with self.database.transaction():
-                    self.database.run_pending_statements()
-                    self._log.write(self._active.segment)
-                statements.clear()
-                self.hints.on_committed()
+            if statements or self._needs_sync:
+                self._write_log_with_pending_work()
             else:
                 self._log.write(self._active.segment)
-            if self._needs_sync:
-                sync_file(self.database.wal_path)
         except (sqlite3.Error, OSError) as error:
             self._failed = True
             raise translate_error(error, "writing to the commit log") from error
@@ -346,6 +340,20 @@ class SqliteStorageEngine:
         log_limit = SEGMENT_BYTES_FACTOR * limit
         if self._active.memory_bytes >= limit or self._log.segment_bytes >= log_limit:
             self._rotate(self._log.last_sequence)
+
+    def _write_log_with_pending_work(self) -> None:
+        """Write the log row in one transaction with any pending statements, and sync if asked."""
+        statements = self.database.pending_statements
+        if statements:
+            with self.database.transaction():
+                self.database.run_pending_statements()
+                self._log.write(self._active.segment)
+            statements.clear()
+            self.hints.on_committed()
+        else:
+            self._log.write(self._active.segment)
+        if self._needs_sync:
+            sync_file(self.database.wal_path)
 
     def _rotate(self, last_sequence: int) -> None:
         """Freeze the active memtable, and start a new memtable and log segment."""
@@ -381,7 +389,7 @@ class SqliteStorageEngine:
     @property
     def last_written_segment(self) -> int:
         """The newest commit log segment that contains a write, or 0 if none does."""
-        return self._active.segment - (not self._active.entries)
+        return self._active.segment if self._active.entries else self._active.segment - 1
 
     def request_flush(self, through_segment: int) -> None:
         """Flush the memtables up to this commit log segment, starting after the current turn."""

@@ -5,6 +5,7 @@ Both the simulation and its replay in the lab run on these hosts.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any
 
 from kvctl.sim.hosts import Host, SimulatedHosts
@@ -139,6 +140,10 @@ class CheckedHosts(SimulatedHosts):
             if waiting:
                 key, targets = min(waiting.items())
                 return key, f"{name} has a pending hint for {', '.join(sorted(targets))}"
+        return self._find_divergent_key(members)
+
+    def _find_divergent_key(self, members: Collection[str]) -> tuple[bytes, str]:
+        """Return `(key, reason)` for a key that is misplaced or differs, or else `(b"", "")`."""
         for key in self.all_keys():
             replicas = self.replicas_of(key)
             strays = [
