@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping, Sequence
 from typing import Literal, NamedTuple
 
 from kvctl.analysis.availability import Ranges, describe_availability, predicted_keys
@@ -13,6 +13,8 @@ from kvctl.text.plural import pluralize
 NAMES_MAX = 3
 ROUTINE_STATES = ("rebuilding", "joining", "leaving")
 """The states of a responding node that end by themselves."""
+_CLUSTER = ""
+"""The name under which a view lists the warnings that concern no particular node."""
 
 
 class Verdict(NamedTuple):
@@ -27,29 +29,61 @@ def verdict(
 ) -> Verdict:
     """Name the problems, worst first. `sides` is as for `describe_availability`."""
     noun = "ranges" if view.is_last_write_wins else predicted_keys(view.linearizable)
-    warnings = _group({name: _warning(view, name) for name in ("", *view.nodes)})
+    warnings = _group({name: _warning(view, name) for name in (_CLUSTER, *view.nodes)})
     states = _group({name: _state(view, name, conditions[name]) for name in view.nodes})
-    routine = {state: states.pop(state) for state in ROUTINE_STATES if state in states}
+    routine_states = {state: states[state] for state in ROUTINE_STATES if state in states}
+    failed_states = {state: names for state, names in states.items() if state not in ROUTINE_STATES}
     keyspaces = [name for name in view.unavailable_keyspaces if name != view.keyspace]
-    failures = [
-        *_sentences({"unavailable": keyspaces} if keyspaces else {}, "keyspaces"),
-        *(["network partition"] if len(sides) > 1 else []),
-        *_sentences(states),
-        *(f"{format_names(names)}: {text}".removeprefix(": ") for text, names in warnings.items()),
-    ]
-    faults = len(view.faults) * (len(sides) == 1)
-    causes = [*failures, *_sentences(routine), *[pluralize(faults, "active fault")][:faults]]
+
+    failures = []
+    if keyspaces:
+        failures.append(_describe_state(keyspaces, "unavailable", noun="keyspaces"))
+    if len(sides) > 1:
+        failures.append("network partition")
+    failures += [_describe_state(names, state) for state, names in failed_states.items()]
+    failures += [_describe_warning(names, text) for text, names in warnings.items()]
+
+    notices = [_describe_state(names, state) for state, names in routine_states.items()]
+    if view.faults and len(sides) == 1:
+        notices.append(pluralize(len(view.faults), "active fault"))
+
+    causes = failures + notices
     losses = describe_availability(sides, noun)
     if not causes and not losses:
         count = len(view.nodes)
         return Verdict("ok", [f"all {count} nodes are up" if count > 1 else "the node is up"])
-    may_fail = warnings or keyspaces or "corrupt" in states  # despite these ranges' quorums
-    effects = losses or ["" if may_fail else f"all {noun} are available"]
-    first = causes[0] + f" (+{len(causes) - 1} more)" * (len(causes) > 1) if causes else ""
-    pairs = [(", ".join(causes), effect) for effect in effects[:3]]
-    pairs += [(first.replace("network ", ""), effect) for effect in effects[2:] or effects]
-    texts = ["; ".join(filter(None, pair)) for pair in pairs]
-    return Verdict("failure" if failures or losses else "notice", texts)
+    if losses:
+        effects = losses
+    elif warnings or keyspaces or "corrupt" in failed_states:
+        effects = [""]  # Requests may fail even though every range has its quorums.
+    else:
+        effects = [f"all {noun} are available"]
+    return Verdict("failure" if failures or losses else "notice", _versions(causes, effects))
+
+
+def _versions(causes: Sequence[str], effects: Sequence[str]) -> list[str]:
+    """Return ever shorter sentences, given ever shorter descriptions of the same effect.
+
+    The first sentences list every cause. The others name only the worst cause, and count the rest.
+    """
+    all_causes, worst_cause = ", ".join(causes), _summarize_causes(causes)
+    long_effects = effects[:3]
+    short_effects = effects[2:] if len(effects) > 2 else effects
+    with_all_causes = [_join_clauses(all_causes, effect) for effect in long_effects]
+    with_worst_cause = [_join_clauses(worst_cause, effect) for effect in short_effects]
+    return with_all_causes + with_worst_cause
+
+
+def _summarize_causes(causes: Sequence[str]) -> str:
+    """Name the first cause briefly and count the others, as in `partition (+2 more)`."""
+    if not causes:
+        return ""
+    first = causes[0].replace("network ", "")
+    return f"{first} (+{len(causes) - 1} more)" if len(causes) > 1 else first
+
+
+def _join_clauses(cause: str, effect: str) -> str:
+    return f"{cause}; {effect}" if cause and effect else cause or effect
 
 
 def _state(view: ClusterView, name: str, condition: Condition) -> str:
@@ -63,20 +97,31 @@ def _state(view: ClusterView, name: str, condition: Condition) -> str:
 
 def _warning(view: ClusterView, name: str) -> str:
     """Return the first clause of a warning, unless the node's state already sums it up."""
-    if name and (not view.nodes[name].answers or view.nodes[name].snapshot.state != "ok"):
-        return ""
-    texts = (warning.text for warning in view.warnings.get(name, ()) if not warning.is_minor)
-    return next(texts, "").partition("; ")[0]
+    if name != _CLUSTER:
+        node = view.nodes[name]
+        if not node.answers or node.snapshot.state != "ok":
+            return ""
+    for warning in view.warnings.get(name, ()):
+        if not warning.is_minor:
+            return warning.text.partition("; ")[0]
+    return ""
 
 
 def _group(texts: Mapping[str, str]) -> dict[str, list[str]]:
     """Return the nodes that have each nonempty text."""
-    return {
-        text: [name for name in texts if texts[name] == text] for text in texts.values() if text
-    }
+    groups: dict[str, list[str]] = {}
+    for name, text in texts.items():
+        if text:
+            groups.setdefault(text, []).append(name)
+    return groups
 
 
-def _sentences(states: Mapping[str, list[str]], noun: str = "nodes") -> Iterator[str]:
-    for state, names in states.items():
-        subject = format_names(names) if len(names) <= NAMES_MAX else f"{len(names)} {noun}"
-        yield f"{subject} {'is' if len(names) == 1 else 'are'} {state}"
+def _describe_state(names: Sequence[str], state: str, noun: str = "nodes") -> str:
+    subject = format_names(names) if len(names) <= NAMES_MAX else f"{len(names)} {noun}"
+    verb = "is" if len(names) == 1 else "are"
+    return f"{subject} {verb} {state}"
+
+
+def _describe_warning(names: Sequence[str], text: str) -> str:
+    subject = format_names(names)
+    return f"{subject}: {text}" if subject else text
