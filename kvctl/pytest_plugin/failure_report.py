@@ -131,7 +131,9 @@ def _format_version(version: Version) -> str:
 
 
 def _format_elements(elements: Sequence[bytes]) -> str:
-    shown = [*map(_abbreviate, elements[:ELEMENTS_MAX]), *["..."] * (len(elements) > ELEMENTS_MAX)]
+    shown = [_abbreviate(element) for element in elements[:ELEMENTS_MAX]]
+    if len(elements) > ELEMENTS_MAX:
+        shown.append("...")
     return f"{{{', '.join(shown)}}}"
 
 

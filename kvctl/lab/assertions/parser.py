@@ -54,7 +54,7 @@ class MetricCondition(NamedTuple):
     def failure_reason(self, measured: MetricValue) -> str:
         """Explain why the condition does not hold, or return "" if it holds."""
         if measured.number is None:
-            until = " until the cluster converges" * measured.awaits_convergence
+            until = " until the cluster converges" if measured.awaits_convergence else ""
             return f"{self} cannot be evaluated{until}: {measured.reason}"
         if _OPERATORS[self.sign](measured.number, self.number):
             return ""

@@ -113,7 +113,7 @@ class LabClient(KeyValueClient):
         flags = {
             "-r": options.get("level") or self._quorum(options.get("r")),
             "--mode": options.get("mode"),
-            "--repair": options.get("repair") == "blocking" and "blocking",
+            "--repair": "blocking" if options.get("repair") == "blocking" else None,
         }
         reply = expect_reply(self._request(["get", _text(key)], options.get("via"), flags), GetDone)
         return GetResult(

@@ -102,7 +102,7 @@ class Puzzle(NamedTuple):
     @property
     def lesson(self) -> tuple[str, ...]:
         """Up to two sentences for the solver: the name of the phenomenon, and why it happened."""
-        name = self.phenomenon and f"This is {self.phenomenon.removesuffix('.')}."
+        name = f"This is {self.phenomenon.removesuffix('.')}." if self.phenomenon else ""
         return tuple(sentence for sentence in (name, self.cause) if sentence)
 
     @property

@@ -260,7 +260,8 @@ def _response_text(response: peers.PeerMessage, request: peers.PeerMessage | Non
         case paxos.KeyPromise():
             return f"{_ballot_text(request)}; has {_reported_record(response, request)}"
         case paxos.KeyState():
-            return _reported_record(response, request) + ", without a vote" * (not response.voted)
+            record = _reported_record(response, request)
+            return record if response.voted else f"{record}, without a vote"
         case paxos.KeyAccepted():
             return _ballot_text(request)
         case paxos.KeyOutbid():
@@ -285,7 +286,7 @@ def _describe_accept(message: paxos.KeyAccept) -> tuple[str, str]:
     proposal = decode_proposal(message.content)
     value = format_versions(message.content) if proposal.revision else NO_VALUE
     is_recovery = proposal.revision not in (0, proposal.ballot)
-    origin = f", first proposed in ballot {proposal.revision}" * is_recovery
+    origin = f", first proposed in ballot {proposal.revision}" if is_recovery else ""
     return format_bytes(message.key), f"ballot {proposal.ballot}; {value}{origin}"
 
 

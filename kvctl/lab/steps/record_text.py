@@ -107,8 +107,9 @@ def record_details(content: bytes) -> str:
     stored = decode_object(content)
     if is_proposal(stored):
         proposal = to_proposal(stored)
-        revision = f", revision {proposal.revision}" * (proposal.revision != proposal.ballot)
-        return f" (ballot {proposal.ballot}{revision})"
+        if proposal.revision == proposal.ballot:
+            return f" (ballot {proposal.ballot})"
+        return f" (ballot {proposal.ballot}, revision {proposal.revision})"
     if [version.type for version in stored.versions] != [ValueType.COUNTER]:
         return ""
     subtotals: Counter[str] = Counter()

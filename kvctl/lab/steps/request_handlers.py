@@ -32,8 +32,8 @@ DEFAULT_CLIENT = "the client"
 
 def write(cluster: SteppedCluster, args: ParsedArgs) -> None:
     """Handle `put` and `del`. A request without a value is a delete."""
-    key, value = [*args.positional, None][:2]
-    assert key is not None
+    key = args.positional[0]
+    value = args.positional[1] if len(args.positional) > 1 else None
     client, context, kind = args.options.get("as", DEFAULT_CLIENT), b"", PutKind.OVERWRITE
     if "blind" in args.options:
         kind = PutKind.BLIND

@@ -157,8 +157,9 @@ def line_error(
     message, hint = error.message, error.hint
     if possible:
         suggestions = ", ".join(f"`{step}`" for step in possible[:SUGGESTED_STEPS_MAX])
-        prefix = f"{hint} " if hint.endswith("?") else hint and f"{hint}; "
-        hint = f"{prefix}steps available at this point include {suggestions}"
+        if hint:
+            hint += " " if hint.endswith("?") else "; "
+        hint += f"steps available at this point include {suggestions}"
     location = f"line {line.number} of {source} ({line.text!r})"
     if isinstance(error, RefutedError):
         return RefutedError(f"{location}: {message}", error.hint)

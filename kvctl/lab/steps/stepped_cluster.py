@@ -123,8 +123,11 @@ class SteppedCluster(TracedCluster):
         to that node.
         """
         op, argument = describe_request(request)
-        separator = " = " if op == "put" else " " * bool(argument)
-        text = f"{format_bytes(request.key)}{separator}{argument}"
+        text = format_bytes(request.key)
+        if op == "put":
+            text += f" = {argument}"
+        elif argument:
+            text += f" {argument}"
         if isinstance(request, ClientPut):
             request = replace(
                 request, client=self.client_ids.setdefault(client, len(self.client_ids) + 1)

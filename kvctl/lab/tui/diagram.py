@@ -125,8 +125,9 @@ class Lanes:
         if entry.kind is not EntryKind.HAPPENED:
             sender, receiver = map(self._lanes.index, row.ends)
             style = entry_style(entry) or (WARN if row.flight else PLAIN)
-            link, heads = (LINK, "◁▷") if row.flight else (glyphs.LINE, "◄►")
-            head, label = heads[receiver > sender], entry.caption
+            link, left, right = (LINK, "◁", "▷") if row.flight else (glyphs.LINE, "◄", "►")
+            head = right if receiver > sender else left
+            label = entry.caption
             if entry.kind is EntryKind.LOST:
                 head, label = glyphs.UNREACHABLE, f"lost: {label}"
             markers = {sender: REPORTER, receiver: head}

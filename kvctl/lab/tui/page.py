@@ -82,11 +82,10 @@ def _record_cell(content: bytes) -> Cell:
 
     A record with siblings is highlighted, because truncation could otherwise hide the siblings.
     """
-    return (
-        Cell(format_record(content), WARN * (len(version_texts(content)) > 1))
-        if content
-        else Cell(ABSENT, DIM)
-    )
+    if not content:
+        return Cell(ABSENT, DIM)
+    has_siblings = len(version_texts(content)) > 1
+    return Cell(format_record(content), WARN if has_siblings else "")
 
 
 def _group_by_record(row: Row, names: Sequence[str]) -> list[Row]:
@@ -221,10 +220,9 @@ class LabPage(Page):
         self.set_class(is_split, "-split")
         self.set_class(not is_split and self.size.height < STACKED_HEIGHT, "-short")
         steps, diagram = self.query_one("#lab-steps"), self.query_one(SequenceDiagram)
-        steps.border_title = "steps" + " (press v for the diagram)" * (not is_split)
-        diagram.border_title = "sequence diagram" + " (press v for the steps)" * self.has_class(
-            "-diagram"
-        )
+        steps.border_title = "steps" if is_split else "steps (press v for the diagram)"
+        key_hint = " (press v for the steps)" if self.has_class("-diagram") else ""
+        diagram.border_title = f"sequence diagram{key_hint}"
         self.call_after_refresh(self.host.paint)
 
     def action_switch_view(self) -> None:

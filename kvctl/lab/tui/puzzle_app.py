@@ -123,7 +123,7 @@ class PuzzleMode:
             *self._save_warning(),
             Text(f"Not solved yet: {result.reason}.", DIM),
         )
-        title = self._title + " (type `:hint` for a hint)" * bool(puzzle.hints)
+        title = f"{self._title} (type `:hint` for a hint)" if puzzle.hints else self._title
         self.guide = Guide(title, lines, choices, shows_end=bool(self._hints))
 
     def _save_warning(self) -> list[Text]:

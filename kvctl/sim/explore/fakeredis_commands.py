@@ -104,13 +104,13 @@ class CorrectedSocket(FakeSocket):
                 return ABSENT
             if not isinstance(item.value, bytes):
                 raise BlockAbortedError
-            return Entry(item.value, item.expireat and round(item.expireat * 1000))
+            return Entry(item.value, None if item.expireat is None else round(item.expireat * 1000))
 
         snapshot = Snapshot(load, int(self._db.time * 1e6), _VALUE_BYTES_MAX)
         reply = snapshot.run(Block([words], self._resp_version), None)
         for key, (value, expires_ms) in snapshot.written.items():
             item = CommandItem(key, self._db, self._db.get(key))
-            item.value, item.expireat = value, expires_ms and expires_ms / 1000
+            item.value, item.expireat = value, None if expires_ms is None else expires_ms / 1000
             item.writeback()
         return _Encoded(reply)
 

@@ -108,14 +108,18 @@ class Fault(NamedTuple):
     """The time from the step to the start of an outage."""
 
     def __str__(self) -> str:
-        parts = (
-            "{}.{}".format(*self.position),
-            self.kind,
-            self.seconds and f"{self.seconds:g}s",
-            self.delay_s and f"+{self.delay_s:g}s",
-            ",".join(self.nodes) or self.until or (self.steps and f"{self.steps}steps"),
-        )
-        return ":".join(str(part) for part in parts if part)
+        parts = ["{}.{}".format(*self.position), str(self.kind)]
+        if self.seconds:
+            parts.append(f"{self.seconds:g}s")
+        if self.delay_s:
+            parts.append(f"+{self.delay_s:g}s")
+        if self.nodes:
+            parts.append(",".join(self.nodes))
+        elif self.until:
+            parts.append(str(self.until))
+        elif self.steps:
+            parts.append(f"{self.steps}steps")
+        return ":".join(parts)
 
 
 def parse_kinds(names: str | Sequence[str] | None, *, has_redis: bool) -> list[Kind]:

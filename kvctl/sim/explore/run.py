@@ -236,7 +236,8 @@ class Actor:
 
     def draw_think_s(self) -> float:
         """Draw the delay before a request."""
-        is_hurried, self.is_hurried = self.is_hurried or self.run.start_gate.is_closed, False
+        is_hurried = self.is_hurried or self.run.start_gate.is_closed
+        self.is_hurried = False
         return 0 if is_hurried else self.rng.expovariate(1 / self.run.think_s)
 
     def count_wait(self, seconds: float) -> None:

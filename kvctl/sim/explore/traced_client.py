@@ -148,8 +148,12 @@ class TracedClient(RunClient, Client):
 
 def describe_call(operation: Operation, key: object, argument: Any, options: AnyOptions) -> str:
     """Describe a single-key call as the application wrote it."""
-    values = argument if isinstance(argument, tuple) else () if argument is None else (argument,)
-    words = [short_repr(value) for value in (key, *values[:4])] + ["..."] * (len(values) > 4)
+    values: tuple[object, ...] = ()
+    if argument is not None:
+        values = argument if isinstance(argument, tuple) else (argument,)
+    words = [short_repr(value) for value in (key, *values[:4])]
+    if len(values) > 4:
+        words.append("...")
     for name, value in options.items():
         words.append(f"{name}={'...' if name == 'context' and value else short_repr(value)}")
     return f"{operation.name}({', '.join(words)})"
