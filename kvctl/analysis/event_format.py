@@ -193,7 +193,8 @@ def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:
     state = "down" if down else "suspect"
     reason = outage_reason(group)
     reporters = format_names(down or observers)
-    return f"{member} is {state}{reason and f': {reason}'}  (reported by {reporters})"
+    summary = f"{state}: {reason}" if reason else state
+    return f"{member} is {summary}  (reported by {reporters})"
 
 
 def join_with_and(names: Sequence[str]) -> str:

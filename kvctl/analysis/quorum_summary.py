@@ -26,5 +26,6 @@ def describe_quorum(
         replicas = Counter(dc for dc in quorum.centers for name in ring.owners[0] if name in dc)
         majorities = [str(majority(count)) for count in replicas.values()]
         r = "/".join(dict.fromkeys(majorities))
-        w, mode = "+".join(majorities) if quorum.level == "each" else r, f"{quorum.level} {mode}"
+        w = "+".join(majorities) if quorum.level == "each" else r
+        mode = f"{quorum.level} {mode}"
     return f"N={quorum.n} R={r} W={w} {mode}"

@@ -52,5 +52,6 @@ def _explain_set(version: Version) -> Iterator[str]:
 
 def _format_element(element: bytes) -> str:
     text = element.decode("utf-8", "backslashreplace")
-    shown = text[:_ELEMENT_CHARS_MAX] + "..." * (len(text) > _ELEMENT_CHARS_MAX)
-    return escape_unprintable(shown) or "(empty)"
+    if len(text) > _ELEMENT_CHARS_MAX:
+        text = text[:_ELEMENT_CHARS_MAX] + "..."
+    return escape_unprintable(text) or "(empty)"

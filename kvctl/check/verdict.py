@@ -170,10 +170,11 @@ def summary_lines(verdict: Verdict) -> Iterator[str]:
 def result_labels(verdict: Verdict) -> dict[str, str]:
     """Map each guarantee to its displayed result, marking violations that the verdict ignores."""
     tolerated = _tolerated(verdict)
-    return {
-        finding.guarantee: finding.result + " (not required)" * (finding.guarantee in tolerated)
-        for finding in verdict.findings
-    }
+    labels: dict[str, str] = {}
+    for finding in verdict.findings:
+        suffix = " (not required)" if finding.guarantee in tolerated else ""
+        labels[finding.guarantee] = finding.result + suffix
+    return labels
 
 
 def tolerated_note(verdict: Verdict) -> str:

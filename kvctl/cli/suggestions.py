@@ -50,8 +50,6 @@ def hint_for_command(unknown: str, *following: str) -> str:
     `n1 kill`. A word such as `unwipe` is not a typo of its opposite.
     """
     names = [name for name in COMMANDS if f"un{name}" != unknown]
-    swapped = following[0] if following and following[0] in COMMANDS else ""
-    rest = map(redact_url, following[1:])
     read_only = [
         name for name, entry in COMMANDS.items() if entry.is_read_only and name[0] == unknown[:1]
     ]
@@ -61,9 +59,17 @@ def hint_for_command(unknown: str, *following: str) -> str:
         or did_you_mean(unknown, [name for name in COMMANDS if sorted(name) == sorted(unknown)])
         or did_you_mean(unknown, read_only, cutoff=_SIMILARITY_CUTOFF)
         or did_you_mean(unknown, names, cutoff=_TYPO_CUTOFF)
-        or (swapped and f"did you mean `{shell_join(swapped, unknown, *rest)}`?")
+        or _swapped_command_hint(unknown, following)
         or "run `kvctl --help` to list the commands"
     )
+
+
+def _swapped_command_hint(argument: str, following: Sequence[str]) -> str:
+    """Suggest the right order if a command follows its argument, or else return ""."""
+    if not following or following[0] not in COMMANDS:
+        return ""
+    command, *rest = following
+    return f"did you mean `{shell_join(command, argument, *map(redact_url, rest))}`?"
 
 
 def hint_for_subcommand(group: str, unknown: str, known: Iterable[str]) -> str:

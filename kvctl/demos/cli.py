@@ -162,8 +162,10 @@ def _list_demos(run: Invocation) -> None:
 def _write_exercises(run: Invocation, folder: Path) -> None:
     written = write_exercises(folder)
     count = sum(written.values())
-    kept = f", and kept {pluralize(len(written) - count, 'existing file')}"
-    run.out.note(f"wrote {pluralize(count, 'file')} to {folder}{kept * (count < len(written))}")
+    summary = f"wrote {pluralize(count, 'file')} to {folder}"
+    if count < len(written):
+        summary += f", and kept {pluralize(len(written) - count, 'existing file')}"
+    run.out.note(summary)
     first_test = shell_join("pytest", str(folder / "test_lesson1.py"))
     run.out.note_if_table(f"hint: complete lesson1_ring.py, then run `{first_test}`")
 

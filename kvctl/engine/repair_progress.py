@@ -80,7 +80,8 @@ class RepairProgress(NamedTuple):
         """The keys done, such as `715 of ~14,100 keys`, where `~` marks an estimate."""
         if self.total is None or self.state == "finished":
             return pluralize(self.done, "key")
-        return f"{self.done:,} of {'~' * self.is_estimate}{pluralize(self.total, 'key')}"
+        mark = "~" if self.is_estimate else ""
+        return f"{self.done:,} of {mark}{pluralize(self.total, 'key')}"
 
     @property
     def outlook(self) -> str:
@@ -112,7 +113,7 @@ def streaming_progress(
     is_copied = status.partitions_copied == status.partitions
     ranges = pluralize(status.partitions_left, "range")
     if status.waiting:
-        note = status.waiting + f" ({ranges} to check)" * is_copied
+        note = f"{status.waiting} ({ranges} to check)" if is_copied else status.waiting
     elif is_copied:
         note = f"checking {ranges} against {status.source or 'another replica'}"
     else:

@@ -180,7 +180,9 @@ def format_metrics(status: ClusterStatus, text_format: TextFormat = TextFormat.O
             pairs = (("cluster", status.cluster), *labels)
             text = ",".join(f'{label}="{_escape(label_value)}"' for label, label_value in pairs)
             lines.append(f"{sample_name}{{{text}}} {_format_number(value)}")
-    return "\n".join([*lines, *["# EOF"] * is_open_metrics]) + "\n"
+    if is_open_metrics:
+        lines.append("# EOF")
+    return "\n".join(lines) + "\n"
 
 
 def _metric_families(

@@ -78,7 +78,9 @@ def csv_rows(
         except csv.Error:
             # After a bad multi-line cell, it is unknown where the next row starts.
             is_lost = len(source) > 1
-            message = "invalid quoting" + "; the rest of the input was not loaded" * is_lost
+            message = "invalid quoting"
+            if is_lost:
+                message += "; the rest of the input was not loaded"
             yield source[0][0], InvalidRequestError(message, hint=QUOTING_HINT)
             if is_lost:
                 return

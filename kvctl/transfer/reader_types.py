@@ -131,11 +131,11 @@ def normalize_name(name: str) -> str:
 
 def quote_text(text: str) -> str:
     """Quote a piece of the input for a message, shortening it if necessary."""
-    return repr(text[:_QUOTED_CHARS_MAX]) + "..." * (len(text) > _QUOTED_CHARS_MAX)
+    quoted = repr(text[:_QUOTED_CHARS_MAX])
+    return f"{quoted}..." if len(text) > _QUOTED_CHARS_MAX else quoted
 
 
 def quote_names(names: list[str]) -> str:
     """Quote the first few of `names` for a message."""
-    return ", ".join(map(quote_text, names[:_QUOTED_NAMES_MAX])) + ", ..." * (
-        len(names) > _QUOTED_NAMES_MAX
-    )
+    quoted = ", ".join(map(quote_text, names[:_QUOTED_NAMES_MAX]))
+    return f"{quoted}, ..." if len(names) > _QUOTED_NAMES_MAX else quoted

@@ -246,7 +246,9 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     @cached_property
     def warnings(self) -> Mapping[str, tuple[StatusWarning, ...]]:
         """The warnings by node, or under "", except for nodes that have changed state since."""
-        states = {name: node.snapshot.state * node.answers for name, node in self.nodes.items()}
+        states = {
+            name: node.snapshot.state if node.answers else "" for name, node in self.nodes.items()
+        }
         current: dict[str, tuple[StatusWarning, ...]] = {}
         for warning in self.reported_warnings:
             if warning.node_state in (None, states.get(warning.node)):
@@ -316,11 +318,12 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     def mismatched_roots(self) -> frozenset[tuple[str, str]]:
         """The pairs of responding nodes whose Merkle roots differ, in configuration order."""
         roots = {name: node.answer.roots or {} for name, node in self.nodes.items() if node.answers}
-        return frozenset(
-            (first, second)
-            for first, second in combinations(roots, 2)
-            if (root := roots[first].get(second)) and (roots[second].get(first) or root) != root
-        )
+        mismatched = set()
+        for first, second in combinations(roots, 2):
+            first_root, second_root = roots[first].get(second), roots[second].get(first)
+            if first_root and second_root and first_root != second_root:
+                mismatched.add((first, second))
+        return frozenset(mismatched)
 
     @property
     def hints_total(self) -> int:

@@ -167,8 +167,9 @@ def _run_maven(maven: str, release: str, output: Path, notify: Callable[[str], N
                     reported_s = time.monotonic()
                     notify(f"downloading Cassandra: {downloads} files so far")
     if process.returncode != 0:
+        reason = errors[0] if errors else line
         raise NodeStartError(
-            f"Maven could not download Cassandra {release}: {[*errors, line][0].strip()}",
+            f"Maven could not download Cassandra {release}: {reason.strip()}",
             hint=f"check the version, your network and your Maven settings, or {_HOME_HINT}",
         )
 

@@ -228,7 +228,9 @@ def completion_candidates(words: list[str], partial: str) -> Iterable[tuple[str,
             return _value_candidates(param, cluster, partial)
         if has_value and option in param.flags:
             values = _value_candidates(param, cluster, "")
-            return values and ((f"{option}={value}", "") for value, _ in values)
+            if values is None:
+                return None
+            return ((f"{option}={value}", "") for value, _ in values)
     if partial.startswith("-"):
         return ((flag, param.help) for param in parameters for flag in param.flags)
     if found == "":

@@ -35,18 +35,27 @@ def _split_program(
     program, *pending = rest
     kept: list[str] = []
     while pending and pending[0] != "--":
-        option = _CLUSTER_OPTION.fullmatch(pending[0])
-        cluster = option and (option[1] or "".join(pending[1:2]))
-        if option and cluster and cluster in cluster_names():
+        cluster, word_count = _leading_cluster_option(pending)
+        if cluster and cluster in cluster_names():
             given.setdefault("cluster", []).append(cluster)
             _warn(f"-c {cluster} selects the cluster, and is not passed to {program!r}")
-            del pending[: 1 if option[1] else 2]
+            del pending[:word_count]
         else:
             kept.append(pending.pop(0))
     if pending and not any(word.startswith("-") and word != "-" for word in kept):
         _warn(f"the first -- ends kvctl's options, and is not passed to {program!r}")
         del pending[0]
     return [program, *kept, *pending]
+
+
+def _leading_cluster_option(words: list[str]) -> tuple[str, int]:
+    """Return the value of a `-c` that starts `words`, and how many words it takes, or `("", 0)`."""
+    option = _CLUSTER_OPTION.fullmatch(words[0])
+    if option and option[1]:
+        return option[1], 1
+    if option and len(words) > 1:
+        return words[1], 2
+    return "", 0
 
 
 def _warn(message: str) -> None:

@@ -85,7 +85,8 @@ def get(
 
 
 def _abbreviate(key: bytes) -> str:
-    return escape_line(key[:VALUE_PREVIEW_CHARS]) + "..." * (len(key) > VALUE_PREVIEW_CHARS)
+    preview = escape_line(key[:VALUE_PREVIEW_CHARS])
+    return f"{preview}..." if len(key) > VALUE_PREVIEW_CHARS else preview
 
 
 def _read_and_explain(

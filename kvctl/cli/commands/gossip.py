@@ -160,7 +160,9 @@ def _wait_for_cluster(run: Invocation, condition: str) -> float:
     name = run.engine.name  # An ambiguous selection fails here, as it does for `up`.
     if _exists(run.engine):
         return 0.0
-    validate_condition(condition, (parse_seen(condition) or ("",))[:1])  # Any node may appear.
+    seen = parse_seen(condition)
+    node = seen[0] if seen else ""
+    validate_condition(condition, (node,))  # The new cluster may have a node of any name.
     run.out.note(f"waiting for cluster {name!r} to be created")
     started_s = time.monotonic()
     for _ in poll(run.wait_timeout_s, every_s=_CREATION_POLL_S):

@@ -102,10 +102,9 @@ class ExternalLoader(Loader):
             parts.append(f"{verifier.expired:,} expired before verification")
         if verifier.mismatched:
             keys = ", ".join(map(escape_line, map(encode_key, verifier.mismatched_keys)))
-            parts.append(
-                f"{verifier.mismatched:,} did not match: {keys}"
-                f"{', ...' * (verifier.mismatched > LISTED_KEYS_MAX)}"
-            )
+            if verifier.mismatched > LISTED_KEYS_MAX:
+                keys += ", ..."
+            parts.append(f"{verifier.mismatched:,} did not match: {keys}")
         if verifier.unreadable:
             parts.append(f"{verifier.unreadable:,} could not be read back")
         return "; ".join(parts)

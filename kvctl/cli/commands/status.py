@@ -99,7 +99,9 @@ def _show(run: Invocation, status: ClusterStatus) -> None:
         **({"DC": "dc"} if any(node.dc for node in status.nodes) else {}),
         "STATE": "state",
         ">PID": "pid",
-        "ENDPOINT": lambda node: node.endpoint.removeprefix("tcp://" * is_table),
+        "ENDPOINT": lambda node: (
+            node.endpoint.removeprefix("tcp://") if is_table else node.endpoint
+        ),
         "ZONE": lambda node: node.zone or "-",
         ">CAP": lambda node: f"{node.capacity:g}",
         ">SHARE": lambda node: f"{node.share:.1%}",

@@ -52,9 +52,10 @@ def _describe_limits(nodes: Sequence[RingNode], n: int, whole: str) -> Iterator[
                 f"most {pluralize(bounds.high, 'replica')} of each token range"
             )
         elif held == bounds.low > due:
+            subject = f"zone {name}" if name else nodes[indices[0]].name
             zone_notes.append(
-                f"{f'zone {name}' if name else nodes[indices[0]].name} gets as much as {share} "
-                f"despite its capacity, because it must hold at least "
+                f"{subject} gets as much as {share} "
+                "despite its capacity, because it must hold at least "
                 f"{pluralize(bounds.low, 'replica')} of each token range to spread them over zones"
             )
     full = [name for name, share in zip(quotas.names, quotas.shares, strict=True) if share == 1]

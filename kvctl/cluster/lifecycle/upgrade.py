@@ -56,7 +56,8 @@ def upgrade_data(state: LockedState, names: Sequence[str]) -> None:
     sizes = {name: data_bytes(state.directory.node(name)) for name in older}
     progress = _MigrationProgress(state.caller.notify, sum(sizes.values()))
     # The old data belongs to the original cluster ID, because only later releases adopt copies.
-    cluster_id = (*state.config.former_clusters, state.config.cluster_id)[0]
+    former_ids = state.config.former_clusters
+    cluster_id = former_ids[0] if former_ids else state.config.cluster_id
     for name in older:
         progress.begin(sizes[name])
         try:

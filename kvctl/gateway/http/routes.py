@@ -96,7 +96,8 @@ class HttpApi:
         operations = self._operations(path)
         operation = operations.get("GET" if request.method == "HEAD" else request.method)
         if operation is None:
-            allowed = ", ".join(sorted([*operations, *["HEAD"] * ("GET" in operations)]))
+            methods = [*operations, "HEAD"] if "GET" in operations else list(operations)
+            allowed = ", ".join(sorted(methods))
             raise HttpError(
                 405,
                 "usage",

@@ -43,7 +43,8 @@ def digest_of(source: bytes) -> bytes:
 def _format_number(number: float) -> bytes:
     """Format a command's argument as Redis 7.2 does, with the fewest digits that identify it."""
     if not math.isfinite(number):
-        return b"-" * (math.copysign(1, number) < 0) + b"%f" % abs(number)
+        sign = b"-" if math.copysign(1, number) < 0 else b""
+        return sign + b"%f" % abs(number)
     decimal = Decimal(repr(float(number))).normalize(_DOUBLE_DIGITS)
     exponent = decimal.adjusted() - len(decimal.as_tuple().digits) + 1
     is_plain = -7 < exponent <= 7 or (exponent < 0 and abs(decimal.adjusted()) < 4)

@@ -31,7 +31,7 @@ OTHERS_MAX = 12
 WRITERS_MAX = 3
 """The maximum number of observed writes that are added to a timeline with their messages."""
 LABEL_CHARS = 36
-MESSAGE_COLORS = ("#3a5fa0", "#a0562a")
+WRITE_MESSAGE_COLOR, READ_MESSAGE_COLOR = "#3a5fa0", "#a0562a"
 """The colors for the messages of writes and reads, respectively."""
 
 
@@ -119,7 +119,7 @@ def _draw_messages(axes: Axes, operation: Operation, left_ms: float, right_ms: f
     coordinator, process = operation.node, _row(operation)
     if coordinator is None:
         return
-    color = MESSAGE_COLORS[operation.f == "read"]
+    color = READ_MESSAGE_COLOR if operation.f == "read" else WRITE_MESSAGE_COLOR
     times_ms = [left_ms + (right_ms - left_ms) * part / 4 for part in range(5)]
     _draw_arrow(axes, (times_ms[0], process), (times_ms[1], coordinator), color)
     for replica in operation.replicas or ():

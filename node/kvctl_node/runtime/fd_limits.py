@@ -107,7 +107,7 @@ def has_spare_fds(count: int, *, checks_all: bool = False) -> bool:
     limit = os.sysconf("SC_OPEN_MAX")
     if not 0 <= limit <= _PRACTICALLY_UNLIMITED:  # -1 means no limit.
         return True
-    checked = range(limit - count, limit)[: count if checks_all else 1]
+    checked = range(limit - count, limit) if checks_all else [limit - count]
     return limit > count and not any(map(_is_open, checked))
 
 

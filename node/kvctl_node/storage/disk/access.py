@@ -30,7 +30,10 @@ def _denied_paths(directory: Path) -> Iterator[Path]:
     for folder in (directory.parent, directory, tables):
         # The parent is written only to create the directory.
         is_written = folder != directory.parent or not os.path.lexists(directory)
-        if folder.is_dir() and _is_denied(folder, os.R_OK | os.X_OK | (is_written * os.W_OK)):
+        mode = os.R_OK | os.X_OK
+        if is_written:
+            mode |= os.W_OK
+        if folder.is_dir() and _is_denied(folder, mode):
             yield folder
             return
     written = (directory / name for name in _WRITTEN_FILES)
