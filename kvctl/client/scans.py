@@ -319,9 +319,15 @@ class ScanResults(Iterator[GetResult]):
         return result
 
     def remaining_pages(self) -> Iterator[list[GetResult]]:
-        """Iterate over the remaining results by page, and request each page early."""
+        """Yield the remaining results by page, and request the pages early.
+
+        The first page is yielded one result at a time, with no early request. A command whose
+        reader exits at once, as `head` does, then notices that before it has read any more.
+        """
+        for result in chain(self._page, next(self._pages, ())):
+            yield [result]
         self._scan.reads_ahead = True
-        return chain([list(self._page)], self._pages)
+        yield from self._pages
 
 
 def pages_of(results: Iterable[RecordT]) -> Iterator[Sequence[RecordT]]:

@@ -2,6 +2,7 @@
 
 import random
 from contextlib import ExitStack, suppress
+from itertools import islice
 
 import pytest
 from msgspec.structs import replace
@@ -219,15 +220,16 @@ def test_only_a_caller_that_reads_by_page_requests_pages_early(connect):
     driver, client = connect(cluster)
     replies = watch(cluster, ReplicaScanReply)
 
-    def pages_read_after(results):
+    def pages_read(results, count):
         replies.clear()
-        next(filter(None, results))
+        assert len(list(islice(results, count))) == count
         driver.sleep(1)
-        return len({(receiver, reply.id) for _, receiver, reply in replies})
+        return len({reply.id for _, _, reply in replies})
 
-    assert pages_read_after(client.scan(via="n1")) == 1
-    assert pages_read_after(pages_of(client.scan(via="n1"))) == 2
-    assert pages_read_after(pages_of(client.scan(via="n1", limit=PAGE_KEYS))) == 1
+    assert pages_read(client.scan(via="n1"), PAGE_KEYS + 1) == 2
+    assert pages_read(pages_of(client.scan(via="n1")), 1) == 1
+    assert pages_read(pages_of(client.scan(via="n1")), PAGE_KEYS + 1) == 3
+    assert pages_read(pages_of(client.scan(via="n1", limit=PAGE_KEYS + 1)), PAGE_KEYS + 1) == 2
 
 
 @pytest.mark.slow
@@ -235,12 +237,12 @@ def test_only_a_caller_that_reads_by_page_requests_pages_early(connect):
 def test_slow_consumer_gets_no_timeout_and_no_outdated_error(connect, has_outage):
     cluster, keys = filled_cluster(3)
     driver, client = connect(cluster)
-    pages = filter(None, pages_of(client.scan(via="n1")))
-    first = next(pages)
+    pages = pages_of(client.scan(via="n1"))
+    first = list(islice(pages, PAGE_KEYS + 1))
     if has_outage:
         cluster.isolate(["n1"])
     driver.sleep(30)
     cluster.heal()
     driver.sleep(10)
-    assert keys_of([first, *pages]) == keys
+    assert keys_of([*first, *pages]) == keys
     assert any(pending.error for pending in page_requests(client)) == has_outage
