@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 import redis
 
+from kvctl.bench.cleanup import remove_keys
+from kvctl.bench.read_back import ReadBack
 from kvctl.bench.runner import run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
@@ -125,6 +127,24 @@ def test_benchmark_runs_on_an_external_store_and_removes_its_keys(url: str) -> N
     assert (report.errors, report.removed) == (0, 100)
     with connect_external(url) as client:
         assert not list(client.scan("bench/"))
+
+
+@pytest.mark.long
+def test_benchmark_reports_the_keys_that_an_external_store_lost(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def lose_keys_and_run(check: ReadBack) -> None:
+        with connect_external(url) as client:
+            remove_keys(client)
+        run(check)
+
+    options = WorkloadOptions(seconds=0.1, in_flight=4, keys=8, rate=50, verify=True)
+    config, run = WorkerConfig(options, target=url), ReadBack.run
+    intact = run_bench(config)
+    assert (intact.errors, intact.lost, intact.unchecked) == (0, 0, 0)
+    monkeypatch.setattr(ReadBack, "run", lose_keys_and_run)
+    emptied = run_bench(config)
+    assert (emptied.errors, emptied.lost, emptied.unchecked) == (0, 8, 0)
 
 
 @pytest.mark.sample(every=2)
