@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import Onset
@@ -12,8 +10,6 @@ from kvctl.dashboard.widgets.node_rows import format_onset
 from kvctl.engine.repair_progress import RepairProgress
 
 _STYLES = {"running": WARN, "waiting": BAD, "finished": OK, "interrupted": DIM}
-_PAST_TENSE = {"is": "was", "are": "were", "has": "had", "cannot": "could not", "do": "did"}
-"""The verbs in the reasons that nodes give for an interruption."""
 _BAR_WIDTH_MIN, _BAR_WIDTH_MAX = 6, 40
 _TEXT_WIDTH = 74
 """The room that a line keeps for its text, so that the bar does not change size as it fills."""
@@ -31,19 +27,22 @@ def progress_bar(repair: RepairProgress, width: int) -> Text:
 
 
 def describe_outcome(repair: RepairProgress, now_ms: int) -> str:
-    """Say in the past tense how a repair ended and when, as in `finished in 2s, 5s ago`."""
-    age = f" {format_onset(Onset(repair.ended_ms), now_ms)} ago" if repair.ended_ms else ""
+    """Say how a repair ended and when, as in `finished in 2s, 5s ago`."""
+    age = format_onset(Onset(repair.ended_ms), now_ms) if repair.ended_ms else ""
     if repair.state == "interrupted":
-        reason = re.sub(r"\w+", lambda word: _PAST_TENSE.get(word[0], word[0]), repair.note)
-        return f"interrupted{age}{reason and ': '}{reason}"
-    result = f"{repair.amount} differed" if repair.kind == "comparison" else repair.outlook
-    return f"{result}{age and ','}{age}"
+        outcome = f"interrupted {age} ago" if age else "interrupted"
+        # A node gives its reason in the present tense, but it may no longer be true.
+        return f"{outcome} (at the time: {repair.note})" if repair.note else outcome
+    outcome = f"{repair.amount} differed" if repair.kind == "comparison" else repair.outlook
+    return f"{outcome}, {age} ago" if age else outcome
 
 
 def past_repair_text(repair: RepairProgress, now_ms: int) -> str:
     """Describe a repair that has ended. It has no bar, which would suggest that all is well now."""
-    has_amount = repair.state == "finished" and repair.kind != "comparison"
-    return f"{repair.title}: {f'{repair.amount}, ' * has_amount}{describe_outcome(repair, now_ms)}"
+    outcome = describe_outcome(repair, now_ms)
+    if repair.state == "finished" and repair.kind != "comparison":
+        return f"{repair.title}: {repair.amount}, {outcome}"
+    return f"{repair.title}: {outcome}"
 
 
 def repair_line(repair: RepairProgress, now_ms: int, width: int) -> Text:

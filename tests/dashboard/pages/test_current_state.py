@@ -103,7 +103,11 @@ def test_only_a_change_of_siblings_makes_a_scan_due() -> None:
 @pytest.mark.parametrize(
     ("kind", "state", "text"),
     [
-        ("repair", "interrupted", "repair of n1: interrupted 12s ago: n2 was unreachable"),
+        (
+            "repair",
+            "interrupted",
+            "repair of n1: interrupted 12s ago (at the time: n2 is unreachable)",
+        ),
         ("repair", "finished", "repair of n1: 5 keys, finished in 2s, 12s ago"),
         ("comparison", "finished", "comparison of n1: 5 keys differed, 12s ago"),
     ],
