@@ -199,4 +199,5 @@ def install_themes(app: App[None]) -> None:
 
 def select_theme(app: App[None], *, is_dark: bool) -> None:
     """Switch to the dark or the light theme, in the variant that the terminal can show."""
-    app.theme = f"kvctl-{'dark' if is_dark else 'light'}{'-16' * has_16_colors(app)}"
+    name = "kvctl-dark" if is_dark else "kvctl-light"
+    app.theme = f"{name}-16" if has_16_colors(app) else name

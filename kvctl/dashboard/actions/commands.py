@@ -186,8 +186,9 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
             nodes_report_progress(engine)
             and wait_for_response(engine, changed, timeout_s=STARTUP_TIMEOUT_S)
         )
+        verb = past_tense if is_done else f"{name}ing"
         return ActionResult(
-            f"{past_tense if is_done else f'{name}ing'} {format_names(changed)}",
+            f"{verb} {format_names(changed)}",
             _process_action(inverse, changed) if inverse else None,
             irreversible_reason="" if inverse else "a restart cannot be reversed",
             processes=dict.fromkeys(changed, process),

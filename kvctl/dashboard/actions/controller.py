@@ -214,7 +214,7 @@ class EngineActionRunner:
         def on_confirmation(confirmed: bool | None) -> None:
             if not confirmed:
                 is_obsolete = recheck_confirmation(action, view, self._monitor.view) is None
-                reason = " because the cluster has changed" * is_obsolete
+                reason = " because the cluster has changed" if is_obsolete else ""
                 self._status.show(f"canceled{reason}", DIM, command=action.words)
                 action.on_done(False)
                 return

@@ -135,7 +135,7 @@ def _batch(actions: Sequence[Action], verb: str, preview: Sequence[str] = ()) ->
         undos = [result.undo for result in results if result.undo is not None]
         undo = _batch(undos, "restored the siblings of") if undos else None
         is_final = not undos and any(result.irreversible_reason for result in results)
-        return ActionResult(message + problem, undo, _TYPED_IS_FINAL * is_final)
+        return ActionResult(message + problem, undo, _TYPED_IS_FINAL if is_final else "")
 
     return Action((), perform, preview=tuple(preview))
 

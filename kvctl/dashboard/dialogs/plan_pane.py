@@ -128,11 +128,11 @@ class PlanPane(Widget, can_focus=True):
         lines = []
         for row, (name, assigned) in enumerate(self.plan.groups.items()):
             condition = self.outages.get(name, Condition.UP)
-            state = f" {condition.value}" * (name in self.outages)
+            state = f" {condition.value}" if name in self.outages else ""
             label = f" {glyphs.condition_symbol(condition)} {stabilize_width(name)}{state}"
             letter = self.letters.get(name)
             color = glyphs.side_color(letter) if letter else colors[assigned]
-            style = f"bold {color}" + " reverse" * (row == self.row)
+            style = f"bold {color} reverse" if row == self.row else f"bold {color}"
             cell = Text(fit_to_width(label, width), style)
             lines.append(
                 _DIVIDER.join(cell if group == assigned else Text(" " * width) for group in groups)
@@ -145,13 +145,16 @@ class PlanPane(Widget, can_focus=True):
         text = Text()
         for row, sender in enumerate(names):
             color = glyphs.side_color(self.letters[sender]) if sender in self.letters else ""
-            text.append("\n" * bool(row))
+            if row > 0:
+                text.append("\n")
             text.append(f"{fit_to_width(stabilize_width(sender), NAME_WIDTH - 1)} ", color)
             for column, receiver in enumerate(names):
                 link = (sender, receiver)
                 is_cut = row != column and self.plan.cuts(link)
                 style = Style.parse(f"bold {BAD}" if is_cut else DIM)
-                mark = "-" if row == column else CUT if is_cut else "."
+                mark = CUT if is_cut else "."
+                if row == column:
+                    mark = "-"
                 if link in self.active_cuts:
                     mark, style = ALREADY_CUT, Style.parse(f"bold {WARN}")
                 is_selected = (row, column) == (self.row, self.column)

@@ -73,9 +73,8 @@ def _versions(result: GetResult, now_ms: int, *, has_clock: bool) -> Iterator[Te
         yield _field("Revision", Text.assemble(str(result.revision), ("  (linearizable)", DIM)))
     if has_clock:
         clock = ", ".join(map(format_dot, siblings[0].version))
-        yield _field(
-            "Vector clock", Text(f"{{{clock}}}" + " (all siblings merged)" * (len(siblings) > 1))
-        )
+        note = " (all siblings merged)" if len(siblings) > 1 else ""
+        yield _field("Vector clock", Text(f"{{{clock}}}{note}"))
     if len(siblings) > 1:
         yield _field("Siblings", Text(f"{len(siblings)} concurrent versions", WARN))
     for number, sibling in enumerate(siblings, 1):

@@ -81,10 +81,11 @@ def _describe_lost_contact(view: ClusterView, name: str, now_ms: int) -> Iterato
     ]
     if events and suspecting:
         reason, since_ms = outage_reason(events), events[0].at_ms
+        detail = f": {reason}" if reason else ""
         yield (
             f"{format_names(suspecting)} lost contact with {name} at "
             f"{format_local_time(since_ms)[:8]} "
-            f"({_format_ago(now_ms - since_ms)}){reason and f': {reason}'}."
+            f"({_format_ago(now_ms - since_ms)}){detail}."
         )
     elif suspecting:
         observers = format_names(suspecting)
@@ -117,7 +118,8 @@ def _describe_causes(
         others = {end for link in fault.node_links if name in link for end in link} - {name}
         if fault.cuts and others:
             cause = f"Fault {fault.id} cuts links between {name} and {format_names(others)}."
-            yield cause + f" Type `:heal {fault.id}` to remove the fault." * can_act
+            advice = f" Type `:heal {fault.id}` to remove the fault." if can_act else ""
+            yield cause + advice
 
 
 def _describe_failure_detection(view: ClusterView, name: str) -> str:

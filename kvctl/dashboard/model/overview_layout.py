@@ -85,7 +85,7 @@ class OverviewLayout(NamedTuple):
     @property
     def table_width(self) -> int:
         """The width inside a table's border."""
-        return self.columns.tables - 2 * self._is_wide
+        return self.columns.tables - 2 if self._is_wide else self.columns.tables
 
     @property
     def fault_lines_max(self) -> int:
@@ -101,8 +101,16 @@ class OverviewLayout(NamedTuple):
 
     def table_size(self, table: str, rows: int, is_too_wide: bool) -> TableSize:
         """Return the lines that a table could use. One that is too wide has a scroll bar."""
-        frame = 3 if self._is_wide else 1 if table == NODES else 2  # as in the app's CSS
-        return TableSize((frame if self.height >= HIGH_HEIGHT else 1) + is_too_wide, rows)
+        scroll_bar = 1 if is_too_wide else 0
+        return TableSize(self._frame_height(table) + scroll_bar, rows)
+
+    def _frame_height(self, table: str) -> int:
+        """Return the lines that a table's heading and border take, as in the app's CSS."""
+        if self.height < HIGH_HEIGHT:
+            return 1
+        if self._is_wide:
+            return 3
+        return 1 if table == NODES else 2
 
     def heights(
         self, tables: Mapping[str, TableSize], used: int, focused: str, narrated: str | None

@@ -210,7 +210,7 @@ class Page(Container):
         if cursor_node == self._selected_node:
             return ""
         if not self.LISTS_NODES:
-            return cursor_node and f"the highlighted row is about {cursor_node}"
+            return f"the highlighted row is about {cursor_node}" if cursor_node else ""
         return f"{self._selected_node} is not {'listed' if cursor_node else 'highlighted'}"
 
     def on_mount(self) -> None:

@@ -271,6 +271,8 @@ def _set_height(table: FixedTable, height: int, size: TableSize) -> None:
     table.set_class(height > 0 and not has_rows, "-title-only")
     is_cut_off = table.id == GOSSIP and height < size.full
     is_expandable = (is_cut_off or not has_rows) and not table.has_focus
-    title = str(table.border_title).removesuffix(EXPAND_HINT) + EXPAND_HINT * is_expandable
+    title = str(table.border_title).removesuffix(EXPAND_HINT)
+    if is_expandable:
+        title += EXPAND_HINT
     if title != table.border_title:
         table.border_title = title

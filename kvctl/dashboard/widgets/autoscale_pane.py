@@ -21,7 +21,7 @@ def autoscale_lines(report: AutoscaleReport, node_count: int) -> list[Text]:
     summary = Text.assemble(
         "autoscaling is ",
         ("on", f"bold {OK}"),
-        (" (dry run)" * status.dry_run, WARN),
+        (" (dry run)" if status.dry_run else "", WARN),
         f": {pluralize(node_count, 'node')}, min {status.min}, max {status.max}",
     )
     if not status.running:
@@ -45,5 +45,6 @@ def _gauge(status: AutoscaleDocument) -> Text:
     for cell in range(GAUGE_WIDTH):
         is_filled = cell + 0.5 <= status.load * GAUGE_WIDTH
         gauge.append(*((FULL, color) if is_filled else (EMPTY, DIM)))
-        gauge.append(SEPARATOR * (cell + 1 in marks), "bold")
+        if cell + 1 in marks:
+            gauge.append(SEPARATOR, "bold")
     return gauge.append(f" scale in below {status.low}%, out above {status.high}%", DIM)

@@ -64,7 +64,7 @@ def _outages(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]
     for name in context.view.silent:
         if found := outage(context.view, name):
             age = format_onset(outage_onset(context.view, name), context.now_ms)
-            command = found.verb and f":{found.verb} {name}"
+            command = f":{found.verb} {name}" if found.verb else ""
             remedy = (found.key, found.verb) if name == selected_node else (command, "")
             yield FaultEntry(name, age, Text(found.reason), *remedy, command, ALARM)
 
@@ -119,7 +119,7 @@ def _format_sides(context: RenderContext, groups: tuple[frozenset[str], ...]) ->
 
 def _entry_lines(entry: FaultEntry, indent: int, width: int, console: Console) -> list[Text]:
     """Lay out an entry with its key on the right. A reason wraps, because it may hold a remedy."""
-    label = Text.assemble((entry.key, "bold"), (entry.verb and f" {entry.verb}", DIM))
+    label = Text.assemble((entry.key, "bold"), (f" {entry.verb}" if entry.verb else "", DIM))
     remedy = Text(" ") + clickable(escape_line(label), entry.command) if entry.key else Text()
     start = escape_line(Text.assemble((entry.subject, entry.style)))
     start.append(f"{entry.age}  ".rjust(indent - start.cell_len))
@@ -134,7 +134,8 @@ def fault_lines(entries: list[FaultEntry], width: int, height: int, console: Con
     indent, lines = max(len(entry.subject) for entry in entries) + _AGE_WIDTH + 3, list[Text]()
     for index, entry in enumerate(entries):
         block = _entry_lines(entry, min(indent, width // 4), width, console)
-        if index and len(lines) + len(block) + (index + 1 < len(entries)) > height:
+        reserved = 1 if index + 1 < len(entries) else 0  # for the line that counts the rest
+        if index > 0 and len(lines) + len(block) + reserved > height:
             hidden = format_names(entry.subject for entry in entries[index:] if entry.subject)
             return [*lines, Text(f"and {len(entries) - index} more in `kvctl status`: {hidden}")]
         lines += block

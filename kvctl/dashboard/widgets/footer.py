@@ -63,12 +63,12 @@ def footer_lines(
 def _page_list(pages: Sequence[tuple[str, str]], current: str, width: int) -> Text:
     """List the pages. If their names do not all fit in `width`, name only the current page."""
     has_room = len(" ".join(f"{key} {name}" for key, name in pages)) <= width
-    return Text(" ").join(
-        Text(
-            f"{key} {name}" if has_room or name == current else key, "reverse" * (name == current)
-        ).on(click=f"app.simulate_key('{key}')")
-        for key, name in pages
-    )
+    tabs = []
+    for key, name in pages:
+        label = f"{key} {name}" if has_room or name == current else key
+        style = "reverse" if name == current else ""
+        tabs.append(Text(label, style).on(click=f"app.simulate_key('{key}')"))
+    return Text(" ").join(tabs)
 
 
 def _with_page_keys(line: Text, keys: Sequence[Key], width: int) -> Text:

@@ -88,7 +88,8 @@ def condition_style(condition: Condition) -> str:
 def alarm_style(condition: Condition) -> str:
     """Return the style for the name of a condition, which is reverse video for an outage."""
     is_outage = condition in (Condition.DOWN, Condition.PAUSED, Condition.SUSPECT)
-    return "bold reverse " * is_outage + condition_style(condition)
+    style = condition_style(condition)
+    return f"bold reverse {style}" if is_outage else style
 
 
 def liveness_condition(state: str) -> Condition:

@@ -45,7 +45,7 @@ def header_text(
         name = truncate_middle(name, width // 3, ELLIPSIS)
     cluster = Text(name, "bold")
     start = [_freshness_text(context), cluster, *_mode_texts(context)]
-    selection = node and f" {BREADCRUMB_SEPARATOR} {stabilize_width(node)}"
+    selection = f" {BREADCRUMB_SEPARATOR} {stabilize_width(node)}" if node else ""
     verdicts, details = _verdict_texts(context), list(_detail_texts(context))
     counts = range(len(details), -1, -1)
     shorter = ([text, *details[:count]] for text in verdicts[1:] or verdicts for count in counts)
@@ -106,7 +106,7 @@ def _verdict_texts(context: RenderContext) -> list[Text]:
     nodes = [min(side) for side in context.sides] or [""]
     sides = {context.side_name(node): context.availability(node) for node in nodes}
     severity, texts = verdict(view, context.conditions, sides)
-    margin = " " * (severity == "failure")
+    margin = " " if severity == "failure" else ""
     return [Text(f"{margin}{stabilize_width(text)}{margin}", _STYLES[severity]) for text in texts]
 
 
@@ -119,7 +119,7 @@ def _detail_texts(context: RenderContext) -> Iterator[Text]:
         eta = format_duration(math.ceil(rebalance.left_ms / 1000)) if rebalance.left_ms else ""
         keys = rebalance.keys_left  # This is an estimate, which may reach 0 too early.
         amount = pluralize(keys, "key") if keys else pluralize(len(rebalance.partitions), "range")
-        yield Text(f"moving {amount}{eta and f', {eta} left'}", "bold")
+        yield Text(f"moving {amount}, {eta} left" if eta else f"moving {amount}", "bold")
     if view.nodes:
         yield Text(describe_quorum(view.quorum, view.ring, view.linearizable))
     for label, count, is_partial in (
@@ -127,4 +127,4 @@ def _detail_texts(context: RenderContext) -> Iterator[Text]:
         ("hints", view.hints_total, bool(view.silent)),
     ):
         if count and view.has_totals:
-            yield Text(f"{label} {count}{'+' * is_partial}", WARN)
+            yield Text(f"{label} {count}+" if is_partial else f"{label} {count}", WARN)

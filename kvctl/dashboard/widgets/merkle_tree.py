@@ -77,7 +77,8 @@ def tree_lines(
     levels: Sequence[LevelDiff], expanded: Sequence[int], marks: TreeMarks, width: int
 ) -> list[Text]:
     """Draw `levels`, which start at the root. `expanded` is the highlighted child on each level."""
-    canvas = max(3, width - _GUTTER_WIDTH - _NOTE_WIDTH * has_notes(width))
+    note_width = _NOTE_WIDTH if has_notes(width) else 0
+    canvas = max(3, width - _GUTTER_WIDTH - note_width)
     lines: list[Text] = []
     parent_x = canvas // 2
     for index, diff in enumerate(levels):
@@ -141,9 +142,8 @@ def _branches(parent_x: int, children_x: Sequence[int], chosen_x: int) -> Text:
     columns = set(children_x)
     line = Text(" " * left)
     for x in range(left, right + 1):
-        directions = (
-            "l" * (x > left) + "r" * (x < right) + "u" * (x == parent_x) + "d" * (x in columns)
-        )
+        arms = {"l": x > left, "r": x < right, "u": x == parent_x, "d": x in columns}
+        directions = "".join(direction for direction, is_drawn in arms.items() if is_drawn)
         line.append(_JUNCTIONS[directions])
     line.stylize(FAINT)
     line.stylize(MARK, min(parent_x, chosen_x), max(parent_x, chosen_x) + 1)

@@ -59,15 +59,15 @@ def _detail_fields(context: RenderContext, node: NodeView) -> list[tuple[str, st
         (name for name, stats in snapshot.peers.items() if stats.reachable), key=natural_order
     )
     uptime = format_age(round(snapshot.uptime_s * 1000))
+    placement = f"{node.share:.2%} ownership, capacity {declared.capacity:g}"
+    if declared.zone:
+        placement += f", zone {declared.zone}"
+    if declared.dc:
+        placement += f", data center {declared.dc}"
     return [
         ("endpoint", declared.endpoint.removeprefix("tcp://")),
         ("pid", f"{snapshot.pid}, generation {snapshot.generation}, up {uptime}"),
-        (
-            "ring",
-            f"{node.share:.2%} ownership, capacity {declared.capacity:g}"
-            + f", zone {declared.zone}" * bool(declared.zone)
-            + f", data center {declared.dc}" * bool(declared.dc),
-        ),
+        ("ring", placement),
         ("cpu", f"{rates.cpu_share:.1%} of a core, {rates.turns:.0f} loop iterations/s"),
         ("memory", f"{format_compact_bytes(snapshot.rss_bytes)} resident"),
         ("operations", _format_operations(context, node)),

@@ -178,7 +178,8 @@ def _detail_cells(context: RenderContext, name: str) -> tuple[Cell, ...]:
         suspicion = Cell(f"{min(phi, 99):.1f}", style)
     if not node.answers:
         return (suspicion, *[UNKNOWN] * (len(DETAIL_COLUMNS) - 1))
-    snapshot, rates, faded = node.snapshot, node.rates, DIM * (node.answer.rtt_ms is None)
+    snapshot, rates = node.snapshot, node.rates
+    faded = DIM if node.answer.rtt_ms is None else ""
     return (
         suspicion,
         UNKNOWN if node.rtt_ms is None else Cell(format_latency(node.rtt_ms), faded),

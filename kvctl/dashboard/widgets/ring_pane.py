@@ -136,7 +136,7 @@ class RingPane(Widget):
         (width, height), base = self._frame_size, self.visual_style.rich_style
         if self.picture.arcs is None:
             return Strip.blank(width, base)
-        ring_height = height - LEGEND_HEIGHT * (height >= LEGEND_PANE_HEIGHT_MIN)
+        ring_height = height - LEGEND_HEIGHT if height >= LEGEND_PANE_HEIGHT_MIN else height
         if height < STRIP_HEIGHT_MAX:
             segments = self._strip_line(width) if y == 0 else self._caption_row(width)
         elif y >= ring_height:
@@ -169,7 +169,7 @@ class RingPane(Widget):
         """Return as much of the caption as fits in one row, then the legend if there is room."""
         picture = self._frame_picture
         states = {self._rim(position) for position in ring_strip(width)} - {Rim.OK}
-        title = picture.rim_side and f"rim {picture.rim_side}"
+        title = f"rim {picture.rim_side}" if picture.rim_side else ""
         legend = rim_legend(states, use_symbols=picture.use_symbols, title=title)
         # In a network partition, the rim cannot be read without knowing which side it describes.
         reserved = legend.cell_len if title and 2 * legend.cell_len <= width else 0

@@ -120,7 +120,8 @@ def ring_labels(
             side = context.side_names.get(name)
             style = side_color(side) if side and mark is None else style
             text = (f"{side}:" if side else "") + text + ("" if mark is None else mark.symbol)
-        labels.append(Label(arcs[name], text, f"bold {'underline ' * (name == selected)}{style}"))
+        emphasis = "bold underline" if name == selected else "bold"
+        labels.append(Label(arcs[name], text, f"{emphasis} {style}"))
     return tuple(labels)
 
 

@@ -78,7 +78,7 @@ class SortedTable(FixedTable):
 
     def _sort_heading(self, column: Column) -> Cell:
         """Return the heading with a sort arrow, placed in the column gap if there is no room."""
-        arrow = "▲▼"[self._is_descending(column)]
+        arrow = "▼" if self._is_descending(column) else "▲"
         if column.right or len(column.title) >= column.width:
             return Cell(column.title, "reverse", separator=arrow)
         return Cell(column.title + arrow, "reverse")

@@ -173,7 +173,7 @@ class ConflictSummary(SummaryPane):
         if not total:
             return []
         conflicts = self._newest(context)
-        room = height - bool(problem or total > 1)
+        room = height - 1 if problem or total > 1 else height
         listed = conflicts[:1]
         for conflict in conflicts[1:]:
             if sum(len(item.versions) for item in (*listed, conflict)) > room:
@@ -244,8 +244,9 @@ class HintSummary(SummaryPane):
         queues = [queue for queue in hint_queues(context.view) if queue.pending]
         if not queues:
             return None
-        total, is_partial = context.view.hints_total, bool(context.view.silent)
-        line = Text.assemble((f"{total:,}{'+' * is_partial} pending" if total else "unknown", WARN))
+        total = context.view.hints_total
+        count = f"{total:,}+" if context.view.silent else f"{total:,}"
+        line = Text.assemble((f"{count} pending" if total else "unknown", WARN))
         queues.sort(key=lambda queue: (not queue.is_blocked, queue.state))
         for state, group in groupby(queues, key=lambda queue: queue.state):
             same = list(group)
@@ -317,7 +318,8 @@ class RepairSummary(SummaryPane):
             parts = [Text(count, WARN)] if sync.ranges else []
         if repairs and (repairs[0].is_active or sync.state is not SyncState.DIVERGED):
             parts.append(repair_line(repairs[0], context.now_ms, width))
-            parts[-1].append(f"  +{len(repairs) - 1} more" * (len(repairs) > 1), DIM)
+            if len(repairs) > 1:
+                parts[-1].append(f"  +{len(repairs) - 1} more", DIM)
         return with_remedy(parts, repair_remedy(context, self.selected_node), width)
 
     def box_lines(self, context: RenderContext, width: int, height: int) -> list[Text]:
@@ -327,10 +329,12 @@ class RepairSummary(SummaryPane):
         has_news = len(lines) > 1 or lines[0].style != OK
         remedy = repair_remedy(context, self.selected_node)
         advice = list(remedy.wrap(self.app.console, max(1, width))) if remedy else []
-        lines[max(1, height - len(advice) - REPAIR_HEIGHT * bool(active)) :] = advice
+        repair_height = REPAIR_HEIGHT if active else 0
+        lines = lines[: max(1, height - len(advice) - repair_height)] + advice
         for index, repair in enumerate(active):
             block, room = _repair_lines(repair, width), height - len(lines)
-            if index and len(block) + (index + 1 < len(active)) > room:
+            reserved = 1 if index + 1 < len(active) else 0  # for the line that counts the rest
+            if index > 0 and len(block) + reserved > room:
                 return [*lines[: height - 1], Text(f"and {len(active) - index} more", DIM)]
             lines += block[:room]
         past = [past_repair_text(repair, context.now_ms) for repair in repairs[len(active) :]]
@@ -338,7 +342,9 @@ class RepairSummary(SummaryPane):
             block = _wrapped([text], width)
             if len(lines) + len(block) > height:
                 break
-            lines += [Text()] * (len(lines) + len(block) < height) + block
+            if len(lines) + len(block) < height:
+                lines.append(Text())
+            lines += block
         return lines
 
 
