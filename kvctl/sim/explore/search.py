@@ -127,9 +127,8 @@ def simulate(
     limits = Limits(timeout_s, steps_max, stall_s)
     _check_range(runs=runs, pause_s_max=pause_s_max, **limits._asdict())
     prefixes = [linearizable] if isinstance(linearizable, str) else linearizable
-    if not prefixes:
-        prefixes = [""] if redis else []  # The empty prefix makes every key linearizable.
-    options = UpOptions(nodes, replicas, r, w, mode, linearizable=prefixes)
+    default_prefixes = [""] if redis else []  # The empty prefix makes every key linearizable.
+    options = UpOptions(nodes, replicas, r, w, mode, linearizable=prefixes or default_prefixes)
     config = _cluster_config(options)
     kinds = parse_kinds(faults, has_redis=bool(redis))
     pinned = None if replay is None else parse_schedule(replay, config.names)
