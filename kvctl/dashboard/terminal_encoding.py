@@ -12,6 +12,9 @@ from functools import partial
 
 UTF8 = "utf-8"
 _LEGACY_MOUSE_REPORT = re.compile(rb"\x1b\[M(?:...|(?P<incomplete>.{0,2}\Z))", re.DOTALL)
+_COMPOSED_TEXT = re.compile(r"(?P<key>\x1b\[[\d:]*;[\d:]*;)(?P<code_points>\d+(?::\d+)+)u")
+"""A key event of the Kitty keyboard protocol that carries several characters."""
+_INCOMPLETE_KEY = re.compile(r"\x1b\[\d[\d:;]*\Z")
 
 
 def limited_encoding() -> str | None:
@@ -34,21 +37,33 @@ class InputDecoder:
     """An incremental decoder for terminal input that replaces invalid bytes.
 
     It drops legacy mouse reports, whose coordinates are raw bytes that are not text.
+
+    It also splits a Kitty key event with several characters, as an input method produces, into one
+    event per character. Textual would take an escape sequence of over 32 characters for typed text.
     """
 
     def __init__(self, encoding: str) -> None:
         self._decoder = codecs.getincrementaldecoder(encoding)("replace")
         self._incomplete_report = b""
+        self._incomplete_key = ""
 
     def decode(self, data: bytes, final: bool = False) -> str:
         """Return the characters that `data` completes."""
         data, self._incomplete_report = self._incomplete_report + data, b""
-        return self._decoder.decode(_LEGACY_MOUSE_REPORT.sub(self._drop_report, data), final)
+        decoded = self._decoder.decode(_LEGACY_MOUSE_REPORT.sub(self._drop_report, data), final)
+        text, self._incomplete_key = self._incomplete_key + decoded, ""
+        if not final and (incomplete := _INCOMPLETE_KEY.search(text)):
+            text, self._incomplete_key = text[: incomplete.start()], incomplete[0]
+        return _COMPOSED_TEXT.sub(_split_key_event, text)
 
     def _drop_report(self, report: re.Match[bytes]) -> bytes:
         if report["incomplete"] is not None:
             self._incomplete_report = report[0]
         return b""
+
+
+def _split_key_event(event: re.Match[str]) -> str:
+    return "".join(f"{event['key']}{point}u" for point in event["code_points"].split(":"))
 
 
 @contextmanager

@@ -3,6 +3,7 @@
 import sys
 
 import pytest
+from textual._xterm_parser import XTermParser
 
 from kvctl.dashboard.terminal_encoding import InputDecoder
 from tests.dashboard.end_to_end.terminal import Terminal
@@ -29,6 +30,14 @@ def test_no_key_is_lost_next_to_raw_bytes(encoding, chunks, text):
 
 
 @pytest.mark.ci
+@pytest.mark.parametrize("split", [3, 5, 20, 1000])
+def test_text_from_an_input_method_arrives_as_its_characters(split):
+    text = "分布式键值存储系统"
+    sequence = f"\x1b[0;1;{':'.join(str(ord(character)) for character in text)}u".encode()
+    chunks = map(InputDecoder("utf-8").decode, (sequence[:split], sequence[split:]))
+    assert "".join(key.character for key in XTermParser().feed("".join(chunks))) == text
+
+
 def test_an_ascii_terminal_is_readable_and_can_send_any_byte(tmp_path):
     script = tmp_path / "run.lab"
     script.write_text("put cart日 apples\n", encoding="utf-8")
