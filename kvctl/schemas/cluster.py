@@ -114,6 +114,8 @@ class BeliefDocument(Document, kw_only=True):
     """Unique ID of the member's disk."""
     observers: tuple[str, ...] | UnsetType = UNSET
     """Nodes that report the member as unresponsive."""
+    via: str | UnsetType = UNSET
+    """Third node that relayed `heartbeat`, or "" if the heartbeat came from the member itself."""
 
     @classmethod
     def from_liveness(cls, belief: MemberBelief | BeliefDocument) -> BeliefDocument:

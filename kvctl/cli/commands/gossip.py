@@ -47,15 +47,26 @@ SuspicionEvents = Mapping[tuple[str, str], Sequence[NodeEvent]]
 
 
 @command("gossip", needs=Capability.GOSSIP)
-def gossip(run: Invocation, *, explain: Explain = False) -> None:
+def gossip(
+    run: Invocation,
+    *,
+    heartbeats: Annotated[
+        bool, "Show the heartbeat counter that each node has for each peer."
+    ] = False,
+    explain: Explain = False,
+) -> None:
     """Show which peers each node considers up, suspect or down.
 
     Each row shows how one responding node sees its peers: up, suspect, down or left. For a peer
     that is suspect or down, the row also shows the time since its last heartbeat. A node's view
     can be out of date; use `kvctl status` for the actual state of each process.
 
+    With --heartbeats, each cell starts with the newest counter that the row's node has received
+    from that peer. `via` names the third node that relayed it.
+
     Examples:
       kvctl gossip
+      kvctl gossip --heartbeats   watch the counters spread, or stop
       kvctl gossip --explain      explain why a node is suspect or down
       kvctl gossip -o json | jq .views.n1.n3.state
     """
@@ -67,10 +78,11 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
     labels = {
         node: f"{node}@{dc_by_node[node]}" if node in dc_by_node else node for node in members
     }
+    format_cell = _format_counter if heartbeats else _format_liveness
     table = Table(
         ("NODE", *(f"SEES {labels[member]}" for member in members)),
         [
-            (labels[node], *(_format_liveness(rows[node].get(member)) for member in members))
+            (labels[node], *(format_cell(rows[node].get(member)) for member in members))
             for node in viewers
         ],
     )
@@ -115,6 +127,15 @@ def _format_liveness(liveness: MemberBelief | BeliefDocument | None) -> str:
     if liveness.state in ("up", "left") or liveness.age_ms is msgspec.UNSET:
         return liveness.state
     return f"{liveness.state} {format_duration(liveness.age_ms / 1000)}"
+
+
+def _format_counter(liveness: MemberBelief | BeliefDocument | None) -> str:
+    """Format a heartbeat counter, with the node that relayed it and any state other than up."""
+    if liveness is None or not liveness.heartbeat:
+        return "-"
+    relay = f" via {liveness.via}" if liveness.via else ""
+    state = "" if liveness.state == "up" else f" ({liveness.state})"
+    return f"{liveness.heartbeat}{relay}{state}"
 
 
 @command("wait", needs=Capability.WAIT, ignore_broken_pipe=True)

@@ -108,8 +108,10 @@ class Gossip:
                 deltas.append(member.delta_since(entry.generation, entry.version, now_s))
         return tuple(deltas if len(deltas) <= NODES_MAX else rng.sample(deltas, NODES_MAX))
 
-    def on_deltas(self, deltas: Iterable[MemberDelta], now_s: float) -> list[Member]:
-        """Apply newer deltas and return the records that changed.
+    def on_deltas(
+        self, deltas: Iterable[MemberDelta], now_s: float, sender: str = ""
+    ) -> list[Member]:
+        """Apply the newer deltas from `sender`, and return the records that changed.
 
         Deltas about this node are ignored, because it is the only writer of its own record. Raise
         `ProtocolError` if a delta is malformed.
@@ -128,7 +130,7 @@ class Gossip:
                 if delta.since or len(self.members) >= MEMBERS_MAX:
                     continue
                 member = self.members[delta.member] = Member(delta.member)
-            if member is not self.own and member.apply(delta, now_s):
+            if member is not self.own and member.apply(delta, now_s, sender):
                 updated.append(member)
         return updated
 

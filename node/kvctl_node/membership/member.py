@@ -99,6 +99,8 @@ class Member(msgspec.Struct):
     values: dict[int, tuple[int, StateValue]] = {}
     heard_s: float = 0.0
     """When the heartbeat was emitted, on the local monotonic clock. It is never sent to peers."""
+    heard_from: str = ""
+    """The peer that delivered the heartbeat. It is only displayed, and never sent to peers."""
 
     # ------------------------------------------------------------ owner updates
 
@@ -136,8 +138,8 @@ class Member(msgspec.Struct):
             self.id, self.generation, self.heartbeat, age_ms, since, self.version, changed
         )
 
-    def apply(self, delta: MemberDelta, now_s: float) -> bool:
-        """Apply the newer parts of a delta. Return True if the record changed."""
+    def apply(self, delta: MemberDelta, now_s: float, sender: str = "") -> bool:
+        """Apply the newer parts of a delta from `sender`. Return True if the record changed."""
         emitted_s = now_s - delta.age_ms / 1000
         assert delta.member == self.id
         if delta.generation < self.generation:
@@ -146,20 +148,20 @@ class Member(msgspec.Struct):
             if delta.since:
                 return False
             self.generation, self.heartbeat, self.version = delta.generation, delta.heartbeat, 0
-            self.heard_s, self.values = emitted_s, {}
+            self.heard_s, self.heard_from, self.values = emitted_s, sender, {}
             self._apply_values(delta)
             return True
-        changed = self.apply_heartbeat(delta.heartbeat, emitted_s)
+        changed = self.apply_heartbeat(delta.heartbeat, emitted_s, sender)
         if delta.since <= self.version < delta.version:
             self._apply_values(delta)
             changed = True
         return changed
 
-    def apply_heartbeat(self, heartbeat: int, emitted_s: float) -> bool:
+    def apply_heartbeat(self, heartbeat: int, emitted_s: float, sender: str = "") -> bool:
         """Apply a heartbeat from the same generation. Return True if it is newer."""
         if heartbeat <= self.heartbeat:
             return False
-        self.heartbeat = heartbeat
+        self.heartbeat, self.heard_from = heartbeat, sender
         self.heard_s = max(self.heard_s, emitted_s)
         return True
 

@@ -356,7 +356,7 @@ class MembershipService:
         member = self.gossip.get_member(sender)
         if member.generation != message.generation:
             self._greet(sender)
-        elif member.apply_heartbeat(message.heartbeat, now.monotonic_s):
+        elif member.apply_heartbeat(message.heartbeat, now.monotonic_s, sender):
             self.detector.on_record_changed(member.id)
 
     def _is_removed_disk(self, sender: str, uuid: str) -> bool:
@@ -410,7 +410,7 @@ class MembershipService:
     ) -> None:
         """Apply deltas that a peer sent as part of an exchange or pushed unsolicited."""
         with_state = {delta.member for delta in message.deltas if delta.values}
-        for member in self.gossip.on_deltas(message.deltas, now.monotonic_s):
+        for member in self.gossip.on_deltas(message.deltas, now.monotonic_s, sender):
             self.detector.on_record_changed(member.id)
             if member.id in with_state:
                 self._remember_disk(member)

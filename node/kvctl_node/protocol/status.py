@@ -123,6 +123,8 @@ class MemberBelief(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """The UUID of the member's disk."""
     observers: tuple[str, ...] = ()
     """The members that also suspect this member."""
+    via: str = ""
+    """The third node that relayed `heartbeat`, or "" if it came from the member itself."""
 
 
 class TrafficSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):

@@ -43,6 +43,7 @@ def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str
             phi=max(0.0, round(watch.phi.phi(now.monotonic_s), 3)),
             uuid=member.storage_uuid,
             observers=tuple(detector.observers_of(name)),
+            via="" if member.heard_from == name else member.heard_from,
         )
     for name, generation in sorted(detector.left.items()):
         view[name] = MemberBelief(state=Liveness.LEFT.value, generation=generation)
