@@ -17,6 +17,7 @@ from kvctl.demos.cluster_fixture import Timing
 from kvctl.demos.library import (
     COURSE,
     load_bundled_scenario,
+    resolve_demo_name,
     scenario_names,
     scenario_text,
     write_exercises,
@@ -50,7 +51,10 @@ def complete_demos(_: str | None) -> Iterable[str]:
 def demo(
     run: Invocation,
     name: Annotated[
-        str | None, "NAME", "Demo to run. Omit it to list the demos.", complete_demos
+        str | None,
+        "NAME",
+        "Demo to run, or a mechanism such as `gossip`. Omit it to list the demos.",
+        complete_demos,
     ] = None,
     *,
     step: ByStep = False,
@@ -103,11 +107,11 @@ def demo(
             )
         _list_demos(run)
     elif show:
-        run.out.content(scenario_text(name).encode())
+        run.out.content(scenario_text(_demo_name(run, name)).encode())
     else:
         if dashboard:
             check_terminal()
-        scenario = load_bundled_scenario(name)
+        scenario = load_bundled_scenario(_demo_name(run, name))
         return _run_scenario(
             run, scenario, by_step=step, timing=timing, on_dashboard=dashboard, in_lab=lab
         )
@@ -142,6 +146,14 @@ def run_file(
     return _run_scenario(
         run, scenario, by_step=step, timing=timing, on_dashboard=dashboard, in_lab=lab
     )
+
+
+def _demo_name(run: Invocation, name: str) -> str:
+    """Return the demo that `name` selects, and say so if `name` is that of a mechanism."""
+    selected = resolve_demo_name(name)
+    if selected != name:
+        run.out.note_if_table(f"the demo of {name!r} is {selected!r}")
+    return selected
 
 
 def _list_demos(run: Invocation) -> None:

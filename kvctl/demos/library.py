@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from kvctl.demos.scenario import Scenario, parse_scenario
+from kvctl.manual.mechanisms import find_mechanism
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
@@ -23,6 +24,21 @@ _EXERCISES = Path(__file__).parent / "exercises"
 
 def scenario_names() -> list[str]:
     return sorted(file.stem for file in _FOLDER.glob("*.toml"))
+
+
+def resolve_demo_name(name: str) -> str:
+    """Return the demo that shows the mechanism called `name`, or else `name` itself.
+
+    Raise `InvalidRequestError` for a mechanism that has no demo.
+    """
+    mechanism = None if name in scenario_names() else find_mechanism(name)
+    if mechanism is None:
+        return name
+    if not mechanism.demo:
+        raise InvalidRequestError(
+            f"there is no demo of {name!r}", hint=f"run `kvctl help {mechanism.topic}` for a guide"
+        )
+    return mechanism.demo
 
 
 def load_bundled_scenario(name: str) -> Scenario:

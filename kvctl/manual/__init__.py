@@ -4,6 +4,7 @@
   `generated` comments are generated from the code.
 * `pages`: reads pages and their sections, and turns links into `kvctl help` commands.
 * `catalog`: looks up pages, sections, glossary terms, Python names and exit codes.
+* `mechanisms`: finds the demo and the section for the name of a mechanism.
 * `layout`: turns tables that do not fit the terminal into lists.
 * `man`: converts pages to troff.
 

@@ -134,9 +134,9 @@ def glossary() -> Iterator[Term]:
 
 def find_term(name: str) -> Term | None:
     """Return the glossary entry for a term or synonym, ignoring case, punctuation and plurals."""
-    terms, normalized = list(glossary()), _normalize(name)
-    by_name = (term for term in terms if _normalize(term.name) == normalized)
-    by_synonym = (term for term in terms if normalized in map(_normalize, term.synonyms))
+    terms, normalized = list(glossary()), normalize_term(name)
+    by_name = (term for term in terms if normalize_term(term.name) == normalized)
+    by_synonym = (term for term in terms if normalized in map(normalize_term, term.synonyms))
     return next(by_name, None) or next(by_synonym, None)
 
 
@@ -150,7 +150,8 @@ def definition_text(name: str) -> str | None:
     return term.markdown() if term else _python_entry(name)
 
 
-def _normalize(term: str) -> str:
+def normalize_term(term: str) -> str:
+    """Return a form of `term` that ignores case, punctuation and a plural."""
     return re.sub(r"[\W_]", "", term.lower()).removesuffix("s")
 
 

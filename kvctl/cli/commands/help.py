@@ -22,6 +22,7 @@ from kvctl.manual.catalog import (
 )
 from kvctl.manual.layout import fit_tables
 from kvctl.manual.man import man_page
+from kvctl.manual.mechanisms import find_mechanism
 from kvctl.manual.pages import page_source
 from kvctl.terminal.output import Table, load_renderer
 from kvctl_node import VERSION
@@ -70,6 +71,7 @@ def show_help(
       kvctl help json status        read one section of a page
       kvctl help Cluster.kill       look up a name in the Python API
       kvctl help sloppy quorum      look up a term in the glossary
+      kvctl help bloom filter       read about a mechanism, and find its demo
       kvctl help put                same as kvctl put --help
       kvctl help --write man        write man pages, such as man/kvctl-put.1
     """
@@ -96,9 +98,11 @@ def show_help(
 def _show_topic(run: Invocation, words: tuple[str, ...]) -> None:
     """Show a page, a section, a command's help or a definition, in that order of precedence.
 
-    A subcommand such as `lab puzzles` takes precedence over a section with the same name.
+    A subcommand such as `lab puzzles` takes precedence over a section with the same name. The
+    name of a mechanism also leads to its section and its demo.
     """
     query = " ".join(words)
+    mechanism = find_mechanism(query)
     path = (*ALIASES.get(words[0], words[:1]), *words[1:])
     if find_page(query):
         _display(run, topic_text(query))
@@ -106,14 +110,21 @@ def _show_topic(run: Invocation, words: tuple[str, ...]) -> None:
             run.out.note_if_table(f"hint: run `kvctl {query} --help` for the command's options")
     elif (section := section_text(query)) and query not in (item.path for item in all_commands()):
         _display(run, section)
-    elif path[0] in COMMANDS and not (words[1:] and find_term(query)):  # `merkle tree` is a term
+    elif path[0] in COMMANDS and not (words[1:] and (mechanism or find_term(query))):
+        # `merkle tree` is a term, although `merkle` is a command.
         found, _ = find_command(path, {})
         page = help_text(found) if isinstance(found, Command) else group_help(found)
         _display(run, page, is_markdown=False)
         if term := find_term(query):
-            run.out.note_if_table(f"hint: see `kvctl help {term.page}` for background on this term")
+            topic = mechanism.topic if mechanism else term.page
+            run.out.note_if_table(f"hint: see `kvctl help {topic}` for background on this term")
+    elif mechanism:
+        section = section_text(mechanism.topic) or topic_text(mechanism.topic)
+        _display(run, "\n".join(filter(None, (definition_text(query), section))))
     else:
         _display(run, definition_text(query) or topic_text(query))
+    if mechanism and mechanism.demo:
+        run.out.note_if_table(f"hint: run `kvctl demo {mechanism.demo}` to see it in action")
 
 
 def _display(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
