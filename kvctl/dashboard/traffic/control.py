@@ -77,7 +77,7 @@ class TrafficRun:
     @property
     def keys_left(self) -> int:
         """The number of keys that may still exist."""
-        return sum(client.keys_left for client in self.clients.values())
+        return len({key for client in self.clients.values() for key in client.keys_left})
 
     @property
     def totals(self) -> Counter[Outcome]:

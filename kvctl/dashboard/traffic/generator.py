@@ -8,13 +8,17 @@ During a network partition, each side has its own client, which sends every requ
 that side. It writes its own keys but reads those of the main client, which has paused. Like the
 header, its results thus show whether the side can read keys from before the partition.
 
+Each side also updates a few shared keys, once per partition, so that the heal leaves siblings. No
+client resolves those: a shared key that already has siblings is not written again. The user may
+resolve it, so the final delete reads the key to find the versions that no client has written.
+
 A linearizable key needs no context, and one would make each write conditional on the previous one.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable
+from collections import Counter, deque
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from enum import Enum
@@ -28,8 +32,10 @@ from kvctl_node.errors import IndeterminateError, StoreError
 if TYPE_CHECKING:
     from kvctl.client import KeyValueClient
     from kvctl.engine.base import Engine
+    from kvctl.engine.protocols import Ring
 
 KEY_COUNT = 50
+SHARED_KEY_COUNT = 3
 REQUEST_INTERVAL_S = 0.05
 TIMEOUT_S = 1.0
 CLEANUP_RETRY_S = 2.0
@@ -54,6 +60,8 @@ class Tally:
     totals: Counter[Outcome] = field(default_factory=lambda: Counter(dict.fromkeys(Outcome, 0)))
     recent: dict[str, tuple[Outcome, ...]] = field(default_factory=lambda: {"get": (), "put": ()})
     """The latest outcomes of each operation, oldest first."""
+    shared_keys_due: deque[int] = field(default_factory=lambda: deque(range(SHARED_KEY_COUNT)))
+    """The numbers of the shared keys that a side has yet to update, in the order of attempts."""
 
     def record(self, operation: str, outcome: Outcome) -> None:
         """Count an outcome. This adds no dictionary key, so another thread may be iterating."""
@@ -80,6 +88,10 @@ class TrafficGenerator:
         """The keys that may exist, each with the causal context for its next write."""
         self._uncertain: set[bytes] = set()
         """The keys that may have a version that their context does not cover."""
+        self._shared: set[bytes] = set()
+        """The shared keys that this client has written."""
+        self._ring: Ring | None = None
+        """The ring at the first update of a shared key, which only guides the routing."""
         self._stopping = Event()
         self._last_attempt = Event()
         self._is_abandoned = False
@@ -89,9 +101,9 @@ class TrafficGenerator:
         return self._stopping.is_set()
 
     @property
-    def keys_left(self) -> int:
-        """The number of keys that may still exist."""
-        return len(self._contexts)
+    def keys_left(self) -> frozenset[bytes]:
+        """The keys that may still exist."""
+        return frozenset(self._contexts)
 
     def stop(self, *, retry: bool = True) -> None:
         """Stop sending requests and delete the keys.
@@ -129,12 +141,50 @@ class TrafficGenerator:
             turn, is_read = divmod(next(numbers), 2)
             nodes = tally.nodes
             via = nodes[turn % len(nodes)] if nodes else None
+            if self._side and has_contexts and not is_read:
+                self._update_shared_keys(engine, client, tally)
             if is_read:
                 key = f"{self._prefix}{(turn + KEY_COUNT // 2) % KEY_COUNT}".encode()
                 tally.record("get", self._read(client, key, via))
             else:
                 key = f"{self._prefix}{self._side}{turn % KEY_COUNT}".encode()
                 tally.record("put", self._write(client, key, b"%d" % turn, via, has_contexts))
+
+    def _update_shared_keys(self, engine: Engine, client: KeyValueClient, tally: Tally) -> None:
+        """Update the shared keys that are due, until one fails. That one is retried last."""
+        due = tally.shared_keys_due
+        while due and self.tally is tally and not self.is_stopping:
+            key = f"{self._prefix}s{due[0]}".encode()
+            if not self._update_shared_key(engine, client, key, tally.nodes):
+                due.rotate(-1)
+                return
+            due.popleft()
+
+    def _update_shared_key(
+        self, engine: Engine, client: KeyValueClient, key: bytes, nodes: Sequence[str]
+    ) -> bool:
+        """Read a key through one of `nodes`, and replace the value read. Return False on failure.
+
+        A replica coordinates both requests if possible, and the read has R=1. The write thus takes
+        effect even if the side has only one replica, and has not detected the partition yet.
+        """
+        try:
+            self._ring = self._ring or engine.ring(timeout_s=TIMEOUT_S)
+            replicas = self._ring.locate(key).primaries
+            via = min(nodes, key=lambda name: name not in replicas, default=None)
+            current = client.get(key, r=1, via=via)
+            if len(current.siblings) > 1 or current.revision is not None:
+                return True
+            value = f"written on side {self._side}"
+            self._contexts[key] = client.put(key, value, context=current.context, via=via).context
+        except IndeterminateError:
+            self._contexts.setdefault(key, None)
+            self._uncertain.add(key)
+            return False
+        except StoreError:
+            return False
+        self._shared.add(key)
+        return True
 
     def _write(
         self, client: KeyValueClient, key: bytes, value: bytes, via: str | None, has_contexts: bool
@@ -174,10 +224,13 @@ class TrafficGenerator:
     def _delete(self, engine: Engine, client: KeyValueClient, key: bytes) -> None:
         deleted = client.delete(key, context=self._contexts[key])
         has_siblings = Capability.SIBLINGS in engine.capabilities and deleted.revision is None
-        if key in self._uncertain and has_siblings:
+        if has_siblings and (key in self._uncertain or key in self._shared):
             self._contexts[key] = deleted.context
-            replicas = engine.ring(timeout_s=TIMEOUT_S).replication_factor
-            remaining = client.get(key, r=replicas, mode="strict")
+            if key in self._uncertain:
+                replicas = engine.ring(timeout_s=TIMEOUT_S).replication_factor
+                remaining = client.get(key, r=replicas, mode="strict")
+            else:
+                remaining = client.get(key)
             if remaining.found:
                 client.delete(key, context=remaining.context)
         del self._contexts[key]

@@ -120,4 +120,4 @@ def test_traffic_on_linearizable_keys_recovers_from_an_unknown_outcome(
     monkeypatch.setattr(generator, "REQUEST_INTERVAL_S", 0)
     traffic.run()
     assert tally.totals == {Outcome.OK: 18, Outcome.FAILED: 0, Outcome.UNKNOWN: 1}
-    assert (traffic.keys_left, list(client.scan("kvctl-traffic:"))) == (0, [])
+    assert (traffic.keys_left, list(client.scan("kvctl-traffic:"))) == (frozenset(), [])
