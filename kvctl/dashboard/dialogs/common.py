@@ -5,17 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import ClassVar
 
+from rich.segment import Segment
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Horizontal, Vertical, VerticalScroll
 from textual.events import Click, Key
+from textual.strip import Strip
 from textual.widget import Widget
 from textual.widgets import Button, Input, OptionList
 
+from kvctl.dashboard.actions.action import abbreviate
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem
 from kvctl.dashboard.screens import Dialog, DialogResult
-from kvctl.dashboard.widgets.glyphs import DIM, WARN
+from kvctl.dashboard.widgets.fixed_table import cursor_style
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
@@ -39,7 +43,8 @@ class ConfirmDialog(Dialog[bool]):
     ConfirmDialog > VerticalScroll { width: 72; border: solid $warning; }
     ConfirmDialog Horizontal { height: auto; align-horizontal: right; margin-top: 1; }
     ConfirmDialog Button { margin-left: 2; }
-    ConfirmDialog #question-keys { margin-top: 1; }
+    ConfirmDialog #question-keys, ConfirmDialog #instruction { margin-top: 1; }
+    ConfirmDialog.-low #instruction { margin-top: 0; }
     ConfirmDialog.-low #question-keys { display: none; }
     ConfirmDialog.-low Horizontal { margin-top: 0; }
     ConfirmDialog.-low Button { height: 1; border: none !important; line-pad: 1; }
@@ -72,6 +77,10 @@ class ConfirmDialog(Dialog[bool]):
         self._confirmation_text = confirmation_text
         self._recheck = recheck
 
+    @property
+    def _instruction(self) -> Text:
+        return Text(f"type {self._confirmation_text} to confirm", "bold")
+
     def compose(self) -> ComposeResult:
         # The focused widget is scrolled into view, so the buttons are visible on a short screen.
         with VerticalScroll(can_focus=False):
@@ -79,10 +88,8 @@ class ConfirmDialog(Dialog[bool]):
                 yield WrappedText(*self._command, id="question")
             yield WrappedText(*self._lines, id="consequences")
             if self._confirmation_text:
-                yield TextField(
-                    placeholder=f"type {stabilize_width(self._confirmation_text)} to confirm",
-                    id="typed",
-                )
+                yield WrappedText(self._instruction, id="instruction")
+                yield TextField(id="typed")
             else:
                 keys = key_hints(("y", "confirm"), ("n", "cancel"))
                 yield WrappedText(keys, id="question-keys")
@@ -109,11 +116,18 @@ class ConfirmDialog(Dialog[bool]):
     def on_input_changed(self, event: Input.Changed) -> None:
         """Enable the Confirm button when the typed text matches."""
         self.query_one("#yes", Button).disabled = event.value != self._confirmation_text
+        self.query_one("#instruction", WrappedText).show(self._instruction)
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
-        """Confirm on Enter if the typed text matches."""
+        """Confirm on Enter if the typed text matches. Otherwise, say why nothing has happened."""
         if event.value == self._confirmation_text:
             self.dismiss(True)
+            return
+        problem = "nothing was typed"
+        if event.value:
+            problem = f"'{abbreviate(event.value)}' is not the node's name"
+        rejection = Text.assemble((f"{problem}; ", f"bold {BAD}"), self._instruction)
+        self.query_one("#instruction", WrappedText).show(rejection)
 
     def action_agree(self) -> None:
         """Confirm on `y`, unless the user is required to type a name."""
@@ -171,6 +185,15 @@ class Choices(OptionList):
         Binding("pagedown", "screen.scroll(5)", "scroll down", show=False),
     ]
 
+    def render_line(self, y: int) -> Strip:
+        """Draw the highlighted item like a table's selected row, which keeps its colors legible."""
+        line = super().render_line(y)
+        options = {segment.style.meta.get("option") for segment in line if segment.style}
+        if self.highlighted is None or self.highlighted not in options:
+            return line
+        cursor = cursor_style(self.app, has_focus=True)
+        return Strip(Segment.apply_style(line, post_style=cursor), line.cell_length)
+
 
 class MenuDialog(Popup[MenuItem | None]):
     """A context menu. Its result is the selected item, or None if it was canceled."""
@@ -180,8 +203,9 @@ class MenuDialog(Popup[MenuItem | None]):
     MenuDialog.-reading #whole { max-height: 80vh; }
     MenuDialog Choices { height: auto; max-height: 60vh; background: $surface; }
     MenuDialog Choices:focus { background-tint: transparent; }
-    MenuDialog Choices > .option-list--option-highlighted {
-        color: $text; background: $surface; text-style: reverse;
+    MenuDialog Choices > .option-list--option-highlighted,
+    MenuDialog Choices:focus > .option-list--option-highlighted {
+        color: $foreground; background: $surface; text-style: none;
     }
     """
     BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,q,enter", "dismiss(None)", "close")]

@@ -180,6 +180,19 @@ def test_membership_change_shows_its_plan_and_removal_needs_a_typed_name() -> No
     run_dashboard(scenario, replace(cluster, nodes=nodes), *all_up()[1:])
 
 
+def test_a_typed_confirmation_keeps_its_instruction_and_explains_a_rejection() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("down", "W", "enter")
+        assert "nothing was typed; type n2 to confirm" in dashboard.text
+        await dashboard.press("y")
+        assert "type n2 to confirm" in dashboard.text and "nothing was" not in dashboard.text
+        await dashboard.press("enter")
+        assert "'y' is not the node's name; type n2 to confirm" in dashboard.text
+        await dashboard.play(("backspace n 2 enter", ("wipe", "n2"), "wiped n2"))
+
+    run_dashboard(scenario, *all_up(), size=(80, 24))
+
+
 @pytest.mark.ci
 def test_wipe_asks_again_before_it_erases_a_last_copy() -> None:
     async def scenario(dashboard: Dashboard) -> None:

@@ -29,7 +29,6 @@ def test_no_key_is_lost_next_to_raw_bytes(encoding, chunks, text):
     assert "".join(map(InputDecoder(encoding).decode, chunks)) == text
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize("split", [3, 5, 20, 1000])
 def test_text_from_an_input_method_arrives_as_its_characters(split):
     text = "分布式键值存储系统"
@@ -38,6 +37,7 @@ def test_text_from_an_input_method_arrives_as_its_characters(split):
     assert "".join(key.character for key in XTermParser().feed("".join(chunks))) == text
 
 
+@pytest.mark.ci
 def test_an_ascii_terminal_is_readable_and_can_send_any_byte(tmp_path):
     script = tmp_path / "run.lab"
     script.write_text("put cart日 apples\n", encoding="utf-8")
