@@ -97,6 +97,9 @@ def _state(view: ClusterView, name: str, condition: Condition) -> str:
 
 def _warning(view: ClusterView, name: str) -> str:
     """Return the first clause of a warning, unless the node's state already sums it up."""
+    for warning in view.warnings.get(name, ()):
+        if warning.loss:
+            return f"{warning.loss.partition('; ')[0]} (see :doctor)"
     if name != _CLUSTER:
         node = view.nodes[name]
         if not node.answers or node.snapshot.state != "ok":

@@ -112,7 +112,7 @@ def diagnose_home(home: Path, *, lock_wait_s: float, fix: bool) -> list[DoctorFi
         return collect_findings(_orphan_diagnoses(home, found), fix)
     findings = collect_findings(_home_diagnoses(home), fix)
     for directory in cluster_directories(home):
-        findings += _diagnose_cluster(directory, lock_wait_s, fix)
+        findings += diagnose_cluster(directory, lock_wait_s, fix)
     findings += collect_findings(_orphan_diagnoses(home, found), fix)
     return findings
 
@@ -169,9 +169,10 @@ def _orphan_diagnoses(home: Path, found: list[NodeProcess]) -> Iterator[Diagnosi
         )
 
 
-def _diagnose_cluster(
+def diagnose_cluster(
     directory: ClusterDirectory, lock_wait_s: float, fix: bool
 ) -> list[DoctorFinding]:
+    """Return the findings for one cluster, as `diagnose_home` does for all."""
     if not directory.exists() and directory.foreign_entries():
         return collect_findings([foreign_diagnosis(directory)], fix)  # create no lock file here
     interrupted = None if is_held(directory.lock_path) else read_holder(directory.lock_path)

@@ -10,6 +10,11 @@ import msgspec
 from kvctl.engine.reports import ClusterStatus, NodeStatus
 from kvctl.text.node_names import summarize_list
 
+LOSS_WARNINGS = {
+    "missing": "has lost data; run `kvctl recover` to restore it from lost+found",
+    "unknown": "may have lost data; run `kvctl doctor` for details",
+}
+"""The warning about a node, by the state of its entry in `lost+found`."""
 _DEAD_SIDECAR_NOTES = {
     "gateway": "the Redis gateway has died; run `kvctl up` to restart it",
     "http-gateway": "the HTTP gateway has died; run `kvctl up` to restart it",
@@ -30,6 +35,15 @@ class StatusWarning(msgspec.Struct, frozen=True):
     """The state that the node reported, "" if it did not respond, or None if that is unknown."""
     blocks_start: bool = False
     """Whether the node has exited, and the text says what to do before starting it again."""
+
+    @property
+    def loss(self) -> str:
+        """The part of the text that warns of data loss, or ""."""
+        return next((text for text in LOSS_WARNINGS.values() if text in self.text), "")
+
+    @property
+    def text_without_loss(self) -> str:
+        return "; ".join(filter(None, self.text.replace(self.loss, "").split("; ")))
 
     def __str__(self) -> str:
         return f"{self.node}: {self.text}" if self.node else self.text

@@ -34,6 +34,7 @@ from kvctl.engine.reports import (
     ClusterStatus,
     NodeStatus,
 )
+from kvctl.engine.status_warnings import LOSS_WARNINGS
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import (
     NodeProcess,
@@ -56,10 +57,6 @@ _HEALTH_WARNINGS = {
 }
 """Messages for the degraded states that a serving node can report (`kvctl_node.core.admin`)."""
 _OTHER_VERSION = "still running kvctl {}; run `kvctl restart --all` to switch versions"
-_LOSS_WARNINGS = {
-    "missing": "has lost data; run `kvctl recover` to restore it from lost+found",
-    "unknown": "may have lost data; run `kvctl doctor` for details",
-}
 _NO_WRITES = "rejecting writes because its disk is full or it cannot flush"
 
 
@@ -159,10 +156,10 @@ def _loss_warnings(directory: ClusterDirectory, names: Sequence[str]) -> dict[st
     try:
         notes = [note for _, note in LostFound(directory.path).entries() if note.is_loss]
     except OSError:
-        return dict.fromkeys(names, _LOSS_WARNINGS["unknown"])
+        return dict.fromkeys(names, LOSS_WARNINGS["unknown"])
     notes.sort(key=lambda note: note.state == "missing")
     return {
-        name: _LOSS_WARNINGS[note.state]
+        name: LOSS_WARNINGS[note.state]
         for note in notes
         for name in ([note.node] if note.node else names)  # An unreadable note names no node.
     }

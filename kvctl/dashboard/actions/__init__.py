@@ -8,6 +8,7 @@
 * `resolve`: actions that resolve siblings, using the client requests in `key_requests`.
 * `example_conflict`: the action that creates siblings on a new key.
 * `repair`: actions that compare and repair replicas.
+* `doctor`: the action that lists the cluster's problems.
 * `key_commands`: actions that read, write and delete a key.
 * `controller`: confirms, runs and undoes actions. `tasks` runs their long parts concurrently.
 * `shortcuts`: the keys that build a command from the selection.

@@ -7,7 +7,7 @@ that it stops or faults that it adds. The dashboard can therefore display it, pr
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.analysis.availability import (
@@ -25,6 +25,8 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.link_fault import LinkFault
 
 if TYPE_CHECKING:
+    from rich.text import Text
+
     from kvctl.engine.base import Engine
 
 BRIEF_WIDTH = 40
@@ -70,6 +72,8 @@ class ActionResult(NamedTuple):
     """The remaining work, which runs while other actions proceed."""
     hint: str = ""
     """What the user may want to do next."""
+    report: Sequence[Text] = ()
+    """Lines to show in a dialog, because they are too long for the status bar."""
 
 
 class Action(NamedTuple):

@@ -19,6 +19,7 @@ from kvctl.client.operations import DELETE, GET, INCREMENT, PUT, SET_ADD, SET_RE
 from kvctl.cluster.config.explain import update_quorum
 from kvctl.dashboard.actions import faults
 from kvctl.dashboard.actions.action import Action, ActionResult, nodes_report_progress
+from kvctl.dashboard.actions.doctor import doctor
 from kvctl.dashboard.actions.key_commands import (
     increment_key,
     prompt_options,
@@ -394,6 +395,7 @@ COMMANDS: dict[str, DashboardCommand] = {
         lambda _, line: update_set(line),
         lambda view: ("add", "rm"),
     ),
+    "doctor": _runs("doctor", "", lambda *_: doctor()),
     "where": _runs("where", "keys", _where),
     "status": _page_command("status", "nodes"),
     "ring": _page_command("ring", "overview"),

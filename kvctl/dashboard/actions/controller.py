@@ -26,12 +26,13 @@ from kvctl.dashboard.actions.action import (
     predict_quorum_loss,
     recheck_confirmation,
 )
+from kvctl.dashboard.actions.context_menu import Menu
 from kvctl.dashboard.actions.syntax import check_capabilities
 from kvctl.dashboard.actions.tasks import TaskRunner, run_in_thread
-from kvctl.dashboard.dialogs.common import ConfirmDialog
+from kvctl.dashboard.dialogs.common import ConfirmDialog, MenuDialog
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.pages.base import Page
-from kvctl.dashboard.screens import is_typing
+from kvctl.dashboard.screens import Dialog, DialogResult, is_typing
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM, OK
 from kvctl.engine.capabilities import Capability
@@ -235,12 +236,14 @@ class EngineActionRunner:
             cluster=self._status.cluster_option,
             recheck=lambda: recheck_confirmation(action, view, self._monitor.view),
         )
-        self._confirm(dialog, on_confirmation)
+        self._open_dialog(dialog, on_confirmation)
 
-    def _confirm(self, dialog: ConfirmDialog, callback: Callable[[bool | None], None]) -> None:
-        """Show `dialog` once the user stops typing, so that a stray letter cannot confirm it."""
+    def _open_dialog(
+        self, dialog: Dialog[DialogResult], callback: Callable[[DialogResult | None], None] | None
+    ) -> None:
+        """Show `dialog` once the user stops typing, so that a stray letter cannot act on it."""
         if is_typing(self._app):
-            self._app.set_timer(CONFIRM_RETRY_S, partial(self._confirm, dialog, callback))
+            self._app.set_timer(CONFIRM_RETRY_S, partial(self._open_dialog, dialog, callback))
         else:
             self._app.push_screen(dialog, callback)
 
@@ -275,6 +278,9 @@ class EngineActionRunner:
             hint = "; ".join(filter(None, (result.hint, undo)))
             self._status.show(result.message, OK, hint, action.words)
             self._repaint()
+            if result.report:
+                report = MenuDialog(Menu(" ".join(action.words), result.report))
+                self._open_dialog(report, None)
             if result.task is None:
                 action.on_done(True)
             else:

@@ -31,9 +31,11 @@ def outage(view: ClusterView, name: str) -> Outage | None:
         return None
     known = _OUTAGES[node.process]
     for warning in view.warnings.get(name, ()):
+        if not (text := warning.text_without_loss):  # A loss is listed on its own.
+            continue
         if node.process in (ProcessStatus.STOPPED, ProcessStatus.PAUSED):
-            return known._replace(reason=f"{known.reason}; {warning.text}")
-        return Outage(warning.text) if warning.blocks_start else known._replace(reason=warning.text)
+            return known._replace(reason=f"{known.reason}; {text}")
+        return Outage(text) if warning.blocks_start else known._replace(reason=text)
     return known
 
 

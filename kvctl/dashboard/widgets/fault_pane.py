@@ -27,6 +27,8 @@ from kvctl.text.node_names import format_names
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 
 _AGE_WIDTH = 4
+_DOCTOR = ":doctor"
+"""The only remedy that a read-only dashboard offers too."""
 
 
 class FaultEntry(NamedTuple):
@@ -46,8 +48,9 @@ class FaultEntry(NamedTuple):
 
 
 def fault_entries(context: RenderContext, selected_node: str) -> list[FaultEntry]:
-    """List the outages and warnings, and then the injected faults."""
-    view, entries = context.view, [*_outages(context, selected_node), *_warnings(context)]
+    """List any data loss, the outages and the other warnings, and then the injected faults."""
+    view = context.view
+    entries = [*_losses(context), *_outages(context, selected_node), *_warnings(context)]
     for fault in view.faults.values():
         age = format_onset(view.fault_onsets.get(fault.id), context.now_ms)
         remedy = ("H", "heal") if len(view.faults) == 1 else (f":heal {fault.id}", "")
@@ -58,6 +61,16 @@ def fault_entries(context: RenderContext, selected_node: str) -> list[FaultEntry
         text = Text.assemble(("no heartbeats", PARTITIONED), "  ", sides, no_wrap=True)
         entries.append(FaultEntry("", "", text))
     return entries
+
+
+def _losses(context: RenderContext) -> Iterator[FaultEntry]:
+    """Yield each warning of data loss on its own, so that other problems cannot crowd it out."""
+    nodes: dict[str, list[str]] = {}
+    for name, warnings in context.view.warnings.items():
+        for loss in filter(None, (warning.loss for warning in warnings)):
+            nodes.setdefault(loss, []).append(name)
+    for loss, names in nodes.items():
+        yield FaultEntry(format_names(names), "", Text(loss), _DOCTOR, "", _DOCTOR, ALARM)
 
 
 def _outages(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]:
@@ -75,7 +88,8 @@ def _warnings(context: RenderContext) -> Iterator[FaultEntry]:
     for name in (name for name in view.warnings if name not in view.silent):
         is_routine = name in view.nodes and view.nodes[name].snapshot.state in ROUTINE_STATES
         for warning in view.warnings[name]:
-            nodes.setdefault((warning.text, is_routine, warning.is_minor), []).append(name)
+            if text := warning.text_without_loss:
+                nodes.setdefault((text, is_routine, warning.is_minor), []).append(name)
     for (text, is_routine, is_minor), names in nodes.items():
         remedy = ("5", "progress", "5") if is_routine else ("", "", "")
         style = f"bold {WARN}" if is_routine or is_minor else ALARM
@@ -159,7 +173,8 @@ class FaultPane(TextPane):
             return 0
         size = last_size(self)
         width = size.width or self.query_ancestor(Container).outer_size.width
-        entries = [entry._replace(key="") for entry in entries] if context.read_only else entries
+        if context.read_only:
+            entries = [item if item.key == _DOCTOR else item._replace(key="") for item in entries]
         lines = fault_lines(entries, width, height, self.app.console)
         self.show(*lines, layout=len(lines) != size.height)
         return len(lines)
