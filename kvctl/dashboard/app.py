@@ -101,6 +101,7 @@ class KvctlApp(App[None]):
     .-wide .panel, .-vast .panel { border: round $rule; }
     .-wide .panel:focus, .-vast .panel:focus { border: round $primary; }
     .-low .panel, .-narrow RingPane, .-narrow #nodes, .-tiny #nodes { border: none !important; }
+    CommandList:nocolor > .option-list--option-highlighted { text-style: underline; }
     .-ascii SearchIcon { display: none; }
     """
 
@@ -254,7 +255,7 @@ class KvctlApp(App[None]):
         with Vertical(id="bottom"):
             if self.narration is not None:
                 yield NarrationPane(self.narration)
-            yield StatusBar()
+            yield StatusBar(hides_if_empty=self.narration is not None)
             if self.monitor.replay is not None:
                 yield ReplayBar(self.monitor.replay)
             yield WrappedText(id="keys")
@@ -390,6 +391,10 @@ class KvctlApp(App[None]):
 
     def action_show_node(self, page: str, node: str) -> None:
         self.navigator.show_node(page, node)
+
+    def action_show_subject(self) -> None:
+        if self.narration is not None:
+            self.navigator.show_subject(self.narration.subject)
 
     def action_walk_key(self, key: str) -> None:
         self.navigator.locate_key(key)

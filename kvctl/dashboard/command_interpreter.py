@@ -54,14 +54,14 @@ class DashboardInterpreter:
 
     def complete(self, text: str) -> str:
         """Return `text` with its last word completed, or "" if there is no completion."""
-        return complete_line(text, self._monitor.view, tuple(self._navigator.pages.values()))
+        return complete_line(text, self._monitor.view, self._navigator.names)
 
     def run(self, text: str, on_done: OnDone = ignore_outcome) -> None:
         """Run a typed command, and call `on_done` when it has finished."""
         if not text:
             on_done(True)
             return
-        pages = tuple(self._navigator.pages.values())
+        pages = self._navigator.names
         try:
             resolved = parse_command(text, self._monitor.view, pages)
         except StoreError as error:

@@ -86,7 +86,7 @@ class Menus:
 
     def palette_entries(self, open_prompt: Callable[[str], None]) -> Iterable[SystemCommand]:
         """Yield a command palette entry for every page and command."""
-        for name in self._navigator.pages.values():
+        for name in self._navigator.names:
             summary = self._navigator.page_class(name).SUMMARY
             yield SystemCommand(name, summary, partial(self._navigator.show_page, name))
         for usage, summary in self._interpreter.usages():

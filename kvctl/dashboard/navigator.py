@@ -12,8 +12,10 @@ from collections.abc import Callable, Mapping
 from textual.app import App
 from textual.widgets import ContentSwitcher
 
+from kvctl.dashboard.pages import UNNUMBERED_PAGES
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.overview import OverviewPage
+from kvctl.dashboard.widgets.narration_pane import Subject
 from kvctl.dashboard.widgets.prompt import PromptLine
 
 PAGE_HISTORY_MAX = 20
@@ -33,6 +35,8 @@ class Navigator:
     ) -> None:
         self.pages = pages
         """Page names by key binding."""
+        self.names = (*pages.values(), *UNNUMBERED_PAGES)
+        """The names of all pages."""
         self.page = first_page
         """The current page."""
         self.lookup_requested = asyncio.Event()
@@ -58,7 +62,7 @@ class Navigator:
         async with self._loading:
             if self._is_fully_loaded:
                 return
-            others = [name for name in self.pages.values() if name != self.page.NAME]
+            others = [name for name in self.names if name != self.page.NAME]
             pages = [self.page_class(name)() for name in others]
             for page in pages:
                 page.display = False
@@ -88,9 +92,21 @@ class Navigator:
         self.show_page(page)
         self.page.show_node(node)
 
+    def show_subject(self, subject: Subject) -> None:
+        """Show what a narrated step is about."""
+        self.show_page(subject.page)
+        overview = self._app.query_one(OverviewPage)
+        overview.locate(subject.key)
+        overview.show_counters(subject.view == "heartbeats")
+        self.set_filter(subject.filter)
+        if subject.node:
+            self.page.show_node(subject.node)
+
     def locate_key(self, key: str) -> None:
-        """Show the replicas of `key` on the overview page."""
-        self.show_page(OverviewPage.NAME)
+        """Show the replicas of `key` on the overview page, unless the current page can."""
+        if not self.page.SHOWS_LOCATED_KEY:
+            self.show_page(OverviewPage.NAME)
+        self.page.revision += 1
         self._app.query_one(OverviewPage).locate(key)
         self._repaint()
 

@@ -67,6 +67,8 @@ TRANSLATIONS: Mapping[str, Translation] = {
     glyphs.MARK: Translation("#000000", "bright_white", "black"),
     glyphs.INK: Translation("#ffffff", "black", "bright_white"),
     glyphs.FAINT: Translation("#8a8a8a", "bright_black", "bright_black"),
+    glyphs.RANGE_SHADES[0]: Translation("#2f6be6", "bright_cyan", "bright_blue"),
+    glyphs.RANGE_SHADES[1]: Translation("#1a4cb8", "cyan", "blue"),
     glyphs.OFFLINE: Translation("#c6c6c6", "bright_black", "white"),
     glyphs.CURSOR: Translation("#cfe4ff", "black", "bright_white"),
     glyphs.BLURRED_CURSOR: Translation("#f0f3f6", "black", "bright_white"),

@@ -19,5 +19,6 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `transcript`: formats a command's output for display.
 * `console_reporter`, `dashboard_reporter` and `lab_reporter`: show the transcript on the console,
   on the dashboard and in the lab.
+* `dashboard_views`: what the dashboard shows for each step.
 * `play`: entry points that combine a fixture, a runner and a reporter.
 """

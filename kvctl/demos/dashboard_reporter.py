@@ -6,17 +6,20 @@ one page of the pane, and the user decides when to advance.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import shlex
+from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from itertools import pairwise
 
 from rich.text import Text
 from textual.app import App
 
 from kvctl.dashboard.cli import create_live_app
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
-from kvctl.dashboard.widgets.narration_pane import Narration
+from kvctl.dashboard.widgets.narration_pane import Narration, Subject
 from kvctl.demos.cluster_fixture import ClusterFixture
 from kvctl.demos.command_executor import CommandResult, run_in_subprocess
+from kvctl.demos.dashboard_views import COMMAND_VIEWS, VIEW_PAGES
 from kvctl.demos.runner import (
     FAULT_COMMANDS,
     ScenarioReporter,
@@ -31,24 +34,6 @@ from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
 
 OUTPUT_LINES_MAX = 8
-PAGES = {
-    "kill": "overview",
-    "where": "overview",
-    "gossip": "overview",
-    "faults": "overview",
-    "heal": "overview",
-    "partition": "overview",
-    "conflicts": "conflicts",
-    "hints": "hints",
-    "merkle": "merkle",
-    "repair": "merkle",
-    "events": "timeline",
-    "autoscale": "load",
-    "bench": "load",
-    "flush": "nodes",
-    "compact": "nodes",
-}
-"""The dashboard page to display for each command."""
 _STYLES = {Verdict.HOLDS: OK, Verdict.NO: BAD, Verdict.UNDECIDED: WARN}
 
 
@@ -56,12 +41,14 @@ class DashboardReporter(ScenarioReporter):
     """A reporter that writes a scenario's transcript to the dashboard's narration pane."""
 
     def __init__(
-        self, narration: Narration, scenario: Scenario, pages: Mapping[str, str] = PAGES
+        self, narration: Narration, scenario: Scenario, *, switches_pages: bool = True
     ) -> None:
-        """Create the reporter. `pages` maps command names to the dashboard pages to display."""
+        """Create the reporter. If `switches_pages`, the dashboard shows what each step is about."""
         self._narration = narration
         self._scenario = scenario
-        self._pages = pages
+        self._switches_pages = switches_pages
+        self._is_view_named = False
+        """Whether the narrated step has named its view, which then applies to all its commands."""
         self._passed = 0
         """The number of checks that `_passed_line` summarizes."""
         self._passed_line: Text | None = None
@@ -71,11 +58,20 @@ class DashboardReporter(ScenarioReporter):
         if narration or number == 1:
             self._narration.next_step(f"{self._scenario.title} (step {number} of {total})")
             self._paragraphs(narration)
+            self._is_view_named = False
+
+    def on_view(self, view: str, node: str) -> None:
+        self._is_view_named = True
+        self._show(Subject(VIEW_PAGES[view], view, node))
+
+    def _show(self, subject: Subject) -> None:
+        if self._switches_pages:
+            self._narration.subject = subject
 
     def on_command(self, line: str, waits_s: float) -> None:
-        command = line.split()[1]
-        if command in self._pages:
-            self._narration.page, self._narration.subject = self._pages[command], command
+        _, command, *arguments = shlex.split(line)
+        if not self._is_view_named and (view := COMMAND_VIEWS.get(command)):
+            self._show(_command_subject(view, command, arguments))
         self._narration.add_lines(Text(f"$ {line}", "bold"))
 
     def on_output(self, lines: Sequence[str]) -> None:
@@ -115,6 +111,15 @@ class DashboardReporter(ScenarioReporter):
     def _paragraphs(self, text: str) -> None:
         paragraphs = (" ".join(paragraph.split()) for paragraph in text.strip().split("\n\n"))
         self._narration.add_lines(*(Text(paragraph) for paragraph in paragraphs if paragraph))
+
+
+def _command_subject(view: str, command: str, arguments: Sequence[str]) -> Subject:
+    """Return a command's view, narrowed to the key or the one kind of event that it asks about."""
+    subject = Subject(VIEW_PAGES[view], view)
+    if command == "where" and arguments and not arguments[0].startswith("-"):
+        return subject._replace(key=arguments[0])
+    kind = dict(pairwise(arguments)).get("--kind", "") if command == "events" else ""
+    return subject if "," in kind else subject._replace(filter=kind)
 
 
 def run_with_app(

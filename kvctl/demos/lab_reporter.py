@@ -18,7 +18,8 @@ OPEN_POLL_S = 0.1
 def run_in_lab_app(scenario: Scenario) -> Result:
     """Run a scenario in the lab UI. Raise `KeyboardInterrupt` if the user quits early."""
     run, story = create_lab_run(scenario), Narration()
-    app, reporter = LabApp(run, narration=story), DashboardReporter(story, scenario, pages={})
+    app = LabApp(run, narration=story)
+    reporter = DashboardReporter(story, scenario, switches_pages=False)
 
     def wait_until_open() -> None:
         while not app.is_open.wait(OPEN_POLL_S):

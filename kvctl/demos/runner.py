@@ -24,6 +24,7 @@ from msgspec.structs import replace
 
 from kvctl.demos.assertions import evaluate_check
 from kvctl.demos.command_executor import CommandResult, Execute, recorded_document
+from kvctl.demos.dashboard_views import parse_view
 from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, select
 from kvctl.demos.scenario import DIRECTORY, Scenario, Step
 from kvctl.demos.signals import defer_signals
@@ -70,6 +71,9 @@ class ScenarioReporter:
 
     def on_step(self, number: int, total: int, narration: str) -> None:
         """Report the start of a step. An implementation may block to wait for the user."""
+
+    def on_view(self, view: str, node: str) -> None:
+        """Report the dashboard view that a step names, and the node to select in it, or ""."""
 
     def on_command(self, line: str, waits_s: float) -> None:
         """Report a command that is about to run and may be retried for up to `waits_s` seconds."""
@@ -137,6 +141,9 @@ class ScenarioRunner:
         for number, step in enumerate(steps, start=1):
             steps_run = number
             self._reporter.on_step(number, len(steps), self._variables.expand(step.say))
+            if step.dashboard:
+                view, node = parse_view(step.dashboard)
+                self._reporter.on_view(view, self._variables.expand(node))
             if step.run and not self._run_step(number, step):
                 break
         verdict, reason = self._verdict()

@@ -40,6 +40,7 @@ from kvctl.cli.app import check_options
 from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import hint_for_command
 from kvctl.demos.assertions import Check
+from kvctl.demos.dashboard_views import parse_view
 from kvctl.demos.output_selectors import validate_pattern, validate_selector
 from kvctl.demos.variables import NAME, Variables, variable_names
 from kvctl.engine.node_selectors import nodes_by_dc
@@ -142,6 +143,9 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Variable to set to the causal context that a `get` or `put` with `-o json` prints."""
     timed: bool = False
     """Whether to show how long the command took, including the time to start it and connect."""
+    dashboard: str = ""
+    """View that `--dashboard` shows until the next narration, and optionally a node to select, such
+    as `vnodes n5` (default: chosen by each command)."""
 
     @property
     def selectors(self) -> dict[str, str]:
@@ -187,7 +191,9 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             _check_command(self.arguments)
         self._check_output_fields()
         checks = (*self.check, *self.require)
-        _check_variables_defined((self.say, self.run), known)
+        _check_variables_defined((self.say, self.run, self.dashboard), known)
+        if self.dashboard:
+            parse_view(self.dashboard)
         templates = [
             *self.let.values(),
             *(self.show or ()),

@@ -87,7 +87,7 @@ def test_every_page_fits_every_size(size: tuple[int, int], monkeypatch: pytest.M
     )
 
     async def scenario(dashboard: Dashboard) -> None:
-        for name in dashboard.app.PAGES.values():
+        for name in dashboard.app.navigator.names:
             dashboard.app.action_show_page(name)
             await dashboard.look_up()
             await dashboard.settle()  # A pane that has just appeared is filled by the next paint.

@@ -23,7 +23,7 @@ from kvctl.lab.tui.app import LabApp
 from kvctl.terminal.tty import check_terminal
 from kvctl_node.errors import InvalidRequestError
 from tests.dashboard.dashboard_pilot import Dashboard, run_app, run_dashboard
-from tests.dashboard.pages.readers import CART, merkle_lookups
+from tests.dashboard.pages.readers import CART, DELETED_USER, merkle_lookups
 from tests.dashboard.pages.test_faults_shown import PARTITION
 from tests.dashboard.test_dashboard_screens import degraded_cluster
 
@@ -162,6 +162,78 @@ def test_all_text_contrasts_with_its_background_in_both_themes(
     run_app(lab_scenario, lab)
     assert not unreadable
     assert len(backgrounds) == 2
+
+
+def drawn_styles(dashboard: Dashboard) -> dict[tuple[int, int], tuple[str, Style]]:
+    """Return each character of the topmost screen with its visible attributes, by position."""
+    cells = {}
+    for y, strip in enumerate(dashboard.app.screen._compositor.render_strips()):
+        characters = [(char, style) for text, style, _ in strip for char in text]
+        for x, (character, style) in enumerate(characters):
+            cells[x, y] = (character, (style or Style()).clear_meta_and_links())
+    return cells
+
+
+LISTS = {
+    "nodes": ("", "down"),
+    "node menu": ("enter down", "down"),
+    "conflicts": ("3", "down"),
+    "siblings": ("3", "right"),
+    "pairs": ("5", "down"),
+    "timeline": ("6", "up"),
+    "vnodes": ("v", "down"),
+    "partition": ("X", "down"),
+    "links": ("X tab", "down"),
+    "buttons": ("down down down K", "right"),
+    "palette": ("ctrl+p", "down"),
+}
+"""The keys that open each list or dialog, and the key that moves its selection."""
+
+
+@pytest.mark.slow
+@pytest.mark.sample(every=4)
+@pytest.mark.parametrize("colors", ["truecolor", "standard", "none"])
+@pytest.mark.parametrize("theme", ["light", "dark"])
+def test_the_selected_item_of_every_list_is_marked_and_readable(
+    theme: str, colors: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("NO_COLOR", raising=False)
+    if colors == "none":
+        monkeypatch.setenv("NO_COLOR", "1")
+    else:
+        monkeypatch.setattr("textual.constants.COLOR_SYSTEM", colors)
+    monkeypatch.setenv("KVCTL_THEME", theme)
+    problems = {}
+
+    async def scenario(dashboard: Dashboard) -> None:
+        for name, (opening, move) in LISTS.items():
+            await dashboard.press("1", "home", *opening.split())
+            await dashboard.look_up()
+            if name == "palette":
+                await dashboard.until(lambda: "inspect and resolve" in dashboard.text)
+            before = drawn_styles(dashboard)
+            await dashboard.press(move)
+            restyled = [
+                style
+                for position, (character, style) in drawn_styles(dashboard).items()
+                if character.isalnum() or character in ".x-"
+                if before[position][0] == character and str(before[position][1]) != str(style)
+            ]
+            if not restyled:
+                problems[name] = "not marked"
+            elif colors != "none":
+                ratios = {
+                    (str(style), round(ratio, 1))
+                    for style in restyled
+                    if (ratio := contrast(style, ColorSystem[colors.upper()]))
+                    < (3 if style.bold else 4)
+                }
+                if ratios:
+                    problems[name] = ratios
+            await dashboard.press("escape")
+
+    run_dashboard(scenario, *degraded_cluster(), reader=merkle_lookups(CART, DELETED_USER))
+    assert not problems
 
 
 def test_every_color_in_the_source_has_a_translation() -> None:

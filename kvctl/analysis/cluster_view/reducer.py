@@ -39,6 +39,7 @@ from kvctl.analysis.cluster_view.snapshot import (
     NodeView,
     Onset,
     Rates,
+    RingChange,
 )
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow, OperationRow, is_notable
@@ -84,6 +85,7 @@ def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
         resets=cluster.resets,
         at_ms=max(view.at_ms, cluster.at_ms),
         ring=ring,
+        ring_change=_ring_change(view, ring, cluster.at_ms),
         quorum=with_data_centers(quorum, node_dcs, cluster.level),
         nodes=nodes,
         hints={pair: queue for pair, queue in view.hints.items() if queue.holder in nodes},
@@ -91,6 +93,24 @@ def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
         linearizable=cluster.linearizable,
         reported_warnings=cluster.warnings,
     )
+
+
+def _ring_change(view: ClusterView, ring: PartitionMap, at_ms: int) -> RingChange | None:
+    """Return the latest rebalance, given that `ring` replaces the view's ring."""
+    before = view.stable_ring
+    if ring is view.ring or before is None or view.ring is None or ring.owners == view.ring.owners:
+        return view.ring_change
+    return RingChange(before, at_ms) if before.partitions == ring.partitions else None
+
+
+def _stable_ring(view: ClusterView, response: NodeResponse) -> PartitionMap | None:
+    """Return the view's ring if `response` confirms it and no change is pending.
+
+    A feed starts with the ring that the cluster was created with, which may be long out of date.
+    """
+    ring = view.ring
+    is_confirmed = ring is not None and response.snapshot.ring_hash == ring.hash.hex()
+    return ring if is_confirmed and response.changes is None else view.stable_ring
 
 
 # ---------------------------------------------------------------- poll results
@@ -124,6 +144,7 @@ def _on_response(view: ClusterView, response: NodeResponse) -> ClusterView:
     return replace(
         after,
         quorum=quorum,
+        stable_ring=_stable_ring(view, response),
         hints=_update_hints(view, response),
         merkle=_update_exchanges(view.merkle, response.node, response.repair),
         repairs=_update_repairs(view, response),

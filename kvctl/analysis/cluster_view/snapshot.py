@@ -69,6 +69,15 @@ class Onset(NamedTuple):
     """False if it was already in progress at `at_ms`, and its start is unknown."""
 
 
+class RingChange(NamedTuple):
+    """A rebalance, which may have taken several steps."""
+
+    before: PartitionMap
+    """The ring before the first step."""
+    at_ms: int
+    """The time of the latest step."""
+
+
 class Rates(msgspec.Struct, frozen=True):
     """A node's per-second rates between its last two responses."""
 
@@ -181,6 +190,10 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     at_ms: int = 0
     """Time of the latest observation."""
     ring: PartitionMap | None = None
+    stable_ring: PartitionMap | None = None
+    """The latest ring that a node has confirmed while no topology change was pending."""
+    ring_change: RingChange | None = None
+    """The latest rebalance that was observed from its start."""
     quorum: QuorumConfig = QuorumConfig()
     nodes: Mapping[str, NodeView] = {}
     """The nodes by name, in configuration order."""

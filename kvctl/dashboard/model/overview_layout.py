@@ -26,6 +26,8 @@ RING_SIZE, LARGE_RING_SIZE = (40, 24), (64, 32)
 LARGE_RING_SHARE_MAX = 0.28
 TABLES_WIDTH = 78
 """The width of the tables if the node details are next to them."""
+NARRATED_REQUESTS = 3
+"""The number of recent requests that are worth showing during a demo."""
 LINES_PER_FAULT = 3
 """The page height that allows the list of faults one more line."""
 
@@ -117,16 +119,28 @@ class OverviewLayout(NamedTuple):
     ) -> dict[str, int]:
         """Return the heights of the panes to show, given the lines `used` by faults and notes.
 
-        A narrated page shows only the table that the step is about, and the other one if it fits.
+        A narrated page shows the table that the step is about, and the others if they fit.
         """
         lines = self.page_height - used - (0 if self._is_wide else STRIP_HEIGHT)
         if narrated is not None:
-            both = {name: tables[name].full for name in (NODES, GOSSIP)}
-            main = GOSSIP if narrated == GOSSIP else NODES
-            return both if sum(both.values()) <= lines else {main: min(both[main], max(1, lines))}
+            return _narrated_heights(tables, narrated if narrated in tables else NODES, lines)
         _, ring_height = LARGE_RING_SIZE if self._has_large_ring else RING_SIZE
         below_ring = self.page_height - ring_height if self._is_wide else None
         return share_lines(Space(lines, below_ring), tables, focused)
+
+
+def _narrated_heights(tables: Mapping[str, TableSize], main: str, lines: int) -> dict[str, int]:
+    """Return the heights of the `main` table, and of each other table that fits in full."""
+    wanted = {name: size.full for name, size in tables.items()}
+    if REQUESTS in tables:
+        wanted[REQUESTS] = tables[REQUESTS].frame + NARRATED_REQUESTS
+    heights = {main: min(wanted[main], max(1, lines))}
+    for name in tables:
+        if name != main and sum(heights.values()) + wanted[name] <= lines:
+            heights[name] = wanted[name]
+    if REQUESTS in heights:
+        heights[REQUESTS] += max(0, lines - sum(heights.values()))
+    return heights
 
 
 def share_lines(space: Space, tables: Mapping[str, TableSize], focused: str) -> dict[str, int]:

@@ -30,7 +30,10 @@ PAGES = {
     "8": "load",
 }
 """Page names by key binding. The page `nodes` is the class `NodesPage` in the module `nodes`."""
+UNNUMBERED_PAGES = ("vnodes",)
+"""The pages that a key on another page opens. The footer does not list them."""
 _NEEDS = {
+    "vnodes": Capability.EVENTS,
     "conflicts": Capability.SIBLINGS,
     "timeline": Capability.EVENTS,
     "logs": Capability.LOGS,
@@ -51,5 +54,5 @@ def page_class(name: str, engine: Engine | None = None) -> type[Page]:
 
     if name in _SURVEYED:
         return survey.SURVEY_PAGES[name]
-    problem = engine.unsupported(needed.value).message
+    problem = engine.unsupported("this page" if name == "vnodes" else needed.value).message
     return survey.notice_page(name, f"{problem[0].upper()}{problem[1:]}.")

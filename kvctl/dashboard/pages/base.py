@@ -88,6 +88,8 @@ class Page(Container):
     """The key bindings that are active only on this page."""
     LISTS_NODES: ClassVar[bool] = False
     """Whether the main table has one row per node, so that its cursor is the selection."""
+    SHOWS_LOCATED_KEY: ClassVar[bool] = False
+    """Whether the page shows the key that the user has located with `w`."""
 
     def __init_subclass__(cls, **options: Any) -> None:
         cls.BINDINGS = to_bindings(cls.KEYS)
@@ -111,6 +113,12 @@ class Page(Container):
     def host(self) -> PageHost:
         """The application that hosts the page."""
         return cast("PageHost", self.app)
+
+    @property
+    def narrated_view(self) -> str | None:
+        """The part of the page that a demo's step is about, or None outside a demo."""
+        narration = self.host.narration
+        return None if narration is None else narration.subject.view
 
     def show_message(self, message: str, hint: str = "", command: Sequence[str] = ()) -> None:
         """Show a dimmed message in the status bar, with an optional hint and command."""

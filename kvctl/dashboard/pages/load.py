@@ -50,6 +50,7 @@ COLUMNS = (
     Column("SLOWEST", 11, max_width=90),
 )
 TOTAL, FAULTS = "total", "faults"
+CHART_TITLE = "entire cluster"
 AUTOSCALE_INTERVAL_MS = 2000
 
 
@@ -139,7 +140,7 @@ class LoadPage(Page):
     LISTS_NODES = True
     SUMMARY = "throughput, latency and faults over time"
     DEFAULT_CSS = """
-    LoadPage #load { height: auto; max-height: 60%; }
+    LoadPage #load { height: auto; max-height: 70%; }
     LoadPage #autoscale { display: none; height: auto; }
     LoadPage #load-chart { height: 1fr; }
     """
@@ -147,7 +148,7 @@ class LoadPage(Page):
     def compose(self) -> ComposeResult:
         yield panel("load", FixedTable(id="load"))
         yield panel("autoscaling", TextPane(id="autoscale"))
-        yield panel("entire cluster", TextPane(id="load-chart"))
+        yield panel(CHART_TITLE, TextPane(id="load-chart"))
 
     @property
     def cursor_node(self) -> str:
@@ -163,6 +164,8 @@ class LoadPage(Page):
     def paint(self, context: RenderContext) -> None:
         trend_width = column_widths(COLUMNS, self.table.size.width)[-1]
         columns, rows = load_table(context, trend_width)
+        if self.narrated_view is not None and not rows[0].cells[-1].text.strip():
+            del rows[0]  # A demo's narration leaves no room for a row without any fault.
         self.table.show(columns, rows if context.view.nodes else [], "no nodes have responded yet")
         history = [node.load for node in context.view.nodes.values()]
         notes = f"trends cover the last {format_span(trend_width)}"
@@ -175,4 +178,7 @@ class LoadPage(Page):
         if report is not None:
             pane.show(*autoscale_lines(report, len(context.view.nodes)), layout=True)
         chart = self.query_one("#load-chart", TextPane)
-        chart.show(*chart_lines(context, history, *chart.size))
+        lines = chart_lines(context, history, *chart.size)
+        chart.show(*lines)
+        if (title := CHART_TITLE if lines else "") != chart.border_title:
+            chart.border_title = title

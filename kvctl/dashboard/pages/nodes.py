@@ -35,4 +35,5 @@ class NodesPage(Page):
     def paint(self, context: RenderContext) -> None:
         columns = (*NODE_COLUMNS, *DETAIL_COLUMNS)
         self.table.show(columns, node_rows(context), context.empty_message("no nodes yet"))
-        self.query_one(NodeDetail).paint(context, self.cursor_node)
+        only_storage = self.narrated_view == "storage"
+        self.query_one(NodeDetail).paint(context, self.cursor_node, only_storage=only_storage)

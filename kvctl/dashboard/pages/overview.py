@@ -53,9 +53,12 @@ OUTAGES_EXPLAINED_MAX = 2
 """The maximum number of node outages that this page's help explains."""
 NO_REQUESTS = "no requests since the dashboard started"
 NO_REQUESTS_SINCE_RESET = "no requests since the reset"
+STATES_TITLE = "gossip state (h: heartbeat counters)"
+COUNTERS_TITLE = "newest heartbeat counter that each observer has received"
 EXPAND_HINT = " (press Tab to expand)"
 RESCAN_MIN_MS, RESCAN_IDLE_MS, RESCAN_MS_PER_KEY = 5000, 120_000, 10
 """The interval between scans for siblings while their number stays the same."""
+_NARRATED_TABLES = {"gossip": GOSSIP, "heartbeats": GOSSIP, "requests": REQUESTS}
 
 
 class OverviewPage(Page):
@@ -64,11 +67,19 @@ class OverviewPage(Page):
     NAME = "overview"
     SUMMARY = "ring, gossip, conflicts, hints and repair"
     KEYS = (
-        # `keymap` binds these keys for all pages.
+        # `keymap` binds `w` and `c` for all pages.
         Key("w", "locate", about="Enter a key to see which nodes store it."),
+        Key("v", "vnodes", "app.show_page('vnodes')", about="Show each node's virtual nodes."),
+        Key(
+            "h",
+            "heartbeats",
+            "toggle_counters",
+            about="Switch the gossip matrix between states and heartbeat counters.",
+        ),
         cluster_key("c", "quorum", "", "Change R, W or the quorum mode without a restart."),
     )
     LISTS_NODES = True
+    SHOWS_LOCATED_KEY = True
     SCOPED_CSS = False
     DEFAULT_CSS = """
     OverviewPage #overview-top, OverviewPage #overview-tables { height: 1fr; }
@@ -85,13 +96,15 @@ class OverviewPage(Page):
         self._columns: Columns | None = None
         self.located_key = ""
         """The key whose replicas the ring shows, or "" to show the latest request."""
+        self.shows_counters = False
+        """Whether the gossip matrix shows heartbeat counters instead of states."""
 
     def compose(self) -> ComposeResult:
         with Container(id="overview-top"):
-            yield panel("ring ownership", RingPane(id="ring"))
+            yield panel("ring ownership (v: virtual nodes)", RingPane(id="ring"))
             with Container(id="overview-tables"):
                 yield panel("nodes", SortedTable(id="nodes"))
-                yield panel("gossip state", FixedTable(id="gossip"))
+                yield panel(STATES_TITLE, FixedTable(id="gossip"))
                 yield FaultPane(id="faults")
                 yield panel("recent requests", HeadTable(id=REQUESTS))
             yield panel("node details", NodeDetail(id="overview-detail"))
@@ -119,6 +132,15 @@ class OverviewPage(Page):
         by_key = {operation_key(item): item for item in context.view.operations}
         operation = by_key.get(operations.cursor_key)
         return None if operation is None else operation_menu(operation, context)
+
+    def action_toggle_counters(self) -> None:
+        self.show_counters(not self.shows_counters)
+
+    def show_counters(self, enabled: bool) -> None:
+        """Show heartbeat counters or states in the gossip matrix."""
+        self.shows_counters = enabled
+        self.query_one("#gossip").border_title = COUNTERS_TITLE if enabled else STATES_TITLE
+        self.revision += 1
 
     def locate(self, key: str) -> None:
         """Show the replicas of `key` from the next paint on. Pass "" to show requests again."""
@@ -173,7 +195,7 @@ class OverviewPage(Page):
             self.hasten_lookup(scan_fingerprint(context.view))
         nodes = self.query_one("#nodes", FixedTable)
         nodes.show(NODE_COLUMNS, node_rows(context), context.empty_message("no nodes yet"))
-        self.show_gossip(partial(gossip_table, context))
+        self.show_gossip(partial(gossip_table, context, show_counters=self.shows_counters))
         requests = self.query_one("#operations", FixedTable)
         requests.show(
             OPERATION_COLUMNS,
@@ -236,7 +258,7 @@ class OverviewPage(Page):
 
     def lay_out(self, context: RenderContext) -> int:
         """List the active faults, and size all panes. Return the height of the summaries."""
-        layout, narration = self._arrange_columns(), self.host.narration
+        layout, view = self._arrange_columns(), self.narrated_view
         used = self.query_one(FaultPane).paint(context, self.selected_node, layout.fault_lines_max)
         stack = self.query_one("#overview-tables").query_children(FixedTable)
         tables = {table.id or "": table for table in stack}
@@ -245,8 +267,9 @@ class OverviewPage(Page):
             for name, table in tables.items()
         }
         focused = next((name for name, table in tables.items() if table.has_focus), NODES)
-        subject = None if narration is None else narration.subject
-        heights = layout.heights(sizes, used + self.count_note_lines(), focused, subject)
+        subject = None if view is None else _NARRATED_TABLES.get(view, NODES)
+        preferred = GOSSIP if self.shows_counters and focused == NODES else focused
+        heights = layout.heights(sizes, used + self.count_note_lines(), preferred, subject)
         for name, table in tables.items():
             table.display = name in heights
             if table.display:

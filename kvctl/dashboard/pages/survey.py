@@ -55,7 +55,7 @@ class SurveyOverviewPage(_ManualHelp, OverviewPage):
     """The ring, the nodes, the gossip matrix and the pending hints."""
 
     SUMMARY = "ring, nodes, gossip and pending hints"
-    KEYS = tuple(key for key in OverviewPage.KEYS if not key.modifies_cluster)  # type: ignore[assignment]
+    KEYS = tuple(key for key in OverviewPage.KEYS if key.name == "w")  # type: ignore[assignment]
     DEFAULT_CSS = "SurveyOverviewPage #summaries FixedTable { height: 100%; }"
 
     def compose(self) -> ComposeResult:

@@ -11,6 +11,7 @@ Building blocks:
 Page content:
 
 * `ring_pane`: the token ring. `ring_picture` chooses its content, and `ring_legend` has its legend.
+* `range_grid`: the token ranges in token order.
 * `summary_panes`: the overview's conflicts, hint queues and repairs.
 * `convergence_text`: whether the replicas agree, and what repairs them.
 * `request_rows`: rows for the recent requests.

@@ -40,6 +40,8 @@ SIDE_COLORS = ("#56a8ff", "#ffb0b4", "#d9902f", "#f5f0a8")
 """The colors of sides A, B and so on in a network partition, repeating after the last."""
 SIDE_SHADES = ("#2f8ce6", "#e09498", "#ba7614", "#d8d48d")
 """A second shade of each side's color, which tells its adjacent arcs apart."""
+RANGE_SHADES = ("#74acff", "#4f8ef0")
+"""The alternating colors of a node's token ranges, which tell adjacent ones apart."""
 OFFLINE = "#3b3f46"
 """The color of a node's arc while the node is not responding."""
 CURSOR, BLURRED_CURSOR = "#22406a", "#1d2733"

@@ -7,6 +7,7 @@ neither blocks the other, except when the narrator waits for the user to continu
 from __future__ import annotations
 
 import threading
+from typing import NamedTuple
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -25,6 +26,21 @@ HEIGHT_SHARE_MAX = 0.45
 TITLE_WIDTH_MIN, TITLE_MARGIN = 20, 8
 
 
+class Subject(NamedTuple):
+    """What a step is about, and the dashboard should therefore show."""
+
+    page: str = ""
+    """The page to show, or "" for any page."""
+    view: str = ""
+    """The part of the page that has priority, such as `gossip`."""
+    node: str = ""
+    """The node to select, or "" to keep the selection."""
+    key: str = ""
+    """The key to locate on the ring."""
+    filter: str = ""
+    """The text to filter the page by."""
+
+
 class Narration:
     """The state shared by a narrator thread and the pane.
 
@@ -34,10 +50,7 @@ class Narration:
     def __init__(self) -> None:
         self.title = ""
         self.lines: tuple[Text, ...] = ()
-        self.page = ""
-        """The dashboard page to show with the narration, or "" for any page."""
-        self.subject = ""
-        """The command that the step is about. A page gives the matching panel priority."""
+        self.subject = Subject()
         self.hint = RUNNING_HINT
         """The hint shown next to the title."""
         self.has_failed = False
@@ -98,7 +111,7 @@ class NarrationPane(VerticalScroll, can_focus=False):
         self._text = WrappedText()
         self._source = narration
         self._displayed: tuple[object, ...] = ()
-        self._page = ("", "")
+        self._subject = Subject()
 
     def compose(self) -> ComposeResult:
         yield self._pinned
@@ -130,9 +143,9 @@ class NarrationPane(VerticalScroll, can_focus=False):
             self._pinned.show(*lines[:pinned])
             self._text.show(*map(self._fit, lines[pinned:]))
             self.scroll_end(animate=False)
-        if narration.page and (narration.page, narration.subject) != self._page:
-            self._page = (narration.page, narration.subject)
-            self.call_later(self.run_action, f"app.show_page('{narration.page}')")
+        if narration.subject != self._subject:
+            self._subject = narration.subject
+            self.call_later(self.run_action, "app.show_subject")
 
     def _fit(self, line: Text) -> Text:
         """Truncate a line that must not wrap, such as a row of a table."""

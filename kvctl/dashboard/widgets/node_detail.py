@@ -30,7 +30,9 @@ BAR_WIDTH = 8
 CHART_HEIGHT_MIN, CHART_HEIGHT_MAX = 9, 25
 
 
-def node_detail_lines(context: RenderContext, name: str) -> list[Text]:
+def node_detail_lines(
+    context: RenderContext, name: str, *, only_storage: bool = False
+) -> list[Text]:
     """Return a heading and a labeled line for each of the node's metrics."""
     node = context.view.nodes.get(name)
     if node is None:
@@ -47,14 +49,14 @@ def node_detail_lines(context: RenderContext, name: str) -> list[Text]:
         age = format_age(max(0, context.now_ms - node.responded_ms))
         lines.append(Text(f"not responding; these metrics are from {age} ago", WARN))
     style = "" if node.answers else DIM
-    for label, value in _detail_fields(context, node):
+    fields = _storage_fields(context, node) if only_storage else _detail_fields(context, node)
+    for label, value in fields:
         lines.append(Text.assemble((f"{label:<{_LABEL_WIDTH}}", DIM), (value, style)))
     return lines
 
 
 def _detail_fields(context: RenderContext, node: NodeView) -> list[tuple[str, str]]:
-    snapshot, rates, storage = node.snapshot, node.rates, node.snapshot.storage
-    declared, error = node.declared, storage.background_error
+    snapshot, rates, declared = node.snapshot, node.rates, node.declared
     reached = sorted(
         (name for name, stats in snapshot.peers.items() if stats.reachable), key=natural_order
     )
@@ -81,6 +83,17 @@ def _detail_fields(context: RenderContext, node: NodeView) -> list[tuple[str, st
             f"{snapshot.keys:,} stored, {snapshot.conflicts} with siblings, "
             f"{pluralize(snapshot.hints, 'hint')}",
         ),
+        *_storage_fields(context, node),
+        ("can reach", format_names(reached).replace(",", ", ") or "no other nodes"),
+    ]
+
+
+def _storage_fields(context: RenderContext, node: NodeView) -> list[tuple[str, str]]:
+    """Return the parts of the storage engine, in the order in which a write reaches them."""
+    storage = node.snapshot.storage
+    error, cache_hits = storage.background_error, storage.row_cache_hits
+    return [
+        ("commit log", format_compact_bytes(storage.log_bytes)),
         (
             "memtable",
             _size_bar(context, node, lambda stats: stats.memtable_bytes)
@@ -88,7 +101,6 @@ def _detail_fields(context: RenderContext, node: NodeView) -> list[tuple[str, st
             f"{format_compact_bytes(storage.memtable_bytes)}, "
             f"{storage.frozen_memtables} frozen",
         ),
-        ("commit log", format_compact_bytes(storage.log_bytes)),
         (
             "SSTables",
             _size_bar(context, node, lambda stats: stats.sstable_bytes)
@@ -101,6 +113,7 @@ def _detail_fields(context: RenderContext, node: NodeView) -> list[tuple[str, st
                 storage.bloom_negatives, storage.bloom_hits, storage.bloom_false_positives
             ),
         ),
+        ("row cache", "-" if cache_hits is None else pluralize(cache_hits, "hit")),
         (
             "background",
             f"{pluralize(storage.flushes, 'flush', 'flushes')}, "
@@ -108,7 +121,6 @@ def _detail_fields(context: RenderContext, node: NodeView) -> list[tuple[str, st
             + (", compaction pending" if storage.compaction_due else "")
             + (f"; error: {error}" if error else ""),
         ),
-        ("can reach", format_names(reached).replace(",", ", ") or "no other nodes"),
     ]
 
 
@@ -146,9 +158,9 @@ class NodeDetail(TextPane):
 
     DEFAULT_CSS = "NodeDetail { padding: 0 1; }"
 
-    def paint(self, context: RenderContext, name: str) -> None:
+    def paint(self, context: RenderContext, name: str, *, only_storage: bool = False) -> None:
         """Show the node's details, with a load chart below them if there is space."""
-        lines = node_detail_lines(context, name)
+        lines = node_detail_lines(context, name, only_storage=only_storage)
         width, height = last_size(self)
         remaining = height - len(lines) - 1
         if name in context.view.nodes and remaining >= CHART_HEIGHT_MIN:

@@ -51,6 +51,8 @@ OBSERVER_WIDTH = 8
 STATE_AND_AGE_WIDTH, GLYPH_AND_AGE_WIDTH = 12, 7
 LIVENESS_WIDTHS = (STATE_AND_AGE_WIDTH, GLYPH_AND_AGE_WIDTH, 3, 1)
 """Gossip matrix column widths. The narrowest columns show only a glyph."""
+COUNTER_WIDTHS = (18, 16, 14, 12, 9, 7, 5)
+"""The column widths for heartbeat counters, which need room even if the matrix must scroll."""
 DETAIL_COLUMNS = (
     Column("PHI", 4, right=True),
     Column("RTT", 7, right=True),
@@ -66,11 +68,11 @@ def node_rows(context: RenderContext) -> list[Row]:
     return [
         Row(name, _node_cells(context, name, index) + _detail_cells(context, name))
         for name, index in context.node_indexes.items()
-        if _is_listed(context, name)
+        if is_listed(context, name)
     ]
 
 
-def _is_listed(context: RenderContext, name: str) -> bool:
+def is_listed(context: RenderContext, name: str) -> bool:
     """Return True if the filter matches the node's name, state or zone."""
     return not context.filter or context.matches(
         name,
@@ -199,21 +201,27 @@ def peer_columns(
     return (*first, *(Column(heading, size) for heading in column_headings(names, size)))
 
 
-def gossip_table(context: RenderContext, width: int) -> tuple[tuple[Column, ...], list[Row]]:
-    """Return each node's liveness view: every peer's state and, if it fits, its heartbeat age.
+def gossip_table(
+    context: RenderContext, width: int, *, show_counters: bool = False
+) -> tuple[tuple[Column, ...], list[Row]]:
+    """Return each node's liveness view: every peer's state and heartbeat age, or its counter.
 
     The row of a node that is not responding is empty, because its last report is out of date.
     """
     first = Column("OBSERVER", OBSERVER_WIDTH)
-    columns = peer_columns(context.view, [first], width, LIVENESS_WIDTHS)
+    widths, cell = (
+        (_counter_widths(context.view), _counter_cell)
+        if show_counters
+        else (LIVENESS_WIDTHS, _liveness_cell)
+    )
+    columns = peer_columns(context.view, [first], width, widths)
     rows, column_width = [], columns[-1].width
     for observer, node in context.view.nodes.items():
-        if not _is_listed(context, observer):
+        if not is_listed(context, observer):
             continue
         if node.answers:
             cells = [
-                _liveness_cell(context.view, observer, member, column_width)
-                for member in context.view.nodes
+                cell(context.view, observer, member, column_width) for member in context.view.nodes
             ]
         else:
             cells = [UNKNOWN] * len(context.view.nodes)
@@ -246,6 +254,31 @@ def _liveness_cell(view: ClusterView, observer: str, member: str, width: int) ->
     return Cell(fit_to_width(text, width), parts=parts)
 
 
+def _counter_widths(view: ClusterView) -> list[int]:
+    """Return the column widths that hold every counter. A truncated one would be another number."""
+    counters = (entry.heartbeat for row in view.liveness.values() for entry in row.values())
+    needed = len(str(max(counters, default=0)))
+    return [max(width, needed) for width in COUNTER_WIDTHS]
+
+
+def _counter_cell(view: ClusterView, observer: str, member: str, width: int) -> Cell:
+    """Show the observer's counter for a member, and why it is behind or how it has arrived."""
+    entry = view.liveness[observer].get(member)
+    if entry is None or not entry.heartbeat:
+        return Cell("?" if entry is None else "-", DIM)
+    condition, note = liveness_condition(entry.state), ""
+    if observer == member:
+        note = "own"
+    elif entry.age_ms > HEARTBEAT_FRESH_MS:
+        note = f"{_format_whole_age(entry.age_ms)} ago"
+    elif entry.via:
+        note = f"via {entry.via}"
+    symbol, counter = condition_symbol(condition), entry.heartbeat
+    choices = (f"{symbol} {counter} {note}", f"{counter} {note}", f"{symbol} {counter}")
+    text = next((text for text in map(str.rstrip, choices) if len(text) <= width), str(counter))
+    return Cell(text, "bold" if observer == member else condition_style(condition))
+
+
 def _format_heartbeat_age(age_ms: int) -> str:
     """Format a heartbeat age. Ages below one second all appear as `<1s`, to avoid repaints."""
     return "<1s" if age_ms < 1000 else format_age(age_ms)
@@ -267,8 +300,12 @@ def format_onset(onset: Onset | None, now_ms: int) -> str:
     age_ms = 0 if onset is None else max(0, now_ms - onset.at_ms)
     if onset is None or (not onset.is_exact and age_ms < 1000):
         return ""
-    age = f"{age_ms // 1000}s" if age_ms < 100_000 else format_age(age_ms)
+    age = _format_whole_age(age_ms)
     return age if onset.is_exact else f">{age}"
+
+
+def _format_whole_age(age_ms: int) -> str:
+    return f"{age_ms // 1000}s" if age_ms < 100_000 else format_age(age_ms)
 
 
 def format_latency(milliseconds: float) -> str:

@@ -117,6 +117,8 @@ class RingPicture(NamedTuple):
     """Each node's side of a network partition, if there is one."""
     rim_side: str = ""
     """The side of the network partition that `health` describes."""
+    title: str = "ring ownership by node"
+    """The text below a strip that has no caption."""
 
 
 class RingPane(Widget):
@@ -174,7 +176,7 @@ class RingPane(Widget):
         # In a network partition, the rim cannot be read without knowing which side it describes.
         reserved = legend.cell_len if title and 2 * legend.cell_len <= width else 0
         segments, remaining = list[Segment](), width - reserved
-        name, *others = picture.overlay.caption or (("ring ownership by node", DIM),)
+        name, *others = picture.overlay.caption or ((picture.title, DIM),)
         for text, style in (name, (picture.route, ""), *others):
             visible = truncate(stabilize_width(text), remaining - 2)
             if segments and visible != stabilize_width(text) and reserved:

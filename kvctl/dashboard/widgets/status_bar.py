@@ -34,8 +34,11 @@ class StatusBar(WrappedText):
 
     DEFAULT_CSS = "StatusBar { min-height: 1; max-height: 33vh; }"
 
-    def __init__(self) -> None:
+    def __init__(self, *, hides_if_empty: bool = False) -> None:
+        """Create the bar. It normally keeps its line, so that a message does not move the page."""
         super().__init__(id="notice")
+        self._hides_if_empty = hides_if_empty
+        self.display = not hides_if_empty
         self._current = ("", "", "", "")
         self._aging_timer: Timer | None = None
         self._shown_s = 0.0
@@ -56,6 +59,7 @@ class StatusBar(WrappedText):
         self._aging_timer = None if sticky else self.set_interval(AGE_STEP_S, self._grow_older)
         self._shown_s, self._age_s = time.monotonic(), 0
         self._current = (message, style, hint, command)
+        self.display = bool(message) or not self._hides_if_empty
         self.on_resize()
 
     def prefix_message(self, text: str) -> None:

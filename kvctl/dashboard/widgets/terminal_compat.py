@@ -19,7 +19,7 @@ from textual.filter import LineFilter
 _ASCII = str.maketrans(
     {
         **dict(zip("●◐○‖╳·→›✓✗…│─━█░◆◇╌┼▲▼≠", "*~o=x.>>+x~|-=#.@o-+^v#", strict=True)),
-        **dict(zip("◄►◁▷═", "<><>=", strict=True)),
+        **dict(zip("◄►◁▷═■", "<><>=#", strict=True)),
         **dict(zip("▁▂▃▄▅▆▇", "_.-~=+*", strict=True)),
         **dict.fromkeys("╭╮╰╯┌┐└┘┬┴├┤", "+"),
         **dict.fromkeys("▊▎▌▐▕▏", "|"),

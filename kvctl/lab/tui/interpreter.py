@@ -49,7 +49,7 @@ class LabInterpreter:
             _, handler = self._mode.commands[text]
             handler()
             self._steps.show_guide()
-        elif text in self._app.PAGES.values():
+        elif text in self._app.navigator.names:
             self._app.navigator.show_page(text)
         elif first == "save":
             return self._save(rest)

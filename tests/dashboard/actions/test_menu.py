@@ -29,7 +29,8 @@ def test_enter_opens_an_action_menu_that_accepts_letters_and_clicks() -> None:
         assert (
             dashboard.notice == "the k key moves the cursor up; press K (uppercase) to kill a node"
         )
-        await dashboard.play(*((key, None, f"{key} key has been remapped") for key in "xurpah"))
+        await dashboard.play(*((key, None, f"{key} key has been remapped") for key in "xurpa"))
+        await dashboard.play(("2 h 1", None, "h key has been remapped"))  # The overview uses `h`.
 
         await dashboard.press("j", "enter")
         assert "K    kill n2                         kvctl kill n2" in dashboard.text

@@ -7,9 +7,17 @@ from unittest import mock
 import pytest
 from rich.text import Text
 
-from kvctl.dashboard.widgets.narration_pane import CONTINUE_HINT, Narration
+from kvctl.dashboard.widgets.narration_pane import CONTINUE_HINT, Narration, Subject
+from kvctl.demos.dashboard_reporter import DashboardReporter
+from kvctl.demos.dashboard_views import parse_view
+from kvctl.demos.library import load_bundled_scenario
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
-from tests.unit.analysis.cluster_view.scripted_cluster import all_up, partitioned
+from tests.unit.analysis.cluster_view.scripted_cluster import (
+    all_up,
+    cluster_observation,
+    node_response,
+    partitioned,
+)
 
 
 @pytest.mark.sample(every=2)
@@ -33,7 +41,7 @@ def test_the_narration_stays_visible_while_long_output_scrolls(size: tuple[int, 
 @pytest.mark.ci
 def test_a_step_about_gossip_shows_the_whole_matrix() -> None:
     narration = Narration()
-    narration.page, narration.subject = "overview", "gossip"
+    narration.subject = Subject("overview", "gossip")
     narration.add_lines(*[Text("output")] * 20)
 
     async def scenario(dashboard: Dashboard) -> None:
@@ -61,7 +69,7 @@ def test_a_click_on_the_hint_continues_the_demo() -> None:
 @pytest.mark.slow
 def test_n_continues_the_demo_on_the_page_that_also_uses_that_key() -> None:
     narration = Narration()
-    narration.page, narration.hint = "merkle", CONTINUE_HINT
+    narration.subject, narration.hint = Subject("merkle"), CONTINUE_HINT
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.until(lambda: dashboard.app.page.NAME == "merkle")
@@ -70,3 +78,33 @@ def test_n_continues_the_demo_on_the_page_that_also_uses_that_key() -> None:
 
     with mock.patch.object(narration, "proceed") as proceed:
         run_dashboard(scenario, *all_up(), narration=narration)
+
+
+@pytest.mark.parametrize(
+    ("demo", "command", "expected"),
+    [
+        ("storage", "kvctl get $cart --explain", ("commit log", "memtable", "SSTables", "Bloom")),
+        ("capacity", "kvctl node set n5 --capacity 2", ("ranges replicated on n5",)),
+        ("two-observers", "kvctl gossip --heartbeats", ("7 own",)),
+        ("quorums", "kvctl get $price -r 1 --via $b", ("recent requests",)),
+        ("quorums", "kvctl where $price", ("$price  n",)),
+    ],
+)
+def test_a_small_screen_shows_what_a_step_is_about(
+    demo: str, command: str, expected: tuple[str, ...]
+) -> None:
+    narration, played = Narration(), load_bundled_scenario(demo)
+    reporter = DashboardReporter(narration, played)
+    step = next(step for step in played.steps if step.run == command)
+    if step.dashboard:
+        reporter.on_view(*parse_view(step.dashboard))
+    reporter.on_command(command, 0)
+    narration.add_lines(*[Text("output")] * 20)
+    single_node = [cluster_observation(("n1",), n=1, r=1, w=1), node_response("n1", NOW_MS)]
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.until(lambda: "output" in dashboard.text)
+        await dashboard.until(lambda: all(text in dashboard.text for text in expected))
+
+    observations = single_node if played.cluster.nodes == 1 else all_up()
+    run_dashboard(scenario, *observations, narration=narration, size=(80, 24))

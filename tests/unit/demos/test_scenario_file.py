@@ -107,6 +107,8 @@ def test_a_scenario_is_read_with_its_cluster_steps_and_variables() -> None:
         ("run = 'kvctl get a -o json'\ncheck_json = true", "`check_json` does not apply"),
         ("run = 'kvctl get a'\nsave_context = 'seen'", "`save_context` needs"),
         ("run = 'kvctl get a -o json'\nsave_context = 'A'", "invalid variable name"),
+        ("say = 'x'\ndashboard = 'vnode'", "unknown dashboard view 'vnode'"),
+        ("say = 'x'\ndashboard = 'vnodes n1 n2'", "`dashboard` names 2 nodes"),
         ("run = 'kvctl get a'\nshow = ['[']", "invalid selector '['"),
         ("run = 'kvctl get a'\ncheck = [{ claim = 'c', value = 'v' }]", "exactly one comparison"),
         (

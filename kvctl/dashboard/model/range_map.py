@@ -1,0 +1,90 @@
+"""What each token range is to one node, and how a grid of all ranges fits on the screen."""
+
+from __future__ import annotations
+
+from collections import Counter
+from enum import Enum
+from functools import lru_cache
+from itertools import chain
+from typing import NamedTuple
+
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl_node.ring.partition_map import PartitionMap
+
+CHANGE_SHOWN_MS = 300_000
+"""How long the ranges that a rebalance has moved stay marked."""
+GRID_COLUMNS = 32
+
+
+class RangeRole(Enum):
+    """The relation of a token range to one node."""
+
+    REPLICATED = "replicated"
+    GAINED = "gained"
+    """The node has become a replica in the latest rebalance."""
+    INCOMING = "incoming"
+    """The range is being streamed to the node, which is not a replica yet."""
+    LOST = "lost"
+    """The node has stopped being a replica in the latest rebalance."""
+    OTHER = "other"
+
+
+def ring_before_rebalance(view: ClusterView, now_ms: int) -> PartitionMap | None:
+    """Return the ring as it was before the latest rebalance, or None if that is not recent."""
+    change = view.ring_change
+    return change.before if change and now_ms - change.at_ms < CHANGE_SHOWN_MS else None
+
+
+def range_roles(view: ClusterView, node: str, now_ms: int) -> list[RangeRole]:
+    """Return the role of every range for `node`, in token order. Empty until the ring is known."""
+    if view.ring is None:
+        return []
+    before = ring_before_rebalance(view, now_ms) or view.ring
+    incoming = frozenset(view.changes[node].lacking if node in view.changes else ())
+    roles = []
+    for index, (old, new) in enumerate(zip(before.owners, view.ring.owners, strict=True)):
+        if node in new:
+            roles.append(RangeRole.REPLICATED if node in old else RangeRole.GAINED)
+        elif index in incoming:
+            roles.append(RangeRole.INCOMING)
+        else:
+            roles.append(RangeRole.LOST if node in old else RangeRole.OTHER)
+    return roles
+
+
+@lru_cache(maxsize=4)
+def vnode_counts(ring: PartitionMap) -> Counter[str]:
+    """Return the number of ranges that each node replicates."""
+    return Counter(chain.from_iterable(ring.owners))
+
+
+class Grid(NamedTuple):
+    """The arrangement of the ranges in rows of `columns`, read like text."""
+
+    columns: int
+    cell_width: int
+    rows_per_line: int
+    """2 if each character holds two rows as half blocks, and otherwise 1."""
+    page_size: int
+    """The number of ranges that are shown at a time."""
+
+
+def fit_grid(ranges: int, width: int, height: int, *, has_colors: bool) -> Grid:
+    """Return the grid with the largest cells that shows all ranges, or else the densest one.
+
+    No range is ever left out or merged with another. A ring that does not fit is split into pages.
+    `ranges` is a power of two, so every line is full.
+    """
+    height = max(1, height)
+    columns = min(GRID_COLUMNS, ranges)
+    while columns > max(1, width):
+        columns //= 2
+    is_small = ranges <= columns * height
+    if is_small and 2 * columns <= width:
+        return Grid(columns, 2, 1, ranges)
+    if columns <= width and ranges <= columns // 2 * height:
+        return Grid(columns // 2, 2, 1, ranges)
+    rows_per_line = 1 if is_small or not has_colors else 2
+    while ranges > columns * rows_per_line * height and 2 * columns <= width:
+        columns *= 2
+    return Grid(columns, 1, rows_per_line, min(ranges, columns * rows_per_line * height))
