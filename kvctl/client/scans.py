@@ -35,8 +35,12 @@ from kvctl_node.ring.partitioner import partition_of
 
 SCAN_PAGE_KEYS = 500
 """The limit of a small page."""
-BULK_PAGE_FACTOR = 4
-"""The limit of a bulk page, as a multiple of `SCAN_PAGE_KEYS`."""
+BULK_PAGE_FACTOR_MIN, BULK_PAGE_FACTOR_MAX = 2, 8
+"""The limit of a bulk page is `SCAN_PAGE_KEYS` for every two nodes, within these bounds.
+
+Each page costs every node a request, so a large cluster needs large pages. A node serves nothing
+else while it reads its share of a page, so a small cluster needs small ones.
+"""
 BULK_PAGE_FILL = 0.9
 """The share of its limit that a bulk page aims for. The rest absorbs random variation."""
 BULK_PAGE_BYTES = 768 * 1024
@@ -171,7 +175,8 @@ class ScanState:
         """Return the request for a bulk page, or None if the page must be a small one."""
         if cursor == _START or self._gaps or not self._may_use_bulk_pages:
             return None
-        limit = BULK_PAGE_FACTOR * SCAN_PAGE_KEYS
+        factor = min(max(len(self._config.nodes) // 2, BULK_PAGE_FACTOR_MIN), BULK_PAGE_FACTOR_MAX)
+        limit = factor * SCAN_PAGE_KEYS
         query = self._query(cursor)._replace(limit=limit)
         pages_read = max(
             self._keys_read / (BULK_PAGE_FILL * limit), self._bytes_read / BULK_PAGE_BYTES

@@ -93,6 +93,13 @@ from kvctl_node.ring.partition_map import ReplicaSet
 _LIMIT_GROWTH = 8
 """The factor by which each round raises the replicas' limit. A page takes at most five rounds."""
 
+MERGED_KEYS_MAX = 4096
+"""The most keys in a page. This exceeds a replica's limit, as no replica holds all the ranges."""
+ROUND_RECORDS_MAX = 40 * 1024
+REPLICA_LIMIT_MIN = 512
+"""The members of a large cluster share `ROUND_RECORDS_MAX`, which bounds the work of a merge, but
+each may send at least this many records.
+"""
 MERGED_BYTES_MAX = 4 * 1024 * 1024
 """The size at which a page ends. The pages of many nodes could otherwise overflow a frame."""
 
@@ -107,8 +114,10 @@ class ScanCoordinator(RequestCoordinator):
     ) -> None:
         super().__init__(here, origin, request.deadline_ms, now)
         self._request = request
-        self._limit = max(1, min(request.limit, PAGE_KEYS_MAX))
-        self._replica_limit = self._limit
+        self._limit = max(1, min(request.limit, MERGED_KEYS_MAX))
+        share = max(REPLICA_LIMIT_MIN, ROUND_RECORDS_MAX // len(here.ring.map.members))
+        self._replica_limit_max = min(share, PAGE_KEYS_MAX)
+        self._replica_limit = min(self._limit, self._replica_limit_max)
         self._pages: dict[str, ReplicaScanReply] = {}
         """The latest response of each node. Every round starts at the same position."""
         self._waiting: set[str] = set()
@@ -220,7 +229,7 @@ class ScanCoordinator(RequestCoordinator):
             )
             return
         if may_retry and 2 * len(entries) < self._limit and (nodes := self._nodes_to_retry()):
-            self._replica_limit = min(_LIMIT_GROWTH * self._replica_limit, PAGE_KEYS_MAX)
+            self._replica_limit = min(_LIMIT_GROWTH * self._replica_limit, self._replica_limit_max)
             self._query(nodes, now)
             return
         self.done = True
@@ -237,7 +246,7 @@ class ScanCoordinator(RequestCoordinator):
 
     def _nodes_to_retry(self) -> list[str]:
         """Return the nodes whose responses a much larger limit would extend."""
-        if 2 * self._replica_limit > PAGE_KEYS_MAX:
+        if 2 * self._replica_limit > self._replica_limit_max:
             return []
         return [
             node

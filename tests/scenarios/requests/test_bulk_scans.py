@@ -11,6 +11,7 @@ from kvctl.client import scans
 from kvctl.client.scans import ScanGaps, pages_of
 from kvctl.sim.cluster import SimulatedCluster, expect_reply
 from kvctl.sim.driver import Driver
+from kvctl_node.coordinator import scan as scan_coordinator
 from kvctl_node.errors import StoreError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientScan, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaScanReply
@@ -167,6 +168,16 @@ def test_each_replica_sends_each_record_about_once(connect):
     assert held <= sum(len(reply.entries) for _, _, reply in replies) < 1.5 * held
 
 
+def test_members_of_a_large_cluster_share_the_records_of_a_round(monkeypatch):
+    monkeypatch.setattr(scan_coordinator, "ROUND_RECORDS_MAX", 40)
+    monkeypatch.setattr(scan_coordinator, "REPLICA_LIMIT_MIN", 1)
+    cluster, keys = filled_cluster(4)
+    replies = watch(cluster, ReplicaScanReply)
+    page = expect_reply(cluster.scan("n1", limit=KEYS), ScanDone)
+    assert [len(reply.entries) for _, _, reply in replies] == [10, 10, 10]
+    assert [key for key, _ in page.entries] == keys[: max(10, len(page.entries))]
+
+
 @pytest.mark.parametrize("complete", [False, True])
 def test_page_ends_at_the_hint_only_if_that_lies_ahead(complete):
     cluster, keys = filled_cluster(4, partitions=8)
@@ -192,8 +203,8 @@ def test_corruption_on_two_replicas_of_one_bulk_page_does_not_fail_the_scan(conn
     _, client = connect(cluster)
     results = client.scan()
     first = next(results)
-    corrupt_keys(cluster, "n1", keys[PAGE_KEYS + 2])
-    corrupt_keys(cluster, "n2", keys[3 * PAGE_KEYS + 5])
+    corrupt_keys(cluster, "n1", keys[PAGE_KEYS + 1])
+    corrupt_keys(cluster, "n2", keys[2 * PAGE_KEYS + 3])
     assert [first.key, *(result.key for result in results)] == keys
     assert any(pending.error for pending in page_requests(client))
 

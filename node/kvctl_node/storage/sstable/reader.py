@@ -241,7 +241,7 @@ class SSTable:
     def scan(self, start: bytes, stop: bytes) -> Iterator[ScanBatch]:
         """Yield the entries in [start, stop) in order, in batches of one or more blocks.
 
-        The batches grow, so that a caller that needs few entries reads few blocks. Raises
+        The first batch is a single block, because many callers need no more. Raises
         `CorruptRecordError` instead of skipping unreadable records.
         """
         sort_key = max(start, self.low)
@@ -258,7 +258,7 @@ class SSTable:
                 for header, more in self._blocks_after(block, stop, blocks_ahead):
                     sort_keys += header.sort_keys
                     payloads += more
-                blocks_ahead = min(2 * blocks_ahead + 1, BLOCKS_AHEAD_MAX)
+                blocks_ahead = BLOCKS_AHEAD_MAX
                 yield sort_keys, decode_payloads(payloads)
             elif sort_keys:
                 yield sort_keys, [partial(self._read_record, block, i) for i in range(begin, end)]
