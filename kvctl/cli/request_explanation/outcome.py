@@ -45,7 +45,7 @@ def _describe_read(result: GetResult, facts: RequestFacts | None) -> Iterator[st
         count = len(result.siblings)
         yield f"The read returned {count} concurrent versions as siblings: {dots}."
     elif result.type == "value":
-        yield f"The read returned version {dots}, the newest live version that it found."
+        yield f"The read returned version {dots}, the newest live one that reached it in time."
     for version in result.siblings:
         if version.type != "value":
             yield f"The read combined a {version.type} from these parts:"

@@ -8,7 +8,7 @@ from kvctl.analysis.event_format import join_with_and
 from kvctl.analysis.key_history import format_dot
 from kvctl.terminal.output import escape_line
 from kvctl.text.plural import pluralize
-from kvctl_node.causality.causal_context import fold_dot
+from kvctl_node.causality.causal_context import CausalContext, fold_dot
 from kvctl_node.causality.crdt import elements_of, total_of
 from kvctl_node.causality.dvvset import (
     Sibling,
@@ -19,7 +19,7 @@ from kvctl_node.causality.dvvset import (
 )
 from kvctl_node.causality.expiry import has_expired
 from kvctl_node.causality.register import is_proposal, to_proposal
-from kvctl_node.protocol.request_facts import VALUE_PREVIEW_BYTES
+from kvctl_node.protocol.request_facts import VALUE_PREVIEW_BYTES, RequestFacts
 
 VERSIONS_SHOWN_MAX = 3
 
@@ -52,15 +52,19 @@ def _dots(stored: StoredObject) -> set[tuple[str, int]]:
     return {(sibling.actor, sibling.counter) for sibling in stored.siblings}
 
 
-def describe_record(content: bytes, now_ms: int) -> str:
+def describe_record(content: bytes, facts: RequestFacts) -> str:
     """Describe an encoded record as a noun phrase, such as `'alice' (n1:2)`."""
     if not content:
         return "no record"
-    stored = decode_object(content)
+    stored, now_ms = decode_object(content), facts.wall_ms
     if is_proposal(stored):
         return _describe_proposal(stored, now_ms)
+    # A dot's number depends on the context, so number the dots as the result of the read does.
+    context = stored.context
+    if facts.content:
+        context = context.union(decode_object(facts.content).context)
     plain = [sibling for sibling in stored.siblings if sibling.type is ValueType.VALUE]
-    parts = [_describe_version(sibling, stored, now_ms) for sibling in plain[:VERSIONS_SHOWN_MAX]]
+    parts = [_describe_version(sibling, context, now_ms) for sibling in plain[:VERSIONS_SHOWN_MAX]]
     if len(plain) > VERSIONS_SHOWN_MAX:
         parts.append(pluralize(len(plain) - VERSIONS_SHOWN_MAX, "more version"))
     for kind in (ValueType.COUNTER, ValueType.SET):
@@ -69,8 +73,8 @@ def describe_record(content: bytes, now_ms: int) -> str:
     return join_with_and(parts)
 
 
-def _describe_version(sibling: Sibling, stored: StoredObject, now_ms: int) -> str:
-    dot = format_dot(fold_dot(sibling.dot, stored.context))
+def _describe_version(sibling: Sibling, context: CausalContext, now_ms: int) -> str:
+    dot = format_dot(fold_dot(sibling.dot, context))
     if sibling.value is None:
         return f"a tombstone ({dot})"
     return f"{_quote(sibling.value)} ({dot}{', expired' if has_expired(sibling, now_ms) else ''})"

@@ -14,7 +14,7 @@ from kvctl_node.protocol.storage_paths import ReadPath, WritePath
 
 _REMARKS = {
     Standing.STALE: "which is stale",
-    Standing.INCOMPLETE: "which lacks a concurrent version",
+    Standing.INCOMPLETE: "which lacks part of the result",
     Standing.MISSED: "which the result misses",
 }
 
@@ -112,7 +112,7 @@ def _describe_read(
     if read.reply == "rejected":
         yield f"rejected the request: {read.reason}"
         return
-    returned = f"returned {describe_record(read.content or b'', facts.wall_ms)}"
+    returned = f"returned {describe_record(read.content or b'', facts)}"
     has_result = evidence.operation == "read" and not facts.error and facts.paxos_rounds is None
     if has_result and read.content:
         remark = _REMARKS.get(compare(read.content, facts.content))
@@ -132,7 +132,7 @@ def _describe_doubt(facts: RequestFacts, node: str, exchange: Exchange) -> str:
     """Say why a response that is not authoritative cannot count toward R."""
     if node not in facts.primaries and not exchange.content:
         return "only a primary replica can confirm that a key is absent"
-    return "it is rebuilding or its record is corrupt, so it cannot count toward R"
+    return "it is catching up or its record is corrupt, so it cannot count toward R"
 
 
 def _describe_repair(evidence: Evidence, repair: Exchange) -> str:
@@ -157,7 +157,7 @@ def _describe_write(
         yield f"rejected {subject}: {reason}"
         return
     if write.content is not None and node not in facts.reads:
-        yield f"had {describe_record(write.content, facts.wall_ms)}"
+        yield f"had {describe_record(write.content, facts)}"
         if not write.is_authoritative:
             yield _describe_doubt(facts, node, write)
     if has_stored(evidence, write):

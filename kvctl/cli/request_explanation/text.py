@@ -55,13 +55,16 @@ def _introduce(evidence: Evidence, facts: RequestFacts) -> Iterator[str]:
     elif facts.tallies:
         needs = [_describe_quorum(facts, tally) for tally in facts.tallies]
         yield f"It needed {', and '.join(needs)}."
-    if len(evidence.attempts) > 1 or len(_entry_nodes(evidence)) > 1:
-        yield "The client tried more than once, and the rows describe only this attempt."
+    if _was_retried(evidence):
+        yield "The request took more than one attempt, and the rows describe only this one."
 
 
-def _entry_nodes(evidence: Evidence) -> list[str]:
-    """Return the node that received each attempt from the client, as far as it was reported."""
-    return [span.process for span in evidence.spans if span.parent == evidence.spans[0].id]
+def _was_retried(evidence: Evidence) -> bool:
+    """Return whether the client or any node knows of a second attempt."""
+    root = evidence.spans[0]
+    received = sum(span.parent == root.id for span in evidence.spans)
+    has_resent = root.attributes.get("kvctl.attempts", 1) != 1
+    return has_resent or received > 1 or len(evidence.attempts) > 1
 
 
 def _describe_quorum(facts: RequestFacts, tally: Tally) -> str:

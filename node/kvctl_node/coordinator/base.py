@@ -198,7 +198,7 @@ class RequestCoordinator(ABC):
             return None
         here, plan = self.here, subject.plan
         preference = here.ring.map.preference_list(subject.partition)
-        unreachable = [node for node in here.ring.map.members if not here.liveness.can_reach(node)]
+        unreachable = [node for node in preference.fallbacks if not here.liveness.can_reach(node)]
         return RequestFacts(
             coordinator=here.name,
             forwarder=self.origin.forwarded_by,

@@ -85,7 +85,7 @@ class RequestFacts(msgspec.Struct, kw_only=True):
     stand_ins: dict[str, str]
     """Maps each chosen fallback node to the primary replica that it replaces."""
     unreachable: list[str]
-    """The members that the coordinator did not choose, and considered unreachable."""
+    """The primaries that the coordinator left out as unreachable, and the unreachable `others`."""
     timed_out: bool
     """Whether the coordinator responded because its deadline had passed."""
     error: str = ""

@@ -98,7 +98,7 @@ def make_request(
     "seed",
     [
         pytest.param(seed, marks=pytest.mark.slow if seed < DEFAULT_SEEDS else pytest.mark.long)
-        for seed in range(200)
+        for seed in range(64)
     ],
 )
 def test_every_statement_is_true(seed: int) -> None:

@@ -8,6 +8,7 @@ from kvctl.cli.request_explanation.text import explain_request
 from kvctl.sim.network import LinkQuality
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import IndeterminateError, UnavailableError
+from kvctl_node.protocol import repair_messages
 from kvctl_node.protocol.peer_messages import ReplicaPut
 from tests.scenarios.explanations.explained_cluster import KEY, ExplainedCluster
 
@@ -129,6 +130,26 @@ def test_a_read_that_misses_its_quorum_is_explained() -> None:
         "n2": ("no", "no response reached n1 before the deadline"),
         "n3": ("no", "not contacted, because n1 considers it unreachable"),
     }
+
+
+def test_a_dot_has_the_same_number_in_its_row_and_in_the_result() -> None:
+    """After a wipe, n1 counts under a new actor, which only the merged clock puts in order."""
+    cluster = ExplainedCluster()
+    cluster.write("n1", "first", w=3)
+    cluster.kill("n1")
+    cluster.wipe("n1")
+    cluster.tap = lambda _, __, message: type(message).__module__ != repair_messages.__name__
+    cluster.start("n1")
+    cluster.run_for(DETECTION_S)
+    cluster.client.put(KEY, "second", via="n1", w=1, blind=True)
+    read = cluster.read("n1")
+    assert "returned 'second' (n1:2)" in read.rows["n1"][1]
+
+
+def test_a_local_read_does_not_blame_the_other_data_center() -> None:
+    cluster = ExplainedCluster(dc="aab")
+    cluster.kill("n3")
+    assert "the consistency level" in cluster.read("n1", level="local").rows["n3"][1]
 
 
 def test_values_are_shortened_and_escaped() -> None:

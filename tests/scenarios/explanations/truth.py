@@ -293,6 +293,8 @@ def _check_result(attempt: Attempt, result: GetResult) -> None:
         records = attempt.records_read(node)
         assert any(not supersedes(seen, item) for record in records for item in record.siblings)
     admitted = ahead | names_in(prose, "stored only on") | names_in(prose, "on fallback nodes?")
+    for node in set(explained.evidence.facts.primaries) - {attempt.coordinator}:
+        assert node in admitted or any(map(is_authoritative, attempt.replies(node, RESPONSES)))
     for node in explained.evidence.facts.primaries if result.found else _all_nodes(explained):
         before = next((turn.before for turn in explained.turns if turn.node == node), None)
         if before is not None and any(not supersedes(seen, item) for item in before.siblings):
