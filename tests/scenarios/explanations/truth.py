@@ -78,12 +78,13 @@ class Attempt:
         ]
         # Several attempts begin at once when a paused node resumes. Their spans tell them apart.
         spans = {exchange.span for exchange in (*facts.reads.values(), *facts.writes.values())}
-        beginning = [turn for turn in own if turn.time_s == facts.began_s]
-        self.first, self.id = beginning[0], None
-        for turn in beginning:
-            for _, message in self._requests(turn):
-                if request_span_id(self.coordinator, message.id) in spans:
-                    self.first, self.id = turn, message.id & ~ROUND_BITS
+        sending = (
+            (turn, message.id & ~ROUND_BITS)
+            for turn in own
+            for _, message in self._requests(turn)
+            if request_span_id(self.coordinator, message.id) in spans
+        )
+        self.first, self.id = next(sending, (own[0], None))
         self.own_turns = own[next(index for index, turn in enumerate(own) if turn is self.first) :]
         end = max(
             index
