@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl_node.coordinator.put import TRANSITIONS, PutCoordinator, PutState
+from kvctl_node.coordinator.put import PutCoordinator
+from kvctl_node.coordinator.put_states import TRANSITIONS, PutState
 from tests.simulation.cases import FULL_FRAMES, ISOLATED_COORDINATORS, RACES
 from tests.simulation.seeds import run_seed
 

@@ -7,7 +7,7 @@ Suggested reading order:
 3. `replica_plan`, `quorum`: which nodes to contact, and when enough have responded.
    `dc_replica_plan` extends the plan to multiple data centers. `errors` describes a missed quorum.
 4. `base`: the base class and shared dependencies of all coordinators.
-5. `put`, `get`, `scan`: one coordinator per request type. Puts also use
+5. `put`, `get`, `scan`: one coordinator per request type. Puts also use `put_states`,
    `read_before_write`, `fanout`, `put_responses` and `parked_put`. Gets use `read_repair`.
    `update` is the put of a counter or a set.
 6. `read_resolver`: merging the responses of replicas that disagree.

@@ -1,7 +1,7 @@
 """The put coordinator, from the client's request to the last replica's acknowledgment.
 
-The coordinator is a state machine, like Riak's `riak_kv_put_fsm`. `PutState` names its states, and
-`TRANSITIONS` lists the moves between them. Its events are `start` (or `resume`), `on_reply`,
+The coordinator is a state machine, like Riak's `riak_kv_put_fsm`. `put_states` names its states,
+and lists the moves between them. Its events are `start` (or `resume`), `on_reply`,
 `on_link_lost` and `on_deadline`. The two common paths are:
 
     put with a context, or blind    PREPARING ─▶ REPLICATING ─ W acks ────────────▶ DRAINING
@@ -28,8 +28,6 @@ Retries always read from the replicas first. See `read_before_write` for both ca
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from enum import Enum, auto
 from typing import Final
 
 from kvctl_node.causality.backup_restore import restore_object
@@ -49,6 +47,7 @@ from kvctl_node.coordinator.base import (
 )
 from kvctl_node.coordinator.fanout import fan_out, store_hints_for_unreachable, store_local_hints
 from kvctl_node.coordinator.put_responses import record_write_event
+from kvctl_node.coordinator.put_states import PutState
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.read_before_write import (
     PriorRead,
@@ -79,28 +78,6 @@ from kvctl_node.replication.replica.overwrite_fixups import (
     retract_version,
 )
 
-
-class PutState(Enum):
-    """The state of a put. The machine can stop in any state, once the coordinator is `done`."""
-
-    PREPARING = auto()
-    """Checking the request. Nothing has been stored or sent."""
-    READING = auto()
-    """Reading from the replicas before writing. This attempt has not replicated anything."""
-    REPLICATING = auto()
-    """Stored locally, and waiting for W acks."""
-    OVERWRITING = auto()
-    """Stored locally, and waiting for W acks and for R replicas to report what they held."""
-    SUPERSEDING = auto()
-    """Replicating in rounds, because the record holds older versions that must be superseded."""
-    REPLACING = auto()
-    """Waiting for W acks in the last round, whose record replaces the one first sent."""
-    DRAINING = auto()
-    """Answered, and collecting the remaining acks to find the replicas that need a hint."""
-    CONFIRMING = auto()
-    """Draining a single round with reports. Its record is marked stable if all primaries ack."""
-
-
 # Use module constants, because accessing an enum member costs as much as a small function call.
 _PREPARING: Final = PutState.PREPARING
 _READING: Final = PutState.READING
@@ -110,31 +87,6 @@ _SUPERSEDING: Final = PutState.SUPERSEDING
 _REPLACING: Final = PutState.REPLACING
 _DRAINING: Final = PutState.DRAINING
 _CONFIRMING: Final = PutState.CONFIRMING
-
-TRANSITIONS: Final[Mapping[tuple[PutState, PutState], str]] = {
-    (
-        _PREPARING,
-        _READING,
-    ): "a retry, an update, or an overwrite that cannot rely on the local record",
-    (_PREPARING, _REPLICATING): "a blind put, a put with a context, or a restore was stored here",
-    (_PREPARING, _OVERWRITING): "an overwrite superseded the local record",
-    (_READING, _REPLICATING): "enough replicas responded",
-    (_READING, _SUPERSEDING): "the read found an earlier attempt that left older versions",
-    (_REPLICATING, _DRAINING): "the client was answered",
-    (_REPLICATING, _CONFIRMING): "the client was answered, and the idempotency log is over its cap",
-    (_OVERWRITING, _CONFIRMING): "the client was answered",
-    (_OVERWRITING, _REPLACING): "a replica reported an unknown version",
-    (_OVERWRITING, _SUPERSEDING): "older versions remain, and there is no replacement dot",
-    (_SUPERSEDING, _SUPERSEDING): "a round ended, and older versions remain",
-    (_SUPERSEDING, _REPLACING): "a round ended, and no older version remains",
-    (_SUPERSEDING, _DRAINING): "the client was told that the outcome is indeterminate",
-    (_REPLACING, _DRAINING): "the client was answered",
-}
-"""Every (from, to) transition and its cause.
-
-Only `_start_read`, `_replicate`, `resume` and `respond` change the state. Tests check
-them against this table, so that requests do not pay for a lookup.
-"""
 
 _OVERWRITE: Final = int(PutKind.OVERWRITE)
 _RESTORE: Final = int(PutKind.RESTORE)

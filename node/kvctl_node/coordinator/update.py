@@ -15,7 +15,8 @@ from msgspec.structs import replace
 
 from kvctl_node.coordinator import put_responses
 from kvctl_node.coordinator.base import UnfinishedRequest
-from kvctl_node.coordinator.put import PutCoordinator, PutState
+from kvctl_node.coordinator.put import PutCoordinator
+from kvctl_node.coordinator.put_states import PutState
 from kvctl_node.coordinator.read_before_write import PriorRead
 from kvctl_node.errors import FailureKind, InvalidRequestError
 from kvctl_node.ports import Instant
