@@ -68,6 +68,7 @@ def explain_outage(
         *_describe_lost_contact(view, name, now_ms),
         *_describe_causes(view, name, can_act, is_selected),
         _describe_failure_detection(view, name),
+        *_describe_hints(view, name),
     )
     state = "cut off" if condition is Condition.CUT else condition.value
     return Explanation(f"Why is {name} {state}?", sentences, has_advice=can_act)
@@ -90,8 +91,9 @@ def _describe_lost_contact(view: ClusterView, name: str, now_ms: int) -> Iterato
     elif suspecting:
         observers = format_names(suspecting)
         yield f"{observers} lost contact with {name} before the dashboard was opened."
-    elif liveness:
-        yield "The other nodes have not detected the failure yet."
+    elif trusting := [observer for observer, entry in liveness.items() if entry.state == "up"]:
+        verb = "considers" if len(trusting) == 1 else "consider"
+        yield f"{format_names(trusting)} {verb} {name} to be up."
     if liveness:
         age_ms = min(entry.age_ms for entry in liveness.values())
         last_heartbeat = format_local_time(now_ms - age_ms)[:8]
@@ -126,21 +128,28 @@ def _describe_failure_detection(view: ClusterView, name: str) -> str:
     """Describe the rule by which nodes mark a peer as suspect or down."""
     down = [row for row in view.liveness.values() if name in row and row[name].state == "down"]
     if down:
-        uses_fallbacks = view.quorum.mode == "sloppy" and len(view.nodes) > view.quorum.n
-        handoff = (
-            "Fallback nodes accept writes on its behalf and store them as hints."
-            if uses_fallbacks
-            else "The remaining replicas store hints for the writes that it misses."
-        )
         return (
             f"{name} is marked down because two nodes have received no heartbeat from it, "
-            f"directly or through gossip. {handoff}"
+            "directly or through gossip."
         )
     return (
         "The dashboard shows a node as suspect when most responding nodes suspect it. A node is "
         "marked down when two nodes have received no heartbeat from it, directly or through "
         "gossip, for the time set by `timing.suspect_after_ms`."
     )
+
+
+def _describe_hints(view: ClusterView, name: str) -> Iterator[str]:
+    """Say which responding nodes store hints for the node, if any do."""
+    counts = {
+        holder: queue.latest.count
+        for (holder, target), queue in view.hints.items()
+        if target == name and queue.latest.count and view.nodes[holder].answers
+    }
+    if counts:
+        verb = "stores" if len(counts) == 1 else "store"
+        hints = pluralize(sum(counts.values()), "hint")
+        yield f"{format_names(counts)} {verb} {hints} for {name}, with writes that it has missed."
 
 
 def _format_ago(duration_ms: int) -> str:

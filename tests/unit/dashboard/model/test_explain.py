@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
-from kvctl.analysis.cluster_view.observation import ProcessStatus
-from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.cluster_view.observation import NodeResponse, ProcessStatus
+from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, TreeLevel, TreePosition
 from kvctl.dashboard.model.explanations import (
     explain_comparison,
@@ -18,6 +18,7 @@ from kvctl.dashboard.model.explanations import (
     merkle_path,
 )
 from kvctl_node.config import QuorumConfig
+from kvctl_node.protocol.admin_messages import HintQueueRow
 from tests.dashboard.pages.readers import CART, DELETED_USER
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
@@ -54,22 +55,39 @@ def test_outage_explanation_names_observers_time_and_process_status() -> None:
     assert "(30s ago): gone quiet." in explanation
     assert "The last heartbeat from n3 was seen at" in explanation and "(31s ago)." in explanation
     assert "The n3 process is dead." in explanation
-    assert "Fallback nodes accept writes on its behalf" in explanation
+    assert explanation.endswith("no heartbeat from it, directly or through gossip.")
+
+
+def test_outage_explanation_counts_the_hints_that_responding_nodes_store_for_the_node() -> None:
+    def holding(holder: str, **counts: int) -> NodeResponse:
+        queues = [HintQueueRow(target=target, count=count) for target, count in counts.items()]
+        return node_response(holder, NOW_MS, members=liveness_view(n3="down"), hints=queues)
+
+    seen = [*all_up(), no_response("n3", NOW_MS), holding("n1", n3=2, n5=40), holding("n4", n3=1)]
+    assert "n1,n4 store 3 hints for n3" in outage_explanation(view_after(*seen), "n3")
+    seen.append(no_response("n1", NOW_MS + 1))
+    assert "n4 stores 1 hint for n3" in outage_explanation(view_after(*seen), "n3")
+    seen.append(node_response("n4", NOW_MS + 1, members=liveness_view(n3="down")))
+    assert "hint" not in outage_explanation(view_after(*seen), "n3")
 
 
 @pytest.mark.parametrize(
     "quorum",
-    [QuorumConfig(len(NAMES), 3, 3, "sloppy"), QuorumConfig(3, 2, 2, "strict")],
-    ids=["node count equals N", "strict mode"],
+    [
+        QuorumConfig(len(NAMES), 3, 3, "sloppy"),
+        QuorumConfig(3, 2, 2, "strict"),
+        QuorumConfig(3, 2, 2, "sloppy"),
+    ],
+    ids=["node count equals N", "strict mode", "no fallback node responds"],
 )
 def test_fallback_nodes_are_not_mentioned_if_none_can_be_used(quorum: QuorumConfig) -> None:
     view = view_after(
         *all_up(),
         node_response("n1", NOW_MS, members=liveness_view(n3="down")),
-        no_response("n3", NOW_MS),
+        *(no_response(name, NOW_MS) for name in ("n3", "n4", "n5")),
     )
     explanation = outage_explanation(replace(view, quorum=quorum), "n3")
-    assert "The remaining replicas store hints" in explanation
+    assert "n3 is marked down" in explanation and "hint" not in explanation
     assert "fallback" not in explanation.lower()
 
 
@@ -98,8 +116,17 @@ def test_paused_node_is_explained_before_peers_detect_the_failure() -> None:
     explanation = outage_explanation(
         view_after(*all_up(), no_response("n2", NOW_MS, ProcessStatus.PAUSED)), "n2"
     )
-    assert "The other nodes have not detected the failure yet." in explanation
+    assert "n1,n3,n4,n5 consider n2 to be up." in explanation
     assert "Type `:resume n2` to resume it." in explanation
+
+
+def test_peers_that_consider_a_node_up_are_not_said_to_have_missed_a_failure() -> None:
+    fault = cut_fault(("n1", "n2"))
+    view = view_after(*all_up(), node_response("n1", NOW_MS, faults=[fault]))
+    explanation = explain_outage(view, "n2", Condition.CUT, NOW_MS)
+    assert explanation is not None
+    assert explanation.sentences[0] == "n1,n3,n4,n5 consider n2 to be up."
+    assert "failure" not in " ".join(explanation.sentences)
 
 
 def test_healthy_node_has_no_outage_explanation() -> None:
