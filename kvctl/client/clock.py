@@ -43,7 +43,7 @@ class ClientClock:
         self.ahead_s = wall() - monotonic()
         """Offset of wall-clock time from monotonic time."""
         self._system_ahead_s = self.ahead_s
-        """The offset of the system's own wall clock when `ahead_s` last changed."""
+        """The offset of the system's own wall clock, from which its steps are measured."""
         self._tolerance_s = skew_s / 2
 
     def wall_s(self) -> float:
@@ -58,6 +58,10 @@ class ClientClock:
         """
         step_s = system_wall_s - now - self._system_ahead_s
         if step_s < STEP_MIN_S:
+            if step_s < -STEP_MIN_S and self._system_ahead_s > self.ahead_s:
+                # The system's clock was ahead of the cluster's, and has been set back. Measuring
+                # from its old offset would hide any sleep that is shorter than that error.
+                self._system_ahead_s = max(system_wall_s - now, self.ahead_s)
             return False
         self._system_ahead_s += step_s
         self.ahead_s += step_s

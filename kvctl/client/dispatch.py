@@ -156,6 +156,12 @@ class Dispatcher:
                 held.is_held = False
                 self._assign(held, now)
 
+    def _update_queued_timestamps(self) -> None:
+        """Have the queued requests follow the clock. The others do so at their next attempt."""
+        for connection in self.router.connections.values():
+            for pending in connection.unsent:
+                pending.follow_clock(self.clock)
+
     def _dequeue(self, pending: Pending) -> bool:
         """Remove a request from its connection's queue. Return False if it was not queued."""
         connection = self.router.current_connection(pending)

@@ -147,17 +147,11 @@ class ReplyHandler(Dispatcher):
     def _correct_clock_skew(self, pending: Pending, wall_ms: int) -> bool:
         """Synchronize the clock with a node, and return whether the request can be retried.
 
-        A correction shifts the timestamps of all in-flight requests. Those that a batch is holding
-        back follow when they are submitted. Returns False if the request was rejected because it
-        had expired rather than because of clock skew or a clock step.
+        Returns False if the request was rejected because it had expired rather than because of
+        clock skew or a clock step.
         """
-        offset_s = self.clock.synchronize(wall_ms)
-        if offset_s:
-            for request in self._in_flight.values():
-                request.correct_timestamps(offset_s)
-            for connection in self.router.connections.values():
-                for request in connection.unsent:
-                    request.update_expiry()
+        if self.clock.synchronize(wall_ms):
+            self._update_queued_timestamps()
         pending.follow_clock(self.clock)
         return pending.is_valid_at(wall_ms, skew_ms=int(self._skew_s * 1000))
 

@@ -178,7 +178,7 @@ class Pending(msgspec.Struct, eq=False):
     is_held: bool = False
     """Whether this write is waiting for a fence on its key (see `write_fences`)."""
     age_max_ms: int | None = None
-    """The age at which nodes must reject this write, or None until the client is suspended."""
+    """The age at which nodes must reject this write, or None until a pause or a clock step."""
     is_paced: bool = False
     """Whether this read has entered the `ReadWindow`."""
     is_linearizable: bool = False
@@ -299,27 +299,27 @@ class Pending(msgspec.Struct, eq=False):
             expires_ms = request.started_ms + self.ttl_ms
             self.request = msgspec.structs.replace(request, expires_ms=expires_ms)
 
-    def correct_timestamps(self, offset_s: float) -> None:
-        """Shift the timestamps by a correction of the client's clock, which had been wrong."""
-        if self.clock_ahead_s is not None:
-            self.clock_ahead_s += offset_s
-            self._shift_timestamps(int(offset_s * 1000))
-
     def follow_clock(self, clock: ClientClock) -> None:
         """Update the timestamps if the clock has moved. Call this only between attempts.
 
-        A put that may have been applied keeps its start time, which nodes use to find its earlier
-        attempts.
+        The start time of a put that may have been applied never moves forward, because nodes use it
+        to tell whether they have forgotten an earlier attempt. Its expiry is frozen too, so no
+        retry is valid after that time: it would be acknowledged, but stored already expired.
         """
         if self.clock_ahead_s is None or self.clock_ahead_s == clock.ahead_s:
             return
         by_ms = int((clock.ahead_s - self.clock_ahead_s) * 1000)
         self.clock_ahead_s = clock.ahead_s
-        if isinstance(self.request, ClientPut) and self.request.attempt:
-            self._set_node_deadline(self.request.deadline_ms + by_ms)
-        else:
+        request = self.request
+        if not (isinstance(request, ClientPut) and request.attempt):
             self._shift_timestamps(by_ms)
             self.update_expiry()
+            return
+        started_ms = min(request.started_ms, int((self.started_at + clock.ahead_s) * 1000))
+        self.request = msgspec.structs.replace(request, started_ms=started_ms)
+        if self.ttl_ms is not None and by_ms > 0:
+            self.age_max_ms = min(self.ttl_ms, self.age_max_ms or self.ttl_ms)
+        self._set_node_deadline(request.deadline_ms + by_ms)
 
     def _shift_timestamps(self, by_ms: int) -> None:
         request = self.request

@@ -57,15 +57,12 @@ class TimeoutHandler(Dispatcher):
     def _on_clock_step(self) -> None:
         """Account for time that only the wall clock has counted, as when the machine has slept.
 
-        Unlike a correction by a node, a step does not mean that the earlier timestamps were wrong.
         A write that may have been applied has really aged, and nodes may have forgotten it.
         """
         for pending in self._in_flight.values():
-            if pending.writes:
+            if pending.writes and pending.age_max_ms is None:
                 pending.age_max_ms = self._retry_window_ms
-        for connection in self.router.connections.values():
-            for pending in connection.unsent:
-                pending.follow_clock(self.clock)
+        self._update_queued_timestamps()
 
     def _discount_pause(self, now: float) -> None:
         """Extend the deadlines by the time that the loop was not running.

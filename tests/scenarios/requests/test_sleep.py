@@ -45,6 +45,11 @@ def step_node_clocks(cluster):
     cluster.run_for(3)
 
 
+def lose_first_attempt(driver):
+    driver.links.faults["app", "n1"] = StreamFault(drop=True)
+    driver.clock.after(1, driver.links.faults.clear)
+
+
 def clock_errors_ms(cluster):
     """Return how far each node's cluster time was from the true time, as of its last turn."""
     return [
@@ -94,8 +99,7 @@ def test_ttl_counts_from_the_end_of_the_sleep(cluster, client, timeout_s):
 
 def test_first_put_after_a_sleep_keeps_its_ttl_if_it_is_retried(cluster, driver, client):
     sleep(cluster)
-    driver.links.faults["app", "n1"] = StreamFault(drop=True)
-    driver.clock.after(1, driver.links.faults.clear)
+    lose_first_attempt(driver)
     client.put("k", "v", ttl_s=TTL_S, via="n1")
     assert missing(driver, ["k"]) == []
 
@@ -124,6 +128,66 @@ def test_put_from_before_a_sleep_is_not_applied_twice(cluster, driver, client):
     put.wait()
     assert other.get("k", r=3).values == (b"new",)
     assert isinstance(put.error, IndeterminateError)
+
+
+def test_put_from_before_a_step_of_the_nodes_is_not_applied_twice(cluster, driver, client):
+    driver.links.faults["n1", "app"] = StreamFault(drop=True)
+    put = client.batch().put("k", "old", via="n1", timeout_s=30)
+    client.get("other", via="n2")
+    driver.sleep(0.5)
+    step_node_clocks(cluster)
+    driver.links.faults.clear()
+    other = driver.client("other")
+    for _ in range(4):  # The nodes forget the first put, which is older than the retry window.
+        other.put("k", "new", w=3)
+        driver.sleep(0.3)
+    client.get("other", via="n2")  # This corrects the client's clock.
+    put.wait()
+    assert other.get("k", r=3).values == (b"new",)
+    assert isinstance(put.error, IndeterminateError)
+
+
+def test_retry_succeeds_after_a_step_of_the_nodes(cluster, driver, client):
+    step_node_clocks(cluster)
+    lose_first_attempt(driver)
+    client.put("k", "v", via="n1")
+    assert missing(driver, ["k"]) == []
+
+
+def test_retry_is_not_stored_expired_after_a_step_of_the_nodes(cluster, driver, client):
+    step_node_clocks(cluster)
+    lose_first_attempt(driver)
+    with pytest.raises(IndeterminateError):
+        client.put("k", "v", ttl_s=TTL_S, via="n1")
+
+
+def test_retry_is_not_stored_expired_after_a_short_sleep(cluster, driver, client):
+    lose_first_attempt(driver)
+    driver.clock.after(0.5, lambda: cluster.suspend_machine(60_000))
+    with pytest.raises(IndeterminateError):
+        client.put("k", "v", ttl_s=30, via="n1")
+
+
+def test_retry_succeeds_after_a_step_of_only_the_clients_clock(driver, client, monkeypatch):
+    lose_first_attempt(driver)
+    put = client.batch().put("k", "v", via="n1")
+    client.get("other", via="n2")
+    wall = driver.wall
+    monkeypatch.setattr(driver, "wall", lambda: wall() + DAY_MS / 1000)
+    client.put("other", "v", via="n2")  # This corrects the client's clock.
+    put.result()
+    assert missing(driver, ["k"]) == []
+
+
+def test_client_notices_a_sleep_after_its_clock_was_ahead(cluster, driver, client, monkeypatch):
+    wall = driver.wall
+    with monkeypatch.context() as patch:
+        patch.setattr(driver, "wall", lambda: wall() + DAY_MS / 1000)
+        client.put("other", "v")
+    client.put("other", "v")
+    sleep(cluster)
+    client.put("k", "v", ttl_s=TTL_S, timeout_s=3600)
+    assert missing(driver, ["k"]) == []
 
 
 @pytest.mark.parametrize("step_s", [-86_400, 86_400])
