@@ -128,32 +128,59 @@ def test_lost_node_is_not_readmitted_by_force_while_a_quorum_is_only_partitioned
     assert topology(cluster).epoch < FORCED_EPOCH_GAP
 
 
+def block_readmission_of_n1(cluster, members):
+    """Mark n1 as lost, and leave too few voters to readmit it while n3 is dead."""
+    declare_lost(members._cluster, ["n1"], timeout_s=30)  # as an interrupted `replace --lost`
+    cluster.hosts["n1"].retired = False
+    cluster.kill("n3")
+    cluster.kill("n2")
+    cluster.restore("n2", cluster.snapshot_disk("n2"))  # Only n4 and n5 can still vote.
+    cluster.start("n2")
+    cluster.run_for(5)
+
+
 @pytest.mark.parametrize("layout", [{"dc": "aabbb"}, {"nodes": 5, "n": 5, "r": 3, "w": 3}], ids=str)
 def test_dead_node_is_replaced_while_a_lost_one_waits_for_its_vote(layout):
     cluster = SimulatedCluster(partitions=8, **layout)
     cluster.put("n1", "k", "v", w=5)
     with Driver(cluster, 0) as driver:
         members = SimulatedMembers(SimulatedDeployment(driver))
-        declare_lost(members._cluster, ["n1"], timeout_s=30)  # as an interrupted `replace --lost`
-        cluster.kill("n3")
-        cluster.kill("n2")
-        cluster.restore("n2", cluster.snapshot_disk("n2"))  # Only n4 and n5 can still vote.
-        cluster.start("n2")
-        cluster.run_for(5)
+        block_readmission_of_n1(cluster, members)
         change = replacement_request(members.config, "n3", gives_up=True, by_force=True)
 
         with pytest.raises(UnavailableError, match=r"marked as lost: n1$") as rejection:
             members.begin(change)
         assert "`kvctl start n1`" in rejection.value.hint
 
-        cluster.hosts["n1"].retired = False
         cluster.start("n1")
-        cluster.run_for(5)
+        cluster.run_for(30)
         assert topology(cluster).lost == {"n1"}
         members.execute(change, timeout_s=30)
     assert sorted(members.config.names) == ["n1", "n2", "n4", "n5", "n6"]
     assert not topology(cluster).lost
     assert values(cluster.get("n6", "k", r=5)) == ["v"]
+
+
+@pytest.mark.parametrize("remedy", ["resume n1", "heal"])
+def test_force_removal_has_no_effect_while_a_lost_node_is_unresponsive(remedy):
+    cluster = SimulatedCluster(5, partitions=8, n=5, r=3, w=3)
+    with Driver(cluster, 0) as driver:
+        members = SimulatedMembers(SimulatedDeployment(driver))
+        block_readmission_of_n1(cluster, members)
+        cluster.start("n1")
+        cluster.run_for(5)
+        if remedy == "heal":
+            cluster.tap = lambda sender, receiver, _: "n1" not in (sender, receiver)
+        else:
+            cluster.pause("n1")
+        cluster.run_for(10)
+        change = replacement_request(members.config, "n3", gives_up=True, by_force=True)
+
+        with pytest.raises(UnavailableError) as rejection:
+            members.begin(change)
+
+    assert cluster.hosts["n4"].node.parts.consensus.topology_log.newest.lost == {"n1"}
+    assert f"`kvctl {remedy}`" in rejection.value.hint
 
 
 def test_step_that_was_accepted_before_an_upgrade_can_still_be_decided(monkeypatch):

@@ -215,7 +215,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         if blocking:
             hint = self._unreachable_hint(blocking, leaving)
             raise UnavailableError(f"cannot reach {', '.join(blocking)}", hint)
-        self._require_no_other_lost(current.lost.difference(leaving), force_removed)
+        self._require_no_other_lost(current.lost.difference(leaving), force_removed, now)
         if self.replica.authority.rebuilding and not lost:
             raise UnavailableError(
                 f"{self.ring.name} is still rebuilding", "run `kvctl wait converged`, then retry"
@@ -228,14 +228,20 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
                 "see which node is affected",
             )
 
-    def _require_no_other_lost(self, others: frozenset[str], force_removed: Sequence[str]) -> None:
+    def _require_no_other_lost(
+        self, others: frozenset[str], force_removed: Sequence[str], now: Instant
+    ) -> None:
         """Raise `UnavailableError` if members that would remain are marked as lost.
 
         One that is running again does not block a force-removal, because its readmission may be
-        waiting for the votes of the very nodes to be removed. It is readmitted before data moves.
+        waiting for the votes of the very nodes to be removed. It is readmitted before data moves,
+        which is impossible if it is paused or partitioned.
         """
         if force_removed:
-            others -= self.liveness.connected
+            running = others & self.liveness.connected
+            if silent := sorted(name for name in running if not self.liveness.is_heard(name, now)):
+                raise UnavailableError(f"cannot reach {', '.join(silent)}", SILENT_PEER_HINT)
+            others -= running
         if not others:
             return
         hint = f"run `kvctl node rm {' '.join(sorted({*others, *force_removed}))} --lost` first"
