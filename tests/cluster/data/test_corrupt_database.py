@@ -22,6 +22,7 @@ def flip_bit(path: Path, offset: int) -> None:
     path.write_bytes(content)
 
 
+@pytest.mark.ci
 def test_corrupt_database_is_reported_everywhere_and_salvage_recovers_it(
     two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

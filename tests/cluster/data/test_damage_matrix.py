@@ -193,7 +193,8 @@ def keys_in(paths: list[Path]) -> set[str]:
 
 @pytest.mark.slow
 @pytest.mark.sample(
-    "wal-byte-1of1", ci=["sstable-unreadable-1of1", "database-missing-1of1", "database-byte-3of3"]
+    "database-byte-1of1",
+    ci=("sstable-unreadable-1of1", "database-missing-1of1", "database-byte-3of3", "wal-byte-1of1"),
 )
 @pytest.mark.parametrize(("kind", "damage", "nodes", "damaged"), CASES)
 def test_advice_recovers_what_survived(

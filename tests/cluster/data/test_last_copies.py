@@ -63,7 +63,7 @@ def test_wiping_a_local_write_quorum_warns_only_of_unreplicated_writes(
         assert warns("wipe n3 --no-wait")
 
 
-@pytest.mark.sample("corrupt")
+@pytest.mark.sample("corrupt", ci="all")
 @pytest.mark.parametrize("peer", ["intact", "corrupt", "corrupt but replicated"])
 def test_a_stopped_peer_with_a_corrupt_sstable_is_not_intact(
     peer: str, monkeypatch: pytest.MonkeyPatch

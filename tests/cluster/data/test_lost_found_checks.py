@@ -32,7 +32,14 @@ from kvctl_node.causality.dvvset import (
 )
 from kvctl_node.causality.register import Proposal
 from kvctl_node.ports import Record
-from kvctl_node.storage.lost_found import CHECK_FILE, LostFound, Note, saved_bytes, write_note
+from kvctl_node.storage.lost_found import (
+    CHECK_FILE,
+    NOTE_FILE,
+    LostFound,
+    Note,
+    saved_bytes,
+    write_note,
+)
 from tests.cli.cli_run import Command
 from tests.unit.node.storage.stores import open_engine
 
@@ -140,6 +147,14 @@ def test_doctor_finishes_an_interrupted_deletion(site: Site) -> None:
     (site.lost_found.path / ".deleted-x" / ".entry").mkdir(parents=True)
     assert site.run("doctor", "--fix").code == ExitCode.DONE
     assert not list(site.lost_found.path.glob(".deleted-*"))
+
+
+def test_status_reports_a_loss_whose_note_is_unreadable(
+    site: Site, one_node: kvctl.Cluster
+) -> None:
+    entry = site.lost_found.add("n1", "a test", may_be_last_copy=True)
+    (entry / NOTE_FILE).write_text("{")
+    assert "may have lost data" in one_node.status().node("n1").reason
 
 
 def test_doctor_shows_the_space_that_entries_take(site: Site) -> None:

@@ -177,7 +177,7 @@ def test_a_last_copy_does_not_expire_once_it_has_been_found(sh: Shell) -> None:
     assert LostFound(sh.cluster).entries() == []
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_an_unchecked_last_copy_outlasts_restarts(sh: Shell) -> None:
     sh("up -n 3; stop n2 n3; put k v -w 1; flush n1")
     sh.lose_databases("n1")
@@ -186,7 +186,7 @@ def test_an_unchecked_last_copy_outlasts_restarts(sh: Shell) -> None:
     assert sh.values() == {"k": "v"}
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_an_ordinary_delete_after_a_rebuild_does_not_fail_doctor(sh: Shell) -> None:
     Path("gc.toml").write_text(QUICK_GC)
     sh("up --config gc.toml; put gone v -w 3; put kept v -w 3; flush")

@@ -19,7 +19,7 @@ from kvctl_node.config.loader import load_config
 from kvctl_node.replication.replica.gc_marks import GcMarkStore
 from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.storage.engine import SqliteStorageEngine
-from kvctl_node.storage.lost_found import NOTE_FILE, LostFound
+from kvctl_node.storage.lost_found import LostFound
 from tests.cli.cli_run import Command
 from tests.old_formats.stores import unpack
 
@@ -163,12 +163,6 @@ def test_an_unmounted_disk_is_not_a_loss(
     assert not LostFound(cluster.directory.path).entries()
 
 
-def test_status_reports_a_loss_whose_note_is_unreadable(cluster: kvctl.Cluster) -> None:
-    entry = LostFound(cluster.directory.path).add("n1", "a test", may_be_last_copy=True)
-    (entry / NOTE_FILE).write_text("{")
-    assert "may have lost data" in cluster.status().node("n1").reason
-
-
 @pytest.mark.ci
 def test_wipe_asks_first_while_a_responding_replica_has_missed_writes(
     monkeypatch: pytest.MonkeyPatch,
@@ -188,6 +182,7 @@ def test_wipe_asks_first_while_a_responding_replica_has_missed_writes(
         assert run("wipe", "n1", "n2", terminal=True, typed=b"no\n").code == ExitCode.NO
 
 
+@pytest.mark.ci
 def test_wipe_asks_first_while_a_missed_write_has_no_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Command(monkeypatch)
     with kvctl.Cluster(nodes=3) as cluster:
