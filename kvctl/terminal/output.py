@@ -19,6 +19,7 @@ unchanged.
 from __future__ import annotations
 
 import os
+import select
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -36,6 +37,8 @@ from kvctl.text.plural import pluralize
 
 VALUE_PREVIEW_CHARS = 80
 """The maximum number of characters of a value that a listing shows on a terminal."""
+_ATOMIC_WRITE_BYTES: int = getattr(select, "PIPE_BUF", 512)  # A browser has no pipes.
+"""The largest write that a pipe never interleaves with the writes of other processes."""
 _ESCAPES = {ord("\\"): "\\\\"} | {
     code: escape_character(chr(code))
     for code in (*range(0x20), *range(0x7F, 0xA0), *range(0xDC80, 0xDD00))
@@ -139,7 +142,7 @@ class Output:
             format = OutputFormat.TABLE if self.is_terminal else OutputFormat.PLAIN
         self.format = format
         self._recorded = active_recording()
-        self._batch: list[bytes] | None = None
+        self._batch: bytearray | None = None
         """The output that `batched` is holding back."""
         self.quiet = quiet
         self.color = color and self.is_terminal and not os.environ.get("NO_COLOR")
@@ -169,13 +172,19 @@ class Output:
         """
         if self._batch is None:
             self._write_now(data)
-        else:
-            self._batch.append(data)
+            return
+        if len(self._batch) + len(data) > _ATOMIC_WRITE_BYTES:
+            self._flush_batch()
+        self._batch += data
 
     @contextmanager
     def batched(self) -> Iterator[None]:
-        """Combine the block's output into one write. The block must not wait for anything."""
-        self._batch = []
+        """Combine the block's output into fewer writes. The block must not wait for anything.
+
+        Each write is small enough to be atomic, unless it is a single line. Commands that share a
+        pipe therefore do not split each other's lines.
+        """
+        self._batch = bytearray()
         try:
             yield
             self._flush_batch()
@@ -184,13 +193,15 @@ class Output:
 
     def _flush_batch(self) -> None:
         if self._batch:
-            data, self._batch = b"".join(self._batch), []
+            data, self._batch = bytes(self._batch), bytearray()
             self._write_now(data)
 
     def _write_now(self, data: bytes) -> None:
         stream = sys.stdout.buffer
         try:
-            stream.write(data)
+            # With `PYTHONUNBUFFERED`, a signal or a full disk can cut a write short.
+            while (written := stream.write(data)) and written < len(data):
+                data = data[written:]
             stream.flush()
         except BrokenPipeError as error:
             silence_stdout()
