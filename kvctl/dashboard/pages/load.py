@@ -174,6 +174,8 @@ class LoadPage(Page):
             notes += "; FAILED includes retried attempts"
         self.table.border_title = f"load by node ({notes})"
         pane, report = self.query_one("#autoscale", TextPane), context.view.autoscale
+        if self.narrated_view is not None and report is not None and report.status is None:
+            report = None  # The demo is not about autoscaling.
         pane.display = report is not None
         if report is not None:
             pane.show(*autoscale_lines(report, len(context.view.nodes)), layout=True)
@@ -182,3 +184,4 @@ class LoadPage(Page):
         chart.show(*lines)
         if (title := CHART_TITLE if lines else "") != chart.border_title:
             chart.border_title = title
+            chart.set_class(not lines, "-empty")
