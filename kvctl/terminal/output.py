@@ -44,6 +44,8 @@ _ESCAPES = {ord("\\"): "\\\\"} | {
     for code in (*range(0x20), *range(0x7F, 0xA0), *range(0xDC80, 0xDD00))
 }
 """Escape sequences for backslashes, control characters and invalid UTF-8 bytes, by code point."""
+_SHORT_TEXT_CHARS = 300
+"""Up to this length, checking that text needs no escapes is faster than translating it."""
 
 Document = Mapping[str, Any] | msgspec.Struct
 """An object that can be printed as JSON (see `kvctl.schemas`)."""
@@ -366,6 +368,6 @@ def escape_line(data: bytes) -> str:
     Use this when several values share a stream. For a single value, write the raw bytes instead.
     """
     text = data.decode("utf-8", "surrogateescape")
-    if text.isprintable() and "\\" not in text:  # This check is much faster than `translate`.
+    if len(text) <= _SHORT_TEXT_CHARS and text.isprintable() and "\\" not in text:
         return text
     return text.translate(_ESCAPES)
