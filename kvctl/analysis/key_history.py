@@ -105,10 +105,8 @@ def extract_writes(events: Iterable[NodeEvent]) -> list[Write]:
         actors |= {name: max(top, actors.get(name, 0)) for name, top in write.actors.items()}
     numbering = Numbering(actors)
     writes = [write.renumbered(numbering) or write for write in writes]
-    originals = {write.dot for write in writes if not write.is_retry}
-    writes = [write for write in writes if not (write.is_retry and write.dot in originals)]
     queues: dict[str, deque[Write]] = {}
-    for write in sorted(writes, key=lambda write: write.dot[1]):
+    for write in sorted(_drop_retries(writes), key=lambda write: write.dot[1]):
         queues.setdefault(write.dot[0], deque()).append(write)
     ordered = []
     while queues:
@@ -118,6 +116,24 @@ def extract_writes(events: Iterable[NodeEvent]) -> list[Write]:
         if not queues[first.dot[0]]:
             del queues[first.dot[0]]
     return ordered
+
+
+def _drop_retries(writes: Sequence[Write]) -> Iterator[Write]:
+    """Yield `writes` without the retries whose first attempt is among them.
+
+    A retry that knows the whole clock of its write lacks `is_retry`, but it repeats the dot. Only
+    an event with `actors` tells that from a dot that a node reused after losing its disk.
+    """
+    originals = {write.dot for write in writes if not write.is_retry}
+    yielded: set[Dot] = set()
+    for write in writes:
+        if write.is_retry and write.dot in originals:
+            continue
+        if write.how in _PLAIN_MODES and write.actors:
+            if write.dot in yielded:
+                continue
+            yielded.add(write.dot)
+        yield write
 
 
 def _follows_any(write: Write, others: Iterable[Write]) -> bool:

@@ -537,9 +537,10 @@ def rejection_error(pending: Pending, failed: Failed) -> StoreError:
         hint = f"{hint}; {fast_write_advice(failed.sufficient_w)}"
     error = failure_error(failed, hint)
     if pending.writes and pending.unanswered_by and not isinstance(error, IndeterminateError):
+        reason = failed.message.removesuffix("; nothing was stored")  # True only of the retry.
         return IndeterminateError(
             "an earlier attempt got no response and may have been applied; "
-            f"the retry failed: {failed.message}",
+            f"the retry failed: {reason}",
             hint=_indeterminate_hint(pending),
         )
     return error

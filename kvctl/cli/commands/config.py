@@ -356,7 +356,13 @@ def explain(
     """
     config = _hypothetical_config(run, parse_settings(settings, EXPLAINED))
     quorum, durability = config.quorum, config.storage.durability
-    explanation = explain_quorum(quorum, durability, config.linearizable, len(config.nodes) or None)
+    explanation = explain_quorum(
+        quorum,
+        durability,
+        config.linearizable,
+        len(config.nodes) or None,
+        has_dcs=len(config.replicas) > 1,
+    )
     levels = list(explain_levels(config))
     if run.out.is_json:
         explanation.levels = levels or UNSET

@@ -43,7 +43,7 @@ def get(
     repair: Annotated[
         Literal["async", "blocking"],
         "Read repair mode: `async` repairs stale replicas after the read returns, and `blocking` "
-        "repairs them before it returns.",
+        "waits until N-R+1 replicas have the result.",
         Capability.READ_REPAIR_MODES,
     ] = "async",
     at: DcOptions,

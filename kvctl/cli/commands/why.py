@@ -131,9 +131,9 @@ def _describe_absence(result: GetResult) -> str:
     if result.revision is not None:
         return "The key has no value: it was deleted, has expired or was never written."
     if stored_object(result).siblings:
-        return "The key is deleted; the newest version that the read found is a tombstone."
+        return "The key was deleted; the newest version that the read found is a tombstone."
     if is_tombstone(result):  # A record remains, but the read hid all of its versions.
-        return "The key has expired."
+        return "The newest data that the read found has expired."
     return f"The key was not found on {join_with_and(sorted(result.replied))}."
 
 

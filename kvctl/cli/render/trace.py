@@ -105,9 +105,7 @@ class RequestTrace:
         """Return the facts that the coordinators have about the request, oldest attempt first."""
         if (sent := self._last_request()) is None:
             return []
-        coordinators = {
-            span.process for span in self.spans(wait=True) if span.name.startswith("coordinate")
-        }
+        coordinators = {span.process for span in self.spans(wait=True) if is_coordination(span)}
         queries = dict.fromkeys(sorted(coordinators), ExplainRequest(sent.request.id))
         answers = self._nodes.query(queries, EXPLAIN, may_refuse=True).values()
         attempts = [attempt for answer in answers for attempt in answer.attempts]
@@ -186,6 +184,21 @@ def assemble_trace(root: Span, reported: Sequence[Span]) -> list[Span]:
     return spans
 
 
+def is_coordination(span: Span) -> bool:
+    """Return whether the span's node coordinated the request."""
+    return span.name.startswith("coordinate")
+
+
+def _count_attempts(pending: PendingPut | PendingGet, abandoned: int) -> int:
+    """Return the number of attempts at a write, of which `abandoned` got no response.
+
+    No attempt follows an abandoned one if the write is an update, or if no node is available.
+    """
+    if abandoned and (pending.is_update or pending.node is None):
+        return abandoned
+    return abandoned + 1
+
+
 def _client_span(pending: PendingPut | PendingGet) -> Span:
     """Build the root span, which covers the request as the client saw it."""
     request, reply = pending.request, pending.reply
@@ -195,7 +208,7 @@ def _client_span(pending: PendingPut | PendingGet) -> Span:
     attributes: dict[str, AttributeValue] = {"db.system.name": "kvctl", "db.operation.name": op}
     attributes["kvctl.key"] = pending.key.decode("utf-8", "backslashreplace")
     if isinstance(request, ClientPut):
-        attributes["kvctl.attempts"] = request.attempt + 1
+        attributes["kvctl.attempts"] = _count_attempts(pending, request.attempt)
     if isinstance(reply, PutDone):
         attributes["kvctl.acked"] = reply.acked
     if isinstance(reply, GetDone):

@@ -59,7 +59,7 @@ def _describe_absence(result: GetResult, facts: RequestFacts | None) -> str:
         return f"The read found no record of the key on {join_with_and(sorted(result.replied))}."
     expired = f"passed its TTL, by {result.coordinator}'s clock"
     if not visible.siblings:
-        return f"The key has expired: the newest data that the read found has {expired}."
+        return f"The newest data that the read found has expired: it has {expired}."
     if facts is not None and len(decode_object(facts.content).siblings) > len(visible.siblings):
         return f"The read found a tombstone, and a concurrent version that has {expired}."
     return "The key was deleted: the newest version that the read found is a tombstone."

@@ -100,7 +100,11 @@ def _describe_silence(facts: RequestFacts, node: str, reply: str) -> str:
 
 
 def _describe_lateness(facts: RequestFacts, reply: str) -> str:
-    return f"its {reply} came {'after the deadline' if facts.timed_out else 'too late to count'}"
+    if facts.timed_out:
+        return f"its {reply} came after the deadline"
+    if facts.error:
+        return f"its {reply} came after the request had failed"
+    return f"its {reply} came too late to count"
 
 
 def _describe_read(

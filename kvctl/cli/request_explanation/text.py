@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from kvctl.cli.render.trace import is_coordination
 from kvctl.cli.request_explanation.evidence import Evidence, find_tally
 from kvctl.cli.request_explanation.outcome import describe_outcome
 from kvctl.cli.request_explanation.rows import Row, build_rows
@@ -104,12 +105,16 @@ def _describe_paxos_quorum(facts: RequestFacts) -> str:
 
 
 def _describe_missing_facts(evidence: Evidence) -> str:
-    outcome, causes = evidence.outcome, "may be slow or down, or run release 0.10.0 or earlier"
+    outcome, operation = evidence.outcome, evidence.operation
     if isinstance(outcome, StoreError):
-        return f"No coordinator reported on the {evidence.operation}; the nodes {causes}."
+        coordinators = [span.process for span in evidence.spans if is_coordination(span)]
+    else:
+        coordinators = [outcome.coordinator]
+    if not coordinators:  # For example, the node rejected the request before it began.
+        return f"No node reported that it coordinated the {operation}."
     return (
-        f"{outcome.coordinator} coordinated the {evidence.operation}, but did not report the "
-        f"details; it {causes}."
+        f"{coordinators[-1]} coordinated the {operation}, but did not report the details; it may "
+        "be slow or down, or run release 0.10.0 or earlier."
     )
 
 

@@ -34,6 +34,13 @@ from kvctl_node.config.data_centers import majority
 # center overlap, and so do W and R of all replicas if R + W > N. An outage means that none of a
 # data center's nodes is reachable.
 
+_FALLBACK_CAVEAT = (
+    " With a sloppy quorum, this holds only if no fallback node replaced a replica for the write "
+    "or the read."
+)
+_DC_LIMIT = ", counting no more in each data center than it has replicas"
+"""Qualifies a number of healthy nodes, because a fallback node serves only its own data center."""
+
 
 def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
     """Yield an explanation of each consistency level, if the cluster has data centers."""
@@ -42,6 +49,7 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
         return
     per_dc = ", ".join(f"{majority(n)} of {n} in {dc}" for dc, n in replicas.items())
     r, w, n = quorum.r, quorum.w, quorum.n
+    caveat = _FALLBACK_CAVEAT if _has_fallbacks(quorum, len(config.nodes)) else ""
     yield LevelDocument(
         "local",
         config.level == "local",
@@ -49,14 +57,14 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
         f"({per_dc}); R and W are ignored. An acknowledged write is stored only in that data "
         "center until it has been replicated to the others.",
         "A read sees writes made in its own data center immediately, and writes from other data "
-        "centers once they have replicated.",
+        f"centers once they have replicated.{caveat}",
         "An outage in one data center does not affect the others. If disconnected data centers "
         "write to the same key, the values become siblings.",
     )
     if r + w > n:
         visibility = (
             f"R+W = {r + w} > N = {n}, so a read sees every write acknowledged at this level, in "
-            "any data center."
+            f"any data center.{caveat}"
         )
     else:
         visibility = f"R+W = {r + w} <= N = {n}, so a read can miss the latest write."
@@ -73,7 +81,7 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
         f"A write waits for a majority of the replicas in every data center ({per_dc}), and a read "
         "waits for a majority in the client's data center; R and W are ignored.",
         "A read sees every write acknowledged at this level without contacting another data "
-        "center.",
+        f"center.{caveat}",
         "If any data center is unreachable, writes at this level fail everywhere, but reads still "
         "succeed.",
     )
@@ -130,12 +138,15 @@ def explain(
     durability: str = "os",
     linearizable: Sequence[str] = (),
     nodes: int | None = None,
+    *,
+    has_dcs: bool = False,
 ) -> ExplainDocument:
     """Return the guarantees of validated quorum settings and `linearizable` key prefixes.
 
     `nodes` is the size of the cluster. If it is None, a sloppy quorum is assumed to have as many
-    fallback nodes as it can use.
+    fallback nodes as it can use. `has_dcs` is whether the nodes are in several data centers.
     """
+    dc_limit = _DC_LIMIT if has_dcs else ""
     return ExplainDocument(
         n=quorum.n,
         r=quorum.r,
@@ -147,9 +158,9 @@ def explain(
         writes=[_write_wait_document(kind, quorum) for kind in WriteKind],
         guarantees=[
             _reads_see_writes(quorum, nodes),
-            _one_side_writes(quorum, nodes),
+            _one_side_writes(quorum, nodes, dc_limit),
             _reads_survive(quorum, nodes),
-            _writes_survive(quorum, nodes),
+            _writes_survive(quorum, nodes, dc_limit),
             _disk_loss(quorum),
             _power_loss(quorum, durability),
             _monotonic_reads(quorum),
@@ -253,13 +264,13 @@ def may_miss_earlier_writes(before: QuorumConfig, quorum: QuorumConfig) -> bool:
     return quorum.r < before.r or quorum.r + before.w <= quorum.n or became_strict
 
 
-def _one_side_writes(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
+def _one_side_writes(quorum: QuorumConfig, nodes: int | None, dc_limit: str) -> Guarantee:
     n, w = quorum.n, quorum.w
     if quorum.mode == "sloppy":
         is_exclusive = nodes is not None and 2 * w > nodes
         text = (
-            "With a sloppy quorum, any side of a network partition that has at least W healthy "
-            "nodes keeps accepting writes. "
+            "With a sloppy quorum, a side of a network partition keeps accepting writes if it has "
+            f"at least W healthy nodes{dc_limit}. "
         )
         if is_exclusive:
             text += f"While the cluster has {pluralize(nodes or 0, 'node')}, only one side can."
@@ -310,7 +321,7 @@ def _reads_survive(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
     return Guarantee("reads_survive_a_failure", r < n, text)
 
 
-def _writes_survive(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
+def _writes_survive(quorum: QuorumConfig, nodes: int | None, dc_limit: str) -> Guarantee:
     n, r, w = quorum.n, quorum.r, quorum.w
     needed, has_fallbacks = _required(WriteKind.OVERWRITE, quorum), _has_fallbacks(quorum, nodes)
     excess = _describe_excess(n, needed)
@@ -324,7 +335,7 @@ def _writes_survive(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
         sentences = [
             _describe_tolerance("Without fallback nodes, writes", n, w, "W"),
             f"{excess}, fallback nodes accept the write and store a hint, so writes succeed as "
-            f"long as {pluralize(w, 'healthy node is', 'healthy nodes are')} reachable.",
+            f"long as {pluralize(w, 'healthy node is', 'healthy nodes are')} reachable{dc_limit}.",
         ]
     else:
         sentences = [

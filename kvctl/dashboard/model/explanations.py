@@ -195,9 +195,10 @@ _LEVELS = {
 def explain_quorum(quorum: QuorumConfig) -> Explanation:
     """Explain whether the quorum settings guarantee that a read sees the preceding write."""
     n, r, w = quorum.n, quorum.r, quorum.w
+    guarantees = explain(quorum, has_dcs=isinstance(quorum, MultiDcQuorum)).guarantees
     sentences = [
         " ".join([f"Each key is stored on N={pluralize(n, 'node')}.", *describe_waits(quorum)]),
-        *(guarantee.text for guarantee in explain(quorum).guarantees[:2]),
+        *(guarantee.text for guarantee in guarantees[:2]),
     ]
     if isinstance(quorum, MultiDcQuorum) and quorum.level in _LEVELS:
         sentences = [_LEVELS[quorum.level], "Run `kvctl config explain` for details."]

@@ -85,11 +85,12 @@ def test_why_reports_siblings_and_the_tombstone_of_a_deleted_key(
     assert "both are kept as siblings" in history
     assert "\nnow           The key has 2 siblings: " in history
     assert command("del", "biography").code == 0
-    assert "now           The key is deleted; " in command("why", "biography").text
+    assert "now           The key was deleted; " in command("why", "biography").text
     assert command("why", "never-written").code == 1
     assert command("put", "visit", "brief", "--ttl", "100ms").code == 0
     wait_until(lambda: command("get", "visit").code == 1)
-    assert "now           The key has expired." in command("why", "visit").text
+    history = command("why", "visit").text
+    assert "now           The newest data that the read found has expired." in history
 
 
 @pytest.mark.sample(every=6, ci="all")

@@ -106,7 +106,7 @@ def test_expiry_is_told_from_deletion(has_facts: bool) -> None:
     cluster = ExplainedCluster()
     assert "found no record" in conclusion()
     cluster.write("n1", "v", ttl_s=1)
-    assert "The key has expired" in conclusion()
+    assert "the read found has expired" in conclusion()
     cluster.explain("delete", lambda client: client.delete(KEY))
     assert "The key was deleted" in conclusion()
 
@@ -222,3 +222,59 @@ def test_a_blocking_read_whose_repair_fails_says_so() -> None:
     cluster.tap = lambda _, __, message: not isinstance(message, ReplicaPut)
     with pytest.raises(UnavailableError, match="1 of 2 required replicas confirmed the result"):
         cluster.client.get(KEY, via="n1", repair="blocking")
+
+
+def test_an_expired_version_does_not_show_that_the_key_has_expired() -> None:
+    cluster = ExplainedCluster()
+    cluster.write("n1", "old", w=3, ttl_s=1)
+    cluster.isolate(["n1"])
+    cluster.write("n1", "new", w=1, blind=True)
+    prose = cluster.read("n2").prose
+    assert "The newest data that the read found has expired" in prose
+    assert "key has expired" not in prose
+
+
+def test_a_response_that_follows_a_failure_is_not_blamed_for_it() -> None:
+    cluster = ExplainedCluster(r=3, w=1)
+    cluster.kill("n3")
+    assert cluster.write("n1", "v").rows["n2"] == (
+        "no",
+        "returned no record; its response came after the request had failed",
+    )
+
+
+def test_a_node_that_rejects_a_request_at_once_is_not_called_slow_or_down() -> None:
+    cluster = ExplainedCluster(5, mode="sloppy")
+    _, fallbacks = cluster.ring.preference_list(cluster.ring.partition_of(KEY))
+    cluster.isolate(fallbacks)
+    cluster.run_for(DETECTION_S)
+    increment = cluster.explain("increment", lambda client: client.increment(KEY, via=fallbacks[0]))
+    assert "cannot reach any replica" in increment.evidence.outcome.message
+    assert increment.lines == [
+        "No node reported that it coordinated the increment.",
+        "The increment was not applied.",
+    ]
+
+
+@pytest.mark.parametrize("operation", ["write", "increment"])
+def test_a_request_that_was_sent_once_is_not_said_to_have_been_retried(operation) -> None:
+    cluster = ExplainedCluster()
+    slow_down(cluster, "n2", 0.5)
+    slow_down(cluster, "n3", 0.5)
+    cluster.driver.clock.after(0.2, lambda: cluster.kill("n1"))
+    if operation == "write":
+        request = cluster.write("n1", "v")
+    else:
+        request = cluster.explain(operation, lambda client: client.increment(KEY, via="n1"))
+    assert isinstance(request.evidence.outcome, IndeterminateError)
+    assert request.evidence.spans[0].attributes["kvctl.attempts"] == 1
+
+
+def test_a_rejected_retry_does_not_say_that_nothing_was_stored() -> None:
+    cluster = ExplainedCluster(5, mode="sloppy")
+    primaries, fallbacks = cluster.ring.preference_list(cluster.ring.partition_of(KEY))
+    cluster.tap = lambda _, receiver, __: receiver not in fallbacks
+    write = cluster.write(fallbacks[0], "v")
+    assert any(cluster.record(node).siblings for node in primaries)
+    assert "the retry failed" in write.evidence.outcome.message
+    assert "nothing was stored" not in write.evidence.outcome.message

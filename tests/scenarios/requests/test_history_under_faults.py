@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.key_history import describe_write, history_entries, trace_history
@@ -104,3 +105,14 @@ def test_a_counter_is_not_called_a_number_of_writes() -> None:
     cluster.put("n2", "k", "two")
     assert trace_history(key_events(cluster, "k"))[-1].write.dot == ("n2", 2)
     assert "2nd write" not in describe_dot("n2:2")
+
+
+@pytest.mark.parametrize("kind", [PutKind.OVERWRITE, PutKind.BLIND])
+def test_a_retried_write_is_listed_once(kind: PutKind) -> None:
+    cluster = SimulatedCluster(3)
+    for attempt in (0, 1):
+        cluster.put("n1", "k", "v", kind=kind, sequence=7, attempt=attempt)
+    events = key_events(cluster, "k")
+    assert sum(event.kind == "key_written" for event in events) == 2
+    (effect,) = trace_history(events)
+    assert "Write n1:1 had not seen any earlier version." in describe_write(effect)
