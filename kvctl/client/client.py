@@ -370,6 +370,7 @@ class Client(BaseClient, KeyValueClient):
         def request_page(query: PageQuery) -> Callable[[], Page]:
             pending = self._send(build, query)
             if query.is_early:
+                pending.is_early = True
                 self._loop.catch_up()  # Otherwise, the request would not leave until it is awaited.
             return pending.result
 

@@ -257,3 +257,22 @@ def test_slow_consumer_gets_no_timeout_and_no_outdated_error(connect, has_outage
     driver.sleep(10)
     assert keys_of([*first, *pages]) == keys
     assert any(pending.error for pending in page_requests(client)) == has_outage
+
+
+@pytest.mark.slow
+def test_late_rejection_of_an_early_page_does_not_set_the_clock_back(connect):
+    """The time in the rejection is old when a slow consumer reads it.
+
+    A clock that adopted it would shorten the deadline of every later page.
+    """
+    cluster, keys = filled_cluster(3)
+    driver, client = connect(cluster)
+    pages = pages_of(client.scan(via="n1"))
+    first = list(islice(pages, PAGE_KEYS + 1))
+    cluster.pause("n1")
+    driver.sleep(8)
+    cluster.resume("n1")
+    driver.sleep(4)
+    assert keys_of([*first, *pages]) == keys
+    requests = page_requests(client)
+    assert requests[-1].clock_ahead_s == pytest.approx(requests[0].clock_ahead_s, abs=0.01)
