@@ -118,6 +118,8 @@ class Recovery:
             saved_bytes=size_bytes,
         )
         proven = 0 if check.is_clean else _count_proven(counts, entry.note.check or Check())
+        if _precedes_loss(entry, self._entries):  # The loss explains an absence, as a delete does.
+            proven = max(proven, check.missing + check.skipped)
         self.checks[entry.path] = replace(check, proven=proven)
         try:
             write_check(entry, self.checks[entry.path])
@@ -219,6 +221,17 @@ def _count_proven(counts: Counter[str | None], previous: Check) -> int:
     """Return `Check.proven`. A missing record does not become harmless by growing old."""
     proven_before = previous.missing if previous.proven is None else previous.proven
     return max(counts["missing"] + counts["conflict"], proven_before - counts["restored"])
+
+
+def _precedes_loss(entry: Entry, entries: Sequence[Entry]) -> bool:
+    """Return True if a later incident lost records that were neither rebuilt nor all saved."""
+    return any(
+        later.note.may_be_last_copy
+        and not later.note.awaits_rebuild
+        and later.dropped_records_file() is None
+        for later in entries
+        if later.note.at_ms > entry.note.at_ms
+    )
 
 
 def _size_bytes(copies: Sequence[Copy]) -> int:

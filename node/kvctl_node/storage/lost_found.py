@@ -64,7 +64,8 @@ class Check(msgspec.Struct, frozen=True):
     """The size of the entry's records. A clean check does not cover those that were added later."""
     proven: int | None = None
     """The number of unrestored records that this check or an earlier one found to be missing or in
-    conflict. Any other skipped record may simply have been deleted. None before release 0.11.0."""
+    conflict, or absent after a later loss. Any other skipped record may simply have been deleted.
+    None before release 0.11.0."""
 
     @property
     def is_clean(self) -> bool:

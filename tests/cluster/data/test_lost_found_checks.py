@@ -176,6 +176,21 @@ def test_unverified_records_fail_doctor_only_without_a_rebuild_and_always_keep_t
     assert entry.exists()
 
 
+@pytest.mark.parametrize(("loss_days_old", "code"), [(1, ExitCode.NO), (5, ExitCode.DONE)])
+def test_unverified_records_fail_doctor_if_a_later_loss_can_explain_them(
+    site: Site, loss_days_old: int, code: ExitCode
+) -> None:
+    """The earlier entry may then hold the last copies, although its own rebuild was complete."""
+    site.entry({f"old-{loss_days_old}": value(days_old=4)}, days_old=3)
+    loss = site.entry({}, days_old=loss_days_old, is_rebuilt=False)
+    assert site.run("doctor", "--fix").code == ExitCode.NO
+    shutil.rmtree(loss)
+    for options in ([], ["--fix"]):
+        assert site.run("doctor", *options).code == code
+    assert site.run("recover", "--include-unverified", "-o", "json").document["restored"] == 1
+    assert site.run("doctor").code == ExitCode.DONE
+
+
 def test_a_conflict_fails_doctor_even_after_a_rebuild(site: Site) -> None:
     site.written("taken")
     site.entry({"taken": value(days_old=2), "reaped": value(days_old=2)})
