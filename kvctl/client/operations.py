@@ -52,7 +52,8 @@ class GetOptions(CommonOptions, total=False):
             `"quorum"` or `"all"`. Defaults to the client's consistency level if it has one,
             and otherwise to the cluster's setting.
         repair: When read repair updates stale replicas. `"async"` repairs them after the
-            response. `"blocking"` repairs them first, which makes reads monotonic.
+            response. `"blocking"` first waits until N-R+1 replicas have the result, which makes
+            reads monotonic.
         explain: Include each replica's response in `GetResult.explanation`.
     """
 
