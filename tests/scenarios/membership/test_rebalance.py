@@ -115,7 +115,8 @@ def test_batched_puts_need_quorum_in_old_and_new_replica_sets() -> None:
     move.drop_messages((ReplicaPut, ReplicaPuts), to=[move.a, move.d])
     failed = send_batch(move.cluster, *puts(move.cluster, *keys), via=move.b)
     assert {getattr(reply, "kind", None) for reply in failed} == {FailureKind.INDETERMINATE}
-    assert all("1 of W=2" in reply.message for reply in failed if isinstance(reply, Failed))
+    expected = "1 of 2 required replicas acknowledged in the range's other replica set"
+    assert all(expected in reply.message for reply in failed if isinstance(reply, Failed))
 
 
 def test_overwrite_of_moving_key_supersedes_versions_on_other_replicas() -> None:

@@ -55,8 +55,13 @@ def test_a_ttl_follows_a_clock_correction_until_an_attempt_may_have_been_applied
     cluster.script(respond)
     cluster.client().put("k", "v", ttl_s=10, blind=True)
     first, *_, last = puts
-    assert last.started_ms - first.started_ms > DAY_MS / 2
-    assert last.expires_ms == (first if may_be_applied else last).started_ms + 10_000
+    assert last.expires_ms == last.started_ms + 10_000
+    if may_be_applied:
+        # A real node rejects this retry, instead of applying it twice or storing it expired.
+        assert last.started_ms == first.started_ms
+        assert last.deadline_ms <= last.expires_ms
+    else:
+        assert last.started_ms - first.started_ms > DAY_MS / 2
 
 
 @pytest.mark.parametrize("expires_ms", [None, 1234])
