@@ -367,14 +367,10 @@ class Client(BaseClient, KeyValueClient):
         )
         self.check_replicas(r=r)  # Fail now rather than on the first iteration.
 
-        def request_page(query: PageQuery) -> Callable[[], Page]:
-            pending = self._send(build, query)
-            if query.is_early:
-                pending.is_early = True
-                self._loop.catch_up()  # Otherwise, the request would not leave until it is awaited.
-            return pending.result
+        def read_page(query: PageQuery) -> Page:
+            return self._send(build, query).result()
 
-        scan = Scan(request_page, self._config, r=r, via=via, gaps=gaps)
+        scan = Scan(read_page, self._config, r=r, via=via, gaps=gaps)
         if conflicts_only:
             return islice(scan.conflicts(self.batch), limit and min(limit, sys.maxsize))
         return ScanResults(scan, limit, keys_only=keys_only)

@@ -109,9 +109,7 @@ class ReplyHandler(Dispatcher):
             pending.allow_forwarding()
             self._assign(pending, now)
             return
-        # The response to an early request may have waited, so the time in it may be outdated.
-        has_current_time = failed.wall_ms and not pending.is_early
-        if has_current_time and self._correct_clock_skew(pending, failed.wall_ms):
+        if failed.wall_ms and self._correct_clock_skew(pending, failed.wall_ms):
             self._assign(pending, now)
             return
         if failed.busy:

@@ -189,8 +189,6 @@ class Pending(msgspec.Struct, eq=False):
     """R or W before it was lowered for the current node, or 0 if it was not lowered."""
     awaits_restart: bool = False
     """Whether this write found no available node while an eligible one was stopping."""
-    is_early: bool = False
-    """Whether this is a scan page that was requested before the caller needs it."""
 
     @property
     def overwrites(self) -> bool:

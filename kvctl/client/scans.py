@@ -6,13 +6,13 @@ only, so that its keys and siblings are those that a `get` through the same coor
 
 The first page is small, because many callers need no more. The rest are *bulk pages*, which are
 larger and name the token range at which to stop (see `kvctl_node.coordinator.scan`). Keys are
-hashed, so the ranges that have been read predict how many more will fill a page. A caller that
-reads everything can also have each bulk page requested early, while it handles the previous one.
+hashed, so the ranges that have been read predict how many more will fill a page. Each page is
+requested only when the caller needs it. Requesting it earlier would keep the nodes busy all the
+time, and slow down the requests of other clients.
 
 A bulk page can fail where small pages would not. It may include corrupt records of two different
-replicas, take too long on a slow link, or have been requested before a long pause of the caller.
-Its error is therefore never reported. The scan continues from the same position with small pages,
-which it requests on demand, and only those can fail it or leave gaps.
+replicas, or take too long on a slow link. Its error is therefore never reported. The scan continues
+from the same position with small pages, and only those can fail it or leave gaps.
 """
 
 from __future__ import annotations
@@ -93,12 +93,8 @@ class PageQuery(NamedTuple):
     partial: bool
     limit: int
     stop_partition: int = 0
-    is_early: bool = False
-    """Whether the caller has other work to do before it waits for the page."""
 
 
-PageRequester = Callable[[PageQuery], Callable[[], Page]]
-"""Sends a request, and returns a function that waits for its page."""
 PageSteps = Generator[PageQuery, Page, Page]
 """Yields each request that one page takes, receives its page or its error, and returns the page."""
 
@@ -249,7 +245,7 @@ class Scan(ScanState):
 
     def __init__(
         self,
-        request_page: PageRequester,
+        read_page: Callable[[PageQuery], Page],
         config: ClusterConfig,
         *,
         r: Quorum | None,
@@ -257,11 +253,7 @@ class Scan(ScanState):
         gaps: ScanGaps | None,
     ) -> None:
         super().__init__(config, r=r, via=via, gaps=gaps)
-        self._request_page = request_page
-        self._early: Callable[[], Page] | None = None
-        """Waits for the next bulk page, if that has been requested early."""
-        self.reads_ahead = False
-        """Whether to request each bulk page before the previous page is handed to the caller."""
+        self._read_page = read_page
 
     def pages(self, limit: int | None, *, keys_only: bool) -> Iterator[list[GetResult]]:
         """Yield up to `limit` keys that are not deleted, one page at a time."""
@@ -269,8 +261,6 @@ class Scan(ScanState):
         while cursor is not None and limit != 0:
             page = self._run(self._page(cursor, in_bulk=True))
             cursor = page.following
-            if self.reads_ahead and cursor and (limit is None or len(page.entries) < limit):
-                self._request_early(cursor)
             results = self._live_entries(page, keys_only=keys_only)[:limit]
             if limit is not None:
                 limit -= len(results)
@@ -289,19 +279,12 @@ class Scan(ScanState):
                 }
             yield from self._confirmed_conflicts(page, reads)
 
-    def _request_early(self, cursor: ScanCursor) -> None:
-        if (query := self._bulk_query(cursor)) is not None:
-            with suppress(StoreError):  # The request is then made again when the page is needed.
-                self._early = self._request_page(query._replace(is_early=True))
-
     def _run(self, steps: PageSteps) -> Page:
         try:
             query = next(steps)
             while True:
-                early, self._early = self._early, None
                 try:
-                    wait_for_page = early or self._request_page(query)
-                    page = wait_for_page()
+                    page = self._read_page(query)
                 except StoreError as error:
                     query = steps.throw(error)
                 else:
@@ -314,7 +297,6 @@ class ScanResults(Iterator[GetResult]):
     """The iterator that `Client.scan` returns. `pages_of` consumes it faster."""
 
     def __init__(self, scan: Scan, limit: int | None, *, keys_only: bool) -> None:
-        self._scan = scan
         self._pages = scan.pages(limit, keys_only=keys_only)
         self._page: Iterator[GetResult] = iter(())
 
@@ -324,14 +306,13 @@ class ScanResults(Iterator[GetResult]):
         return result
 
     def remaining_pages(self) -> Iterator[list[GetResult]]:
-        """Yield the remaining results by page, and request the pages early.
+        """Yield the remaining results by page.
 
-        The first page is yielded one result at a time, with no early request. A command whose
-        reader exits at once, as `head` does, then notices that before it has read any more.
+        The first page is yielded one result at a time. A command whose reader exits at once, as
+        `head` does, then notices that before it requests another page.
         """
         for result in chain(self._page, next(self._pages, ())):
             yield [result]
-        self._scan.reads_ahead = True
         yield from self._pages
 
 
@@ -339,7 +320,7 @@ def pages_of(results: Iterable[RecordT]) -> Iterator[Sequence[RecordT]]:
     """Group the results of any client's scan, for a caller that is going to read all of them.
 
     Each group is available without waiting. The next one may not be, so flush any output after
-    each. The nodes of the built-in engine read the next page in the meantime.
+    each.
     """
     if isinstance(results, ScanResults):
         return cast("Iterator[Sequence[RecordT]]", results.remaining_pages())

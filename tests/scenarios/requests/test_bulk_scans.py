@@ -1,4 +1,4 @@
-"""Tests that large pages, stop hints and early requests make a scan cheaper, but not different."""
+"""Tests that large pages and stop hints make a scan cheaper, but not different."""
 
 import random
 from contextlib import ExitStack, suppress
@@ -223,10 +223,10 @@ def test_outage_during_a_scan_fails_it_or_leaves_gaps(connect):
     assert gaps.ranges == set(range(position_of(cluster, keys[PAGE_KEYS])[0], 64))
 
 
-# ------------------------------------------------------------ early requests
+# ------------------------------------------------------------ consumers
 
 
-def test_only_a_caller_that_reads_by_page_requests_pages_early(connect):
+def test_a_page_is_requested_only_when_it_is_needed(connect):
     cluster, _ = filled_cluster(3)
     driver, client = connect(cluster)
     replies = watch(cluster, ReplicaScanReply)
@@ -239,13 +239,13 @@ def test_only_a_caller_that_reads_by_page_requests_pages_early(connect):
 
     assert pages_read(client.scan(via="n1"), PAGE_KEYS + 1) == 2
     assert pages_read(pages_of(client.scan(via="n1")), 1) == 1
-    assert pages_read(pages_of(client.scan(via="n1")), PAGE_KEYS + 1) == 3
+    assert pages_read(pages_of(client.scan(via="n1")), PAGE_KEYS + 1) == 2
     assert pages_read(pages_of(client.scan(via="n1", limit=PAGE_KEYS + 1)), PAGE_KEYS + 1) == 2
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("has_outage", [False, True])
-def test_slow_consumer_gets_no_timeout_and_no_outdated_error(connect, has_outage):
+def test_slow_consumer_gets_no_timeout(connect, has_outage):
     cluster, keys = filled_cluster(3)
     driver, client = connect(cluster)
     pages = pages_of(client.scan(via="n1"))
@@ -256,23 +256,4 @@ def test_slow_consumer_gets_no_timeout_and_no_outdated_error(connect, has_outage
     cluster.heal()
     driver.sleep(10)
     assert keys_of([*first, *pages]) == keys
-    assert any(pending.error for pending in page_requests(client)) == has_outage
-
-
-@pytest.mark.slow
-def test_late_rejection_of_an_early_page_does_not_set_the_clock_back(connect):
-    """The time in the rejection is old when a slow consumer reads it.
-
-    A clock that adopted it would shorten the deadline of every later page.
-    """
-    cluster, keys = filled_cluster(3)
-    driver, client = connect(cluster)
-    pages = pages_of(client.scan(via="n1"))
-    first = list(islice(pages, PAGE_KEYS + 1))
-    cluster.pause("n1")
-    driver.sleep(8)
-    cluster.resume("n1")
-    driver.sleep(4)
-    assert keys_of([*first, *pages]) == keys
-    requests = page_requests(client)
-    assert requests[-1].clock_ahead_s == pytest.approx(requests[0].clock_ahead_s, abs=0.01)
+    assert not any(pending.error for pending in page_requests(client))
