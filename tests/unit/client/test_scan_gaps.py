@@ -19,7 +19,7 @@ MAJORITY = Page([(b"majority", b"")], None, (4,), ("n5", "n3", "n4"), ("n1", "n2
 
 def scan(read_page: Callable[[PageQuery], Page]) -> tuple[list[bytes], ScanGaps]:
     gaps = ScanGaps()
-    scan = Scan(lambda query: lambda: read_page(query), CONFIG, r=None, via=None, gaps=gaps)
+    scan = Scan(read_page, CONFIG, r=None, via=None, gaps=gaps)
     return [result.key for page in scan.pages(None, keys_only=True) for result in page], gaps
 
 
