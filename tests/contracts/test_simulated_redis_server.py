@@ -89,20 +89,20 @@ def compare(commands, admin, connect):
     streams, queued, deadlines_s = defaultdict(connect), defaultdict(list), {}
     admin.flushall()
     admin.script_flush()
-    for session, now_s, words, (reply, use) in commands:
+    for session, now_s, words, executed in commands:
         for key in [key for key, at_s in deadlines_s.items() if at_s < now_s]:
             admin.delete(key)
             del deadlines_s[key]
         stream = streams[session]
         stream.write(encode([*words[:-1], b"0.01"] if words[0] in BLOCKING else words, 2))
         stream.flush()
-        real, simulated = read_reply(stream), read_reply(io.BytesIO(reply))
+        real, simulated = read_reply(stream), read_reply(io.BytesIO(executed.reply))
         if real == simulated == b"+QUEUED":
             queued[session].append(words)
             continue
         block = queued.pop(session, ())
         assert normalize(words, simulated, block) == normalize(words, real, block), (words, block)
-        for key, ttl_s in use.written.items():
+        for key, ttl_s in executed.use.written.items():
             if (ttl_ms := admin.pttl(key)) < 0:
                 deadlines_s.pop(key, None)
             elif ttl_ms < POSTPONED_MS / 2:
