@@ -5,7 +5,7 @@
 The second events are drawn independently: intact disks are suspected, a record is corrupt, a round
 of clock GC stops halfway, a node joins during the check, and a witness is slow. Afterward the
 cluster must hold what it held before the restore. Only a key whose replicas were all restored may
-differ.
+differ, or a deleted key whose range is corrupt on the only replica that was not restored.
 
 Some seeds then wipe all replicas of a key together, and restore their backups one at a time.
 """
@@ -22,6 +22,7 @@ from kvctl_node.protocol import repair_messages as repairs
 from kvctl_node.protocol.admin_messages import SALVAGE
 from kvctl_node.protocol.client_messages import ClientAdmin
 from kvctl_node.protocol.peer_messages import PeerMessage, ReplicaPut, ReplicaPuts
+from kvctl_node.ring.partitioner import partition_of
 from tests.simulation.world.client_oracle import OUTAGES
 from tests.simulation.world.keys import Kind
 from tests.simulation.world.sole_user import SoleUser
@@ -178,6 +179,8 @@ class RestoreDrill:
             return
         name, is_only_copy = rng.choice(holders), world.ring_at(holders[0]).map.n == 1
         self._unchecked.add(CORRUPT_KEY)
+        if holders == [name]:
+            self._excuse_deleted_keys_beside(CORRUPT_KEY)
         world.corrupt_record(name, CORRUPT_KEY)
         if rng.random() < 0.7:
             with suppress(*OUTAGES):
@@ -219,6 +222,16 @@ class RestoreDrill:
             key
             for key in world.all_keys()
             if any(self._images.keys() >= set(row) for row in world.replica_sets_of(key))
+        )
+
+    def _excuse_deleted_keys_beside(self, corrupt_key: bytes) -> None:
+        """Let the deleted keys of a range return, because no witness has the complete range."""
+        partitions = self._world.config.partitions
+        self._unchecked.update(
+            key
+            for key in self._world.all_keys()
+            if key not in self._expected
+            and partition_of(key, partitions) == partition_of(corrupt_key, partitions)
         )
 
     def _check(self) -> None:
