@@ -110,12 +110,16 @@ def _check_parameter(parameter: inspect.Parameter, value: Any) -> Any:
 def check_client_options(method: str, options: Mapping[str, Any]) -> None:
     """Raise `TypeError`, as Python does, if `method` was given an option that clients lack."""
     for name, value in options.items():
-        if name not in _CLIENT_OPTIONS:
+        if name in _CLIENT_OPTIONS:
+            continue
+        if name in _REQUEST_OPTIONS:
+            example = (
+                f"put(key, value, w={value!r})" if name == "w" else f"get(key, {name}={value!r})"
+            )
+            advice = f"pass it to each request, as in `client.{example}`"
+        else:
             advice = f"the options are {', '.join(_CLIENT_OPTIONS)}"
-            if name in _REQUEST_OPTIONS:
-                call = "put(key, value" if name == "w" else "get(key"
-                advice = f"pass it to each request, as in `client.{call}, {name}={value!r})`"
-            raise TypeError(f"{method}() got an unexpected keyword argument {name!r}; {advice}")
+        raise TypeError(f"{method}() got an unexpected keyword argument {name!r}; {advice}")
 
 
 def check_type(value: object, annotation: object, subject: str, hint: str = "") -> None:

@@ -225,11 +225,13 @@ def _cluster_diagnoses(
     except HomeError as error:
         yield Diagnosis("damaged_format", name, error.message, error.hint, directory.repair_format)
     except ConfigError as error:
-        advice = (
-            f"fix the file manually (the data is intact), or run `kvctl -c {name} down --purge` "
-            "to delete the cluster and its data"
-        )
-        advice = error.hint if isinstance(error.__cause__, PermissionError) else advice
+        if isinstance(error.__cause__, PermissionError):
+            advice = error.hint
+        else:
+            advice = (
+                f"fix the file manually (the data is intact), or run `kvctl -c {name} down "
+                "--purge` to delete the cluster and its data"
+            )
         yield Diagnosis("unreadable_config", name, error.message, advice)
     if config is not None:
         yield from key_diagnoses(directory, config)

@@ -33,9 +33,14 @@ def collect_findings(diagnoses: Iterable[Diagnosis], fix: bool) -> list[DoctorFi
     """Convert diagnoses to findings. With `fix`, apply each fix before running the next check."""
     findings = []
     for diagnosis in diagnoses:
-        kind, subject, message, advice, apply_fix, informational = diagnosis
+        apply_fix = diagnosis.apply_fix
         finding = DoctorFinding(
-            kind, subject, message, advice, apply_fix is not None, informational=informational
+            diagnosis.kind,
+            diagnosis.subject,
+            diagnosis.message,
+            diagnosis.fix,
+            fixable=apply_fix is not None,
+            informational=diagnosis.informational,
         )
         if fix and apply_fix is not None:
             try:
@@ -113,19 +118,20 @@ def key_diagnoses(directory: ClusterDirectory, config: ClusterConfig) -> Iterato
         path = key_path(directory.keys, name)
         if is_corrupt_key(path):
             state = "corrupt"
-        elif os.access(directory.keys, os.X_OK) or not directory.keys.exists():
-            state = "" if path.exists() else "missing"
-        else:
+        elif not os.access(directory.keys, os.X_OK) and directory.keys.exists():
             hint = permission_hint([directory.keys])
             yield Diagnosis("inaccessible", directory.name, f"permission denied: {path}", hint)
             return
+        elif path.exists():
+            continue
+        else:
+            state = "missing"
         advice = "generate a new key"
         if name != CLIENT_KEY_NAME:
             advice += f"; then run `kvctl -c {directory.name} restart --all` to load it"
-        if state:
-            message = f"encryption key {path} is {state}"
-            fix = partial(replace_key, name, path)
-            yield Diagnosis(f"{state}_key", directory.name, message, advice, fix)
+        message = f"encryption key {path} is {state}"
+        fix = partial(replace_key, name, path)
+        yield Diagnosis(f"{state}_key", directory.name, message, advice, fix)
 
 
 def foreign_diagnosis(directory: ClusterDirectory) -> Diagnosis:

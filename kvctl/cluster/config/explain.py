@@ -267,16 +267,15 @@ def may_miss_earlier_writes(before: QuorumConfig, quorum: QuorumConfig) -> bool:
 def _one_side_writes(quorum: QuorumConfig, nodes: int | None, dc_limit: str) -> Guarantee:
     n, w = quorum.n, quorum.w
     if quorum.mode == "sloppy":
-        is_exclusive = nodes is not None and 2 * w > nodes
         text = (
             "With a sloppy quorum, a side of a network partition keeps accepting writes if it has "
             f"at least W healthy nodes{dc_limit}. "
         )
-        if is_exclusive:
-            text += f"While the cluster has {pluralize(nodes or 0, 'node')}, only one side can."
-        else:
-            text += "If both sides write to the same key, the values become siblings."
-        return Guarantee("one_side_writes", is_exclusive, text)
+        if nodes is not None and 2 * w > nodes:
+            text += f"While the cluster has {pluralize(nodes, 'node')}, only one side can."
+            return Guarantee("one_side_writes", True, text)
+        text += "If both sides write to the same key, the values become siblings."
+        return Guarantee("one_side_writes", False, text)
     is_exclusive = 2 * w > n
     if is_exclusive:
         text = (
@@ -323,7 +322,8 @@ def _reads_survive(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
 
 def _writes_survive(quorum: QuorumConfig, nodes: int | None, dc_limit: str) -> Guarantee:
     n, r, w = quorum.n, quorum.r, quorum.w
-    needed, has_fallbacks = _required(WriteKind.OVERWRITE, quorum), _has_fallbacks(quorum, nodes)
+    needed = _required(WriteKind.OVERWRITE, quorum)
+    has_fallbacks = _has_fallbacks(quorum, nodes)
     excess = _describe_excess(n, needed)
     if needed > w:
         sentences = [

@@ -46,10 +46,15 @@ def _is_missing_or_empty(path: Path) -> bool:
     """Return True if a node's files are gone. A wipe does not count, because it keeps the logs."""
     try:
         return not any(path.iterdir())
-    except FileNotFoundError:  # A dangling symlink may lead to a disk that is not mounted.
-        return not any(lexists(link) and not link.exists() for link in (path, path.parent))
+    except FileNotFoundError:
+        # A dangling symlink may lead to a disk that is not mounted, and that still has the files.
+        return not (_is_dangling_symlink(path) or _is_dangling_symlink(path.parent))
     except OSError:
         return False  # The node reports this when it fails to start.
+
+
+def _is_dangling_symlink(path: Path) -> bool:
+    return lexists(path) and not path.exists()
 
 
 def warn_of_recovery(state: LockedState, since_ms: int) -> None:
@@ -66,5 +71,6 @@ def warn_of_recovery(state: LockedState, since_ms: int) -> None:
             incidents.setdefault((note.summary, note.reason), set()).add(note.node or "a node")
     for (summary, reason), names in incidents.items():
         state.caller.warn(f"{summary} ({summarize_list(sorted(names))}: {reason}); {advice}")
-    if corrupt := [name for name, node in state.snapshots.items() if node.storage.corrupt_sstables]:
+    corrupt = [name for name, node in state.snapshots.items() if node.storage.corrupt_sstables]
+    if corrupt:
         state.caller.warn(f"{summarize_list(sorted(corrupt))} found a corrupt SSTable; {advice}")

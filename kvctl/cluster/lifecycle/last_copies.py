@@ -10,7 +10,7 @@ A stopped node cannot report corruption, so its checksums are verified before it
 
 from __future__ import annotations
 
-import re
+import math
 from collections.abc import Collection, Sequence
 from itertools import groupby
 from operator import attrgetter
@@ -31,19 +31,22 @@ from kvctl_node.storage.outdated_disks import needs_rebuild
 
 RangeHashes = set[tuple[int, str]]
 """The number and the Merkle hash of each token range in which a node has records."""
-_HASH = re.compile(".." * HASH_BYTES)
 
 
 def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
     """Return True if these nodes may hold an acknowledged write that no other node has."""
     stores = _Stores(state)
-    erased = list(filter(stores.has_data, names))
+    erased = [name for name in names if stores.has_data(name)]
     remaining = [name for name in state.config.names if name not in names and stores.can_open(name)]
     if not erased or not _would_lose_write_quorum(state, stores, remaining):
         return False
-    if not remaining or state.config.quorum.n == 1 or not all(map(stores.can_open, erased)):
-        return True
-    remaining.sort(key=stores.responds)  # Reading the files of a node takes longer than asking it.
+    if not remaining or state.config.quorum.n == 1:
+        return True  # No other node can have a copy.
+    if not all(stores.can_open(name) for name in erased):
+        return True  # There is no way to tell what the erased nodes hold.
+    # The nodes that respond go last, so that they are popped first: querying a node is faster than
+    # reading its files.
+    remaining.sort(key=stores.responds)
     try:
         unmatched = {hashed for name in erased for hashed in stores.range_hashes(name)}
         while unmatched and remaining:
@@ -101,17 +104,20 @@ class _Stores:
     def range_hashes(self, name: str) -> RangeHashes:
         """Return a node's hashes. Raises `OSError`.
 
-        The Merkle tree does not cover a fallback node's hints or the ranges with corrupt records.
+        The Merkle tree does not cover a fallback node's hints or the ranges with corrupt records,
+        so the files of a node that has either are read even if it responds.
         """
         snapshot = self._snapshots.get(name)
-        is_covered = snapshot and not (snapshot.hints or snapshot.storage.corrupt_sstables)
-        hashes = self._query_hashes(name) if is_covered else None
-        return _read_hashes(self._state.directory.node(name)) if hashes is None else hashes
+        if snapshot and not snapshot.hints and not snapshot.storage.corrupt_sstables:
+            hashes = self._query_hashes(name)
+            if hashes is not None:
+                return hashes
+        return _read_hashes(self._state.directory.node(name))
 
     def _query_hashes(self, name: str) -> RangeHashes | None:
         """Return the hashes in a node's Merkle tree, or None if the tree is not available."""
         config = self._state.config
-        groups = range(-(-config.partitions // GROUP_PARTITIONS))
+        groups = range(math.ceil(config.partitions / GROUP_PARTITIONS))
         hashes: RangeHashes = set()
         with AdminClient(self._state.directory, config) as nodes:
             for first in groups[::PARENTS_MAX]:
@@ -120,8 +126,15 @@ class _Stores:
                 response = nodes.query({name: request}, MERKLE_HASHES, may_refuse=True).get(name)
                 if response is None or not response.ready:
                     return None
-                hashes.update(zip(response.children, _HASH.findall(response.hashes), strict=True))
-        return {(partition, hashed) for partition, hashed in hashes if int(hashed, 16)}
+                hashes.update(zip(response.children, _split_hashes(response.hashes), strict=True))
+        # The hash of a range without records is zero.
+        return {(partition, hashed) for partition, hashed in hashes if int(hashed, 16) != 0}
+
+
+def _split_hashes(concatenated: str) -> list[str]:
+    """Split a string of hashes in hexadecimal."""
+    digits = 2 * HASH_BYTES
+    return [concatenated[start : start + digits] for start in range(0, len(concatenated), digits)]
 
 
 def _read_hashes(directory: Path) -> RangeHashes:

@@ -20,9 +20,12 @@ from kvctl_node.storage.salvage import salvage_store
 
 def failed_on_corruption(state: LockedState, selectors: Sequence[str]) -> bool:
     """Return True if every selected node is down because its store was corrupt when it started."""
-    names, kinds = state.select_nodes(selectors), (CorruptRecordError.kind, DataFormatError.kind)
-    records = (read_exit_record(state.directory.node(name)) for name in names)
-    return all(record and record.kind in kinds for record in records) and not state.processes(names)
+    names = state.select_nodes(selectors)
+    for name in names:
+        record = read_exit_record(state.directory.node(name))
+        if record is None or record.kind not in (CorruptRecordError.kind, DataFormatError.kind):
+            return False
+    return not state.processes(names)
 
 
 def salvage_nodes(

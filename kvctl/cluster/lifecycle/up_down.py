@@ -150,15 +150,18 @@ def _open_or_create(
         else:
             state, announcements = open_existing(directory, options, caller)
         clear_deletion(directory.home)
+        if orphan_message:
+            announcements = (orphan_message, *announcements)
         with _undo_if_locked_out(state, is_new=is_new):
-            yield state, is_new, ((orphan_message,) if orphan_message else ()) + announcements
+            yield state, is_new, announcements
 
 
 @contextmanager
 def _undo_if_locked_out(state: LockedState, *, is_new: bool) -> Iterator[None]:
-    """Stop the processes that the block started if it raises `LockedError`, without the registry.
+    """Stop the processes that the block started if it raises `LockedError`.
 
-    A new cluster is then deleted, unless it is persistent and a node may have accepted a write.
+    The registry is locked in that case, so the processes are found by their command lines. A new
+    cluster is also deleted, unless it is persistent and a node may have accepted a write.
     """
     directory = state.directory
     before = set() if is_new else _processes_of(directory)

@@ -169,9 +169,8 @@ def with_origin(directory: ClusterDirectory, config: ClusterConfig) -> ClusterCo
         with suppress(sqlite3.Error):  # The migration reports a corrupt database.
             marks.append(v4.read_marker_times(home))
     origin = directory.current_origin()
-    if marks and all(
-        recorded != actual and recorded < origin.changed_ns for recorded, actual in marks
-    ):
+    copied = [recorded != actual and recorded < origin.changed_ns for recorded, actual in marks]
+    if copied and all(copied):
         origin = MadeAt(0, 0, _UNKNOWN_ORIGIN)  # the ports may still be those of the original
         return msgspec.structs.replace(config, made_at=str(origin), ports_chosen=True)
     return msgspec.structs.replace(config, made_at=str(origin))

@@ -227,7 +227,10 @@ def _has_seen(current: StoredObject, copy: Copy) -> bool:
 
 
 def _has_same_values(saved: Saved, current: StoredObject) -> bool:
-    """Return True if the key has the saved values. Increments may reach a total by coincidence."""
+    """Return True if the key has the saved values.
+
+    A counter that has been incremented never qualifies, because its total may match by coincidence.
+    """
 
     def values(stored: StoredObject) -> set[object]:
         record = to_record(saved.key, stored)

@@ -14,8 +14,6 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from kvctl.client import connect
 from kvctl.cluster.lost_found.expiry import AGE_MAX_DAYS, delete_entry, expired_entries
 from kvctl.cluster.lost_found.recover import Recovery, Result
@@ -35,7 +33,8 @@ CONFLICTS_FILE = "conflicts.jsonl"
 
 def lost_found_diagnoses(state: LockedState, *, is_running: bool, fix: bool) -> Iterator[Diagnosis]:
     """Report each entry, and offer to delete those that have expired and were just checked."""
-    lost_found, name = LostFound(state.directory.path), state.config.name
+    lost_found = LostFound(state.directory.path)
+    name = state.config.name
     checks: dict[Path, Check] = {}
     try:
         entries = lost_found.entries()
@@ -66,12 +65,14 @@ def _entry_diagnoses(
         and entry.note.check == checks[entry.path]
     ]
     deletable = expired_entries(entries, confirmed, time.time() * 1000)
-    expired, tool = _expired(entries), f"kvctl -c {cluster}"
+    expired = _expired(entries)
+    tool = f"kvctl -c {cluster}"
     sizes = {entry.path: entry.size_bytes for entry in entries}
     for entry in entries:
         delete = None
         if entry in deletable:
-            advice, delete = "delete the expired entry", partial(delete_entry, entry)
+            advice = "delete the expired entry"
+            delete = partial(delete_entry, entry)
         elif entry in expired:
             advice = (
                 f"run `{tool} doctor --fix` while all nodes are up, which deletes this expired "
@@ -111,18 +112,17 @@ def _describe(entry: Entry, space: str) -> str:
 
 def next_step(entry: Entry, entries: Sequence[Entry], tool: str, *, is_running: bool) -> str:
     """Return the one thing that the user should do about one of `entries`."""
-    note, dismiss = entry.note, f"run `rm -r {shell_quote(str(entry.path))}`"
-    check = note.check or Check(unchecked=_has_records(entry))
-    lost_ms = max((other.at_ms for _, other in entries if other.is_loss), default=0)
-    if any(_has_records(old) and (old.note.check or Check()).at_ms < lost_ms for old in entries):
-        check = replace(check, unchecked=1)  # Any entry may hold what was lost since its check.
+    note = entry.note
+    check = note.check or Check()
+    dismiss = f"run `rm -r {shell_quote(str(entry.path))}`"
+    needs_check = _has_unchecked_records(entry) or _has_entry_unchecked_since_loss(entries)
     if not note.is_problem:
-        return _optional_step(check, tool, dismiss)
-    if not is_running and (note.awaits_rebuild or check.missing or check.unchecked):
+        return _optional_step(check, tool, dismiss, needs_check=needs_check)
+    if not is_running and (note.awaits_rebuild or check.missing or needs_check):
         return f"run `{tool} up`"
     if note.awaits_rebuild and not check.missing:
         return f"start any other replicas, and run `{tool} wait converged`"
-    if check.missing or check.unchecked or check.error:
+    if check.missing or needs_check or check.error:
         return f"run `{tool} recover`"
     if check.skipped:
         return f"run `{tool} recover` to review the skipped records, and then {dismiss}"
@@ -132,9 +132,28 @@ def next_step(entry: Entry, entries: Sequence[Entry], tool: str, *, is_running: 
     )
 
 
-def _optional_step(check: Check, tool: str, dismiss: str) -> str:
+def _has_unchecked_records(entry: Entry) -> bool:
+    check = entry.note.check
+    return _has_records(entry) if check is None else check.unchecked > 0
+
+
+def _has_entry_unchecked_since_loss(entries: Sequence[Entry]) -> bool:
+    """Return True if the records of some entry have not been checked since the latest loss.
+
+    Such an entry may hold what was lost, even if the cluster had all of its records before.
+    """
+    lost_ms = max((note.at_ms for _, note in entries if note.is_loss), default=0)
+    for entry in entries:
+        checked_ms = entry.note.check.at_ms if entry.note.check else 0
+        if checked_ms < lost_ms and _has_records(entry):
+            return True
+    return False
+
+
+def _optional_step(check: Check, tool: str, dismiss: str, *, needs_check: bool) -> str:
     """Return the advice for an entry that is not a problem."""
-    if check.unchecked:  # A rebuild cannot tell whether a write had a smaller quorum.
+    if needs_check:
+        # Even a complete rebuild misses a write that only this node stored, as with `-w 1`.
         return f"run `{tool} recover` to check its records"
     if check.skipped:
         return (
@@ -153,12 +172,15 @@ def _compare(state: LockedState, entries: Sequence[Entry]) -> dict[Path, Check]:
 
     Raises `StoreError` or `OSError`.
     """
+    # A node that is still running its stale-disk check may add more records to its entries.
     checking = {name for name, snapshot in state.query_running().items() if snapshot.screening}
     growing = {path for path, note in entries if note.node in checking}
     entries = [entry for entry in entries if _has_records(entry) and entry.path not in growing]
     for entry in entries:
-        if (source := entry.path / LOST_FOUND_RECORDS) == entry.dropped_records_file():
-            durable_file.write_file(entry.path / SAVED_FILE, source.read_bytes())
+        records = entry.path / LOST_FOUND_RECORDS
+        if entry.dropped_records_file() == records:
+            # Release 0.9.0 saved the records only in this file, which is about to be replaced.
+            durable_file.write_file(entry.path / SAVED_FILE, records.read_bytes())
     paths = [path / name for path, _ in entries for name in (LOST_FOUND_RECORDS, CONFLICTS_FILE)]
     failures: list[str] = []
     with ExitStack() as stack:
@@ -170,8 +192,9 @@ def _compare(state: LockedState, entries: Sequence[Entry]) -> dict[Path, Check]:
             if result.current is None:
                 failures.append(result.error)
             elif result.outcome:
-                for path in {entry / name for entry in result.entries} & files.keys():
-                    files[path].writelines(result.lines())
+                for entry in result.entries:
+                    if file := files.get(entry / name):
+                        file.writelines(result.lines())
 
         recovery = Recovery(state, client, write=False)
         recovery.run(write)

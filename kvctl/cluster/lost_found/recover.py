@@ -12,7 +12,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from kvctl.client import Batch, Client, GetResult, Pending
-from kvctl.client.operations import GetOptions, WriteOptions
+from kvctl.client.operations import GetOptions
 from kvctl.client.request import PendingGet
 from kvctl.client.results import stored_object
 from kvctl.cluster.lost_found.decisions import Evidence, decide, observe, obstacle
@@ -75,18 +75,22 @@ class Recovery:
         """The reason for each entry that could not be checked in full."""
         self.checks: dict[Path, Check] = {}
         """What this pass has found in each entry."""
-        self._state, self._client = state, client
-        self._write, self._include_unverified = write, include_unverified
+        self._state = state
+        self._client = client
+        self._write = write
+        self._include_unverified = include_unverified
         self._lost_found = LostFound(state.directory.path)
         self._restored_ms: dict[Path, dict[bytes, int]] = {}
         self._entries = self._lost_found.entries()
         notes = [note for _, note in self._entries]
         self._lost_ms = max((note.at_ms for note in notes if note.may_be_last_copy), default=0)
-        config, snapshots = state.config, state.query_running().values()
+        config = state.config
+        snapshots = state.query_running().values()
         self._now_ms = int(time.time() * 1000)
         reapable_ms = self._now_ms - config.repair.reap_grace_ms + config.timing.clock_skew_ms
         self._reaped_ms = max([reapable_ms, *(node.reap_watermark_ms for node in snapshots)])
-        self._may_have_hints = sum(not node.hints for node in snapshots) < len(config.names)
+        has_silent_node = len(snapshots) < len(config.names)
+        self._may_have_hints = has_silent_node or any(node.hints for node in snapshots)
 
     def run(self, on_result: Callable[[Result], None]) -> None:
         """Handle every key, and record each entry's state."""
@@ -94,8 +98,9 @@ class Recovery:
             return
         counts = {path: Counter[str | None]() for path, _ in self._entries}
         sizes = {path: saved_bytes(path) for path in counts}
-        lock, wait_s = self._lost_found.path / ".lock", self._state.caller.lock_wait_s
-        with hold_lock(lock, wait_s=wait_s, subject="lost+found"):  # Two writers create siblings.
+        # Two concurrent recoveries would both write each missing key, and so create siblings.
+        lock = self._lost_found.path / ".lock"
+        with hold_lock(lock, wait_s=self._state.caller.lock_wait_s, subject="lost+found"):
             self._restored_ms = {entry.path: read_restored_keys(entry) for entry in self._entries}
             keys = read_copies(self._entries, self._state.config, self.errors)
             for group in bounded_groups(keys, _BATCH_KEYS, _size_bytes):
@@ -118,7 +123,8 @@ class Recovery:
             saved_bytes=size_bytes,
         )
         proven = 0 if check.is_clean else _count_proven(counts, entry.note.check or Check())
-        if _precedes_loss(entry, self._entries):  # The loss explains an absence, as a delete does.
+        if _precedes_loss(entry, self._entries):
+            # An absent key may have been lost in that later incident instead of being deleted.
             proven = max(proven, check.missing + check.skipped)
         self.checks[entry.path] = replace(check, proven=proven)
         try:
@@ -130,7 +136,8 @@ class Recovery:
         """Read the keys, decide, and restore those that are missing."""
         results = [Result(saved, "unavailable", "unavailable") for saved in group]
         reads: dict[int, PendingGet] = {}
-        # A quorum can show that a key is there, but not its absence.
+        # A quorum read can show that the cluster has a key, but not that every replica lacks it.
+        # The keys that the first read does not settle are therefore read again from all replicas.
         for options in (GetOptions(), GetOptions(r="all", mode="strict")):
             pending = [i for i, result in enumerate(results) if result.outcome and not result.error]
             with self._client.batch() as batch:
@@ -158,7 +165,8 @@ class Recovery:
         outcome = decide(facts).outcome
         finding = decide(facts._replace(has_consent=False)).outcome
         if outcome == "missing" and (reason := obstacle(saved, evidence)):
-            finding = "unavailable" if finding == "missing" else finding
+            if finding == "missing":
+                finding = "unavailable"
             return Result(saved, "unavailable", finding, current, reason)
         return Result(saved, outcome, finding, current)
 
@@ -205,16 +213,23 @@ class Recovery:
     def _submit(
         self, batch: Batch, saved: Saved, current: GetResult, on_done: Callable[[Pending], None]
     ) -> None:
-        key, revision, cluster_id = saved.key, current.revision, self._state.config.cluster_id
+        """Add the write that restores a key to `batch`.
+
+        Only a linearizable key has a revision. Its write is conditional on the version just read.
+        """
+        key = saved.key
         record, context = replacement(saved, stored_object(current))
+        cluster_id = self._state.config.cluster_id
         token = token_to_text(encode_token(encode_context(context), cluster_id=cluster_id, key=key))
-        if not any(value is not None for value in record.versions):
-            options = WriteOptions(context=token, w="all")
-            options = options if revision is None else WriteOptions(if_revision=revision)
-            batch.delete(key, on_done=on_done, **options)
-        else:  # For a linearizable key, the context of the read makes the write conditional.
-            token = token if revision is None else current.context
+        has_value = any(value is not None for value in record.versions)
+        if has_value:
+            if current.revision is not None:
+                token = current.context
             batch.restore(key, with_new_dots(record), context=token, w="all", on_done=on_done)
+        elif current.revision is not None:
+            batch.delete(key, if_revision=current.revision, on_done=on_done)
+        else:
+            batch.delete(key, context=token, w="all", on_done=on_done)
 
 
 def _count_proven(counts: Counter[str | None], previous: Check) -> int:

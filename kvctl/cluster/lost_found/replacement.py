@@ -13,7 +13,7 @@ from kvctl.transfer.jsonl import parse_record
 from kvctl.transfer.reader_types import LoadedRecord
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.crdt import RESTORED
-from kvctl_node.causality.dvvset import StoredObject, ValueType
+from kvctl_node.causality.dvvset import Sibling, StoredObject, ValueType
 from kvctl_node.storage.load_format import encode_line
 
 
@@ -24,17 +24,25 @@ def replacement(saved: Saved, current: StoredObject) -> tuple[LoadedRecord, Caus
     increment would add its subtotal twice, and a concurrent overwrite or removal would be undone.
     Loaded subtotals are replaced, because two loads with equal totals count as one.
     """
-    siblings, context = saved.stored.siblings, saved.stored.context
-    kept = {
-        part
-        for part in {*current.siblings}.intersection(siblings)
-        if not (part.type is ValueType.COUNTER and RESTORED in part.actor)
-    }
+    context = saved.stored.context
+    saved_parts = set(saved.stored.siblings)
+    current_parts = set(current.siblings)
+    kept = {part for part in saved_parts & current_parts if not _is_loaded_subtotal(part)}
+    replaced = (saved_parts | current_parts) - kept
+
+    # The saved context covers the kept versions too, so their actors are taken out of it. The
+    # replaced versions are then added one dot at a time, in case they have one of those actors.
     stamps_ms = {actor: at_ms for actor, _, at_ms in (*context.vector, *context.detached)}
-    dots = [(*part.dot, stamps_ms[part.actor]) for part in {*current.siblings, *siblings} - kept]
-    seen = context.without({part.actor for part in kept}).union(CausalContext((), tuple(dots)))
-    added = tuple(part for part in siblings if part not in kept)
+    replaced_dots = tuple((*part.dot, stamps_ms[part.actor]) for part in replaced)
+    kept_actors = {part.actor for part in kept}
+    seen = context.without(kept_actors).union(CausalContext((), replaced_dots))
+
+    added = tuple(part for part in saved.stored.siblings if part not in kept)
     return to_record(saved.key, StoredObject(context, added)), seen
+
+
+def _is_loaded_subtotal(part: Sibling) -> bool:
+    return part.type is ValueType.COUNTER and RESTORED in part.actor
 
 
 def has_new_sibling(saved: Saved, after: StoredObject) -> bool:

@@ -5,10 +5,8 @@ from __future__ import annotations
 import base64
 import heapq
 import os
-from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import groupby
-from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple
 
@@ -54,21 +52,32 @@ def read_copies(
 
     def read(entry: Entry) -> Iterator[Copy]:
         try:
-            deque(os.walk(entry.path, onerror=_raise), 0)  # A glob would hide what it cannot list.
+            _check_listable(entry.path)
             if file := entry.dropped_records_file():
-                yield from sorted(_read_lines(file, entry, config, errors), key=position)
+                yield from sorted(_read_lines(file, entry, config, errors), key=_position)
             elif entry.has_store():
                 yield from _read_store(entry)
         except (OSError, StoreError) as error:
             errors[entry.path] = error
 
-    position = attrgetter("partition", "key")
-    for _, copies in groupby(heapq.merge(*map(read, entries), key=position), position):
+    merged = heapq.merge(*(read(entry) for entry in entries), key=_position)
+    for _, copies in groupby(merged, key=_position):
         yield list(copies)
 
 
-def _raise(error: OSError) -> None:
-    raise error
+def _position(copy: Copy) -> tuple[int, bytes]:
+    """Return the sort key that gives the order of a store's records."""
+    return copy.partition, copy.key
+
+
+def _check_listable(directory: Path) -> None:
+    """Raise `OSError` if any directory in a tree cannot be listed, which a glob would ignore."""
+
+    def raise_error(error: OSError) -> None:
+        raise error
+
+    for _ in os.walk(directory, onerror=raise_error):
+        pass
 
 
 def _read_store(entry: Entry) -> Iterator[Copy]:
@@ -93,7 +102,9 @@ def _parse_line(line: bytes, entry: Entry, config: ClusterConfig) -> Copy:
     record = parse_record(line)
     if encoded := value_text(parse_fields(line).get(OBJECT_FIELD, b"null")):
         stored = decode_object(base64.b64decode(encoded))
-    else:  # Equal lines get equal dots, so they count as one write.
+    else:
+        # The line has no vector clock, so its dots are derived from its hash. Equal lines get equal
+        # dots, and so count as one write.
         stored = restore_object(
             encode_backup_object(with_new_dots(record)),
             EMPTY_CONTEXT,
@@ -104,4 +115,11 @@ def _parse_line(line: bytes, entry: Entry, config: ClusterConfig) -> Copy:
         )
     key = record.key.encode(errors="surrogateescape")
     partition = partition_of(key, config.partitions)
-    return Copy(partition, key, stored, entry, bool(encoded), not entry.note.may_be_last_copy)
+    return Copy(
+        partition,
+        key,
+        stored,
+        entry,
+        has_clock=bool(encoded),
+        is_reported_deleted=not entry.note.may_be_last_copy,
+    )

@@ -133,8 +133,9 @@ def removable_nodes(
 ) -> Iterator[str]:
     """Yield the nodes that are not members, cannot become members, and are safe to stop.
 
-    `run` records which nodes were proposed as members, and which were force-removed. A stale disk's
-    topology lacks the members that joined later, so it justifies only a requested force-removal.
+    `run` records which nodes were proposed as members, and which were force-removed. The topology
+    on a stale disk lacks the members that joined later. If the newest topology is in doubt, a
+    node's absence from it therefore counts only if the user has force-removed that node.
     """
     newest = newest_response(responses)
     if newest is None or not newest.epoch:
@@ -147,8 +148,7 @@ def removable_nodes(
     undecided = undecided_joiners(names, responses, run) if run else ()
     for name in names:
         may_stop = name in responses and responses[name].may_stop
-        is_gone = is_final and (
-            not newest.in_doubt or (run is not None and run.node(name).given_up)
-        )
+        is_force_removed = run is not None and run.node(name).given_up
+        is_gone = is_final and (is_force_removed or not newest.in_doubt)
         if name not in newest.members and name not in undecided and (is_gone or may_stop):
             yield name

@@ -137,14 +137,16 @@ def _set_aside_leftover(state: LockedState, name: str) -> None:
     Restoring a home over a later state leaves such a directory. Its disk would pass for the new
     node's, and replace the restored topology and data with its own.
     """
-    path, here = state.directory.node(name), state.directory.path
-    running = [node for node in state.host_nodes if was_started_in(node, here)]
+    cluster_path = state.directory.path
+    path = state.directory.node(name)
+    running = [node for node in state.host_nodes if was_started_in(node, cluster_path)]
     terminate_processes([node.identity for node in running if node.name == name])
     try:
-        if files := [entry.name for entry in path.iterdir()] if path.exists() else []:
+        files = [entry.name for entry in path.iterdir()] if path.exists() else []
+        if files:
             has_data = not all(file.startswith(KEPT_BY_WIPE) for file in files)
             reason = "its directory was left over from an earlier node with the same name"
-            LostFound(here).move([path], name, reason, may_be_last_copy=has_data)
+            LostFound(cluster_path).move([path], name, reason, may_be_last_copy=has_data)
     except OSError as error:
         raise HomeError(
             f"cannot move the leftover directory {path} to lost+found: {error.strerror}",

@@ -157,12 +157,14 @@ def _loss_warnings(directory: ClusterDirectory, names: Sequence[str]) -> dict[st
         notes = [note for _, note in LostFound(directory.path).entries() if note.is_loss]
     except OSError:
         return dict.fromkeys(names, LOSS_WARNINGS["unknown"])
-    notes.sort(key=lambda note: note.state == "missing")
-    return {
-        name: LOSS_WARNINGS[note.state]
-        for note in notes
-        for name in ([note.node] if note.node else names)  # An unreadable note names no node.
-    }
+    warnings: dict[str, str] = {}
+    for note in notes:
+        affected = [note.node] if note.node else names  # An unreadable note names no node.
+        for name in affected:
+            # A proven loss takes precedence over a possible one.
+            if name not in warnings or note.state == "missing":
+                warnings[name] = LOSS_WARNINGS[note.state]
+    return warnings
 
 
 def write_rejection_warnings(snapshots: Snapshots) -> dict[str, str]:

@@ -42,7 +42,11 @@ def is_elsewhere(directory: ClusterDirectory, node: str) -> bool:
 
 
 def _has_visible_holder(lock: Path) -> bool:
-    """Check the pid in the file, and then the nodes, which have other pids in a child namespace."""
+    """Return True if a process that this one can see has a node's lock file open.
+
+    The file contains its holder's pid. A node in a child namespace is visible under a different
+    pid, so the visible nodes with the same name are checked too.
+    """
     with suppress(OSError, ValueError):  # The holder has not written its pid yet.
         if has_open(int(lock.read_bytes()), lock):
             return True
@@ -57,7 +61,7 @@ def sidecars_elsewhere(directory: ClusterDirectory, after_s: float = REPORT_AFTE
 
 
 def _has_visible_writer(log: Path) -> bool:
-    """Check the sidecars first, and then any child of one, such as a script worker."""
+    """Return True if a visible sidecar, or a child such as a script worker, has a log open."""
     pids = (sidecar.pid for sidecar in background_arguments(log.parent))
     return any(has_open(pid, log, if_denied=True) for pid in pids) or is_open_in("kvctl", log)
 

@@ -30,7 +30,8 @@ def run_in_foreground(
     Calls `down` before raising `KeyboardInterrupt` for a signal, or an error from `up`. Signals are
     handled only in the main thread.
     """
-    before, should_stop = _running_state(is_up), True
+    before = _running_state(is_up)
+    should_stop = True
     with interrupt_on_termination():
         try:
             up()

@@ -90,6 +90,7 @@ class LockedState:
 
     def reject_elsewhere(self) -> None:
         """Raise `RunningElsewhereError` if the cluster has processes that kvctl cannot see."""
+        # An empty search leaves only the registered processes, and avoids a scan of the host.
         recorded = locate_processes(self.directory, self.run, self.config.names, search=list)
         reject_elsewhere(self.directory, recorded)
 

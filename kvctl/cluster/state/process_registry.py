@@ -240,7 +240,8 @@ class Registry:
             )
         if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
             hint = "free some disk space, then try again"
-        hint = hint_if_denied(error, Path(getattr(error, "filename", "") or self.path)) or hint
+        failed_path = Path(getattr(error, "filename", "") or self.path)
+        hint = hint_if_denied(error, failed_path) or hint
         return RegistryError(f"cannot use registry {self.path}: {error}", hint=hint)
 
 
