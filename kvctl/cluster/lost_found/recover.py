@@ -16,6 +16,7 @@ from kvctl.client.operations import GetOptions
 from kvctl.client.request import PendingGet
 from kvctl.client.results import stored_object
 from kvctl.cluster.lost_found.decisions import Evidence, decide, observe, obstacle
+from kvctl.cluster.lost_found.erasures import read_erasure_ms
 from kvctl.cluster.lost_found.merging import Saved, combine
 from kvctl.cluster.lost_found.replacement import has_new_sibling, replacement
 from kvctl.cluster.lost_found.restored_keys import add_restored_key, read_restored_keys
@@ -82,11 +83,11 @@ class Recovery:
         self._lost_found = LostFound(state.directory.path)
         self._restored_ms: dict[Path, dict[bytes, int]] = {}
         self._entries = self._lost_found.entries()
-        notes = [note for _, note in self._entries]
-        self._lost_ms = max((note.at_ms for note in notes if note.may_be_last_copy), default=0)
         config = state.config
         snapshots = state.query_running().values()
         self._now_ms = int(time.time() * 1000)
+        losses_ms = [note.at_ms for _, note in self._entries if note.may_be_last_copy]
+        self._lost_ms = max([read_erasure_ms(self._lost_found, self._now_ms), *losses_ms])
         reapable_ms = self._now_ms - config.repair.reap_grace_ms + config.timing.clock_skew_ms
         self._reaped_ms = max([reapable_ms, *(node.reap_watermark_ms for node in snapshots)])
         has_silent_node = len(snapshots) < len(config.names)

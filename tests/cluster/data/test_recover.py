@@ -65,6 +65,10 @@ class Shell:
         for path in self.cluster.glob(f"lost+found/*/{CHECK_FILE}"):
             path.unlink()
 
+    def reaped_tombstones(self) -> int:
+        events = self.run("events", "--kind", "tombstone_reaped", "-o", "jsonl").lines
+        return sum(event["count"] for event in events)
+
     def values(self) -> dict[str, object]:
         lines = self.run("dump").lines
         return {line["key"]: line.get("value", line.get("total", line)) for line in lines}
@@ -72,6 +76,12 @@ class Shell:
     def recover(self, *options: str) -> dict[str, str]:
         document = self.run("recover", "-o", "json", *options).document
         return {row["key"]: row["outcome"] for row in document["keys"]}
+
+
+def pass_a_day(patch: pytest.MonkeyPatch) -> None:
+    """Make `recover` see every record as older than the default `repair.reap_grace_ms`."""
+    tomorrow = type("time", (), {"time": lambda: time.time() + 24 * 3600})
+    patch.setattr("kvctl.cluster.lost_found.recover.time", tomorrow)
 
 
 @pytest.fixture
@@ -122,11 +132,7 @@ def test_keys_that_were_deleted_and_written_again_stay(sh: Shell) -> None:
     shutil.copytree(sh.cluster / "nodes/n3", "n3")
     sh("start n3; wait converged; del k; del lock; del gone")
 
-    def reaped() -> int:
-        events = sh.run("events", "--kind", "tombstone_reaped", "-o", "jsonl").lines
-        return sum(event["count"] for event in events)
-
-    wait_until(lambda: reaped() >= 3)
+    wait_until(lambda: sh.reaped_tombstones() >= 3)
     with kvctl.connect() as client:
         assert client.status("n1").reap_watermark_ms
     sh("put k new; put lock bob; stop n3")
@@ -227,8 +233,7 @@ def test_an_old_record_needs_consent(sh: Shell, monkeypatch: pytest.MonkeyPatch)
     sh("up -n 1; put k v; flush")
     sh.lose_databases()
     with monkeypatch.context() as patch:
-        tomorrow = type("time", (), {"time": lambda: time.time() + 24 * 3600})
-        patch.setattr("kvctl.cluster.lost_found.recover.time", tomorrow)
+        pass_a_day(patch)
         assert sh.recover() == {"k": "unverified"}
         assert sh.recover("--include-unverified") == {}
     with kvctl.connect() as client:
@@ -246,3 +251,40 @@ def test_a_later_loss_is_recovered_from_an_earlier_entry(sh: Shell) -> None:
     assert all("recover`" in finding["fix"] for finding in findings)
     sh("recover")
     assert sh.values() == {"k": "v"}
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    "erase", ["wipe --all", "stop n1 n2; node rm n1 n2 --lost --force"], ids=["wipe", "remove"]
+)
+def test_erasing_last_copies_is_not_mistaken_for_a_delete(
+    sh: Shell, monkeypatch: pytest.MonkeyPatch, erase: str
+) -> None:
+    sh("up -n 5 --replicas 2")
+    expected = {f"k{number}": "v" for number in range(40)}
+    with kvctl.connect() as client:
+        for key, value in expected.items():
+            client.put(key, value, w="all")
+    sh("flush")
+    sh.lose_databases("n1")
+    sh(f"doctor --fix; {erase}; wait converged")
+    sh.age_entries()
+    pass_a_day(monkeypatch)
+    remaining = sh.values()
+    sh("doctor --fix")
+    assert len(LostFound(sh.cluster).entries()) == 1
+    restorable = sh.recover()
+    assert set(restorable.values()) == {"unverified"}
+    sh("recover --include-unverified")
+    assert sh.values() == remaining | dict.fromkeys(restorable, "v")
+
+
+@pytest.mark.ci
+def test_a_harmless_wipe_does_not_cast_doubt_on_a_delete(sh: Shell) -> None:
+    Path("gc.toml").write_text(QUICK_GC)
+    sh("up --config gc.toml; put gone v -w 3; put kept v -w 3; flush")
+    sh.lose_databases("n1")
+    sh("doctor --fix; del gone")
+    wait_until(lambda: sh.reaped_tombstones() >= 1)
+    sh("wait converged; wipe n2; wait converged")
+    assert sh.recover() == {}
