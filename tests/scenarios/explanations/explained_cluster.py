@@ -66,7 +66,7 @@ class Explained(NamedTuple):
 
 
 class ExplainedCluster(SimulatedCluster):
-    """The cluster, which also stands in for the `AdminClient` of a `RequestTrace`."""
+    """The cluster, which also acts as the `AdminClient` of a `RequestTrace`."""
 
     _turns: list[Turn] | None = None
 
