@@ -23,19 +23,24 @@ def describe_capacity_limits(
 ) -> Iterator[str]:
     """Yield a clause for each limit that applies. `capacities` override those in `config`."""
     changed = capacities or {}
-    for dc, dc_n in (config.replicas or {"": config.quorum.n}).items():
+    replicas_by_dc = config.replicas or {"": config.quorum.n}
+    for dc, dc_n in replicas_by_dc.items():
         members = [
             RingNode(spec.name, capacity=changed.get(spec.name, spec.capacity), zone=spec.zone)
             for spec in sorted(config.nodes, key=lambda spec: spec.name)
             if spec.dc == dc
         ]
-        if len({(node.capacity, node.zone) for node in members}) > 1:
+        nodes_differ = len({(node.capacity, node.zone) for node in members}) > 1
+        if nodes_differ:
             whole = f"the replicas in data center {dc}" if dc else "the ring"
             yield from _describe_limits(members, min(dc_n, len(members)), whole)
 
 
 def _describe_limits(nodes: Sequence[RingNode], n: int, whole: str) -> Iterator[str]:
-    """Describe the limits in one data center. `nodes` must be sorted by name."""
+    """Describe the limits in one data center. `nodes` must be sorted by name.
+
+    `whole` is the phrase for what the shares are a percentage of, such as "the ring".
+    """
     quotas = compute_quotas(nodes, partitions=1, n=n)
     unzoned = compute_quotas([replace(node, zone="") for node in nodes], partitions=1, n=n).shares
     capped = _capped_nodes(nodes, unzoned)
@@ -44,14 +49,17 @@ def _describe_limits(nodes: Sequence[RingNode], n: int, whole: str) -> Iterator[
         indices = [index for index, own in enumerate(quotas.zone_of) if own == zone]
         shares = [quotas.shares[index] for index in indices]
         capped |= _capped_nodes([nodes[index] for index in indices], shares)
-        held, due = sum(shares), sum(unzoned[index] for index in indices)
-        name, share = nodes[indices[0]].zone, f"{float(held / n):.1%} of {whole}"
-        if name and held == bounds.high < due:
+        # The zone's average number of replicas per token range, and what it would be without zones.
+        held = sum(shares)
+        due = sum(unzoned[index] for index in indices)
+        name = nodes[indices[0]].zone  # A node without a zone forms an unnamed zone of its own.
+        share = f"{float(held / n):.1%} of {whole}"
+        if name and held == bounds.high and held < due:
             zone_notes.append(
                 f"zone {name} gets only {share} despite its capacity, because a zone holds at "
                 f"most {pluralize(bounds.high, 'replica')} of each token range"
             )
-        elif held == bounds.low > due:
+        elif held == bounds.low and held > due:
             subject = f"zone {name}" if name else nodes[indices[0]].name
             zone_notes.append(
                 f"{subject} gets as much as {share} "

@@ -194,14 +194,15 @@ def explain_gossip(
 
 
 def _explain_why_not_down(views: Sequence[BeliefDocument], window: str) -> Iterator[str]:
-    """Say what the suspicions in `views` lack. Only a stale heartbeat gives a view observers."""
-    is_stale = {bool(view.observers) for view in views}
-    if is_stale == {True}:
+    """Explain why suspect peers are not marked down, if all `views` have the same reason."""
+    # A view lists observers only once the peer's heartbeat has timed out.
+    timed_out = [bool(view.observers) for view in views]
+    if all(timed_out):
         yield (
             f"The heartbeat is more than {window} old, but no current report from a second node "
             "has arrived to confirm that."
         )
-    elif is_stale == {False}:
+    elif not any(timed_out):
         yield "Direct contact has failed, but the heartbeat has not timed out."
 
 

@@ -32,8 +32,12 @@ class KeyNotFoundError(KvctlError):
 def maybe_trace(
     run: Invocation, client: KeyValueClient, file: Path | None, *, explain: bool = False
 ) -> AbstractContextManager[RequestTrace | None]:
-    """Return a context manager that traces a request for `file` or `--explain`, or else a no-op."""
-    if file is None and not (explain and Capability.TRACING in run.engine.capabilities):
+    """Return a context manager that traces a request if `--trace` or `--explain` needs that.
+
+    Otherwise, the context manager does nothing and yields None. `file` is the value of `--trace`.
+    """
+    explains_from_trace = explain and Capability.TRACING in run.engine.capabilities
+    if file is None and not explains_from_trace:
         return nullcontext()
     if str(file) == "-":
         raise InvalidRequestError(
@@ -80,9 +84,10 @@ def show_put(
 
     `extra` has fields to add to the JSON document.
     """
-    run.out.record(lambda: {**result.to_json(), **(extra or {})})
+    extra_fields = extra or {}
+    run.out.record(lambda: {**result.to_json(), **extra_fields})
     if run.out.is_json:
-        run.out.json_line({**result.to_json(), **(extra or {})})
+        run.out.json_line({**result.to_json(), **extra_fields})
         return
     if Capability.SIBLINGS not in run.engine.capabilities:  # There is no vector clock to show.
         run.out.note_if_table(f"{verb} {result.text} (coordinator {result.coordinator})")

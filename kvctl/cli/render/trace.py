@@ -69,7 +69,9 @@ class RequestTrace:
         self, client: Client, nodes: AdminClient, timeout_s: float, request_timeout_s: float
     ) -> None:
         """Take out the lease. `timeout_s` limits the wait for the spans of slow nodes."""
-        self._client, self._nodes, self._timeout_s = client, nodes, timeout_s
+        self._client = client
+        self._nodes = nodes
+        self._timeout_s = timeout_s
         self._lease_s = request_timeout_s + _LEASE_MARGIN_S
         self._holder = 1 + secrets.randbits(_REQUEST_ID_BITS)
         self._responsive = list(self._query(nodes.names))
@@ -87,7 +89,8 @@ class RequestTrace:
             return self._complete
         if (sent := self._last_request()) is None:
             return []
-        spans = [root := _client_span(sent)]
+        root = _client_span(sent)
+        spans = [root]
         reported: dict[str, TraceAnswer] = {}
         for _ in poll(self._timeout_s if wait else 0.0, every_s=_POLL_INTERVAL_S):
             reported |= self._query(self._responsive)  # A node that stalls keeps its last report.
@@ -142,7 +145,8 @@ def trace(
     a warning, because the request has already been made.
     """
     assert isinstance(client, Client)  # Only the built-in engine has `Capability.TRACING`.
-    with _open(file) if file else nullcontext() as output, AdminClient(directory, config) as nodes:
+    trace_file = _open(file) if file else nullcontext()
+    with trace_file as output, AdminClient(directory, config) as nodes:
         request = RequestTrace(
             client, nodes, config.timing.replica_timeout_ms / 1000, request_timeout_s
         )

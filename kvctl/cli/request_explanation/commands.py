@@ -49,7 +49,8 @@ def explain_write(
     with _explain_failure(run, traced, operation):
         result = write()
     if run.out.is_json:
-        spans, partitions = traced.spans(wait=True), run.engine.config.partitions
+        spans = traced.spans(wait=True)
+        partitions = run.engine.config.partitions
         show(result, {"explanation": write_explanation(spans, partitions, result)})
     else:
         show(result, {})  # Do not wait for the slower replicas to print this.

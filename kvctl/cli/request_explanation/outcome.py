@@ -53,8 +53,9 @@ def _describe_read(result: GetResult, facts: RequestFacts | None) -> Iterator[st
 
 
 def _describe_absence(result: GetResult, facts: RequestFacts | None) -> str:
-    """Tell a key without a record from one that was deleted, and from one that has expired."""
-    visible = stored_object(result)  # It omits expired versions, but its context covers them.
+    """Say whether a key that was not found has no record, was deleted or has expired."""
+    # The result omits expired versions, but its causal context still covers them.
+    visible = stored_object(result)
     if not (visible.siblings or visible.context.vector or visible.context.detached):
         return f"The read found no record of the key on {join_with_and(sorted(result.replied))}."
     expired = f"passed its TTL, by {result.coordinator}'s clock"
@@ -133,7 +134,8 @@ def _describe_write(evidence: Evidence, result: PutResult) -> Iterator[str]:
         return
     version = "it"
     if facts is not None and facts.dot is not None:
-        version = f"{'tombstone' if operation == 'delete' else 'version'} {format_dot(facts.dot)}"
+        noun = "tombstone" if operation == "delete" else "version"
+        version = f"{noun} {format_dot(facts.dot)}"
     yield f"The {operation} succeeded once {nodes} had stored {version}."
     reads = None if facts is None else find_tally(facts, "read")
     if facts is None or reads is None:
@@ -152,9 +154,10 @@ def _describe_write(evidence: Evidence, result: PutResult) -> Iterator[str]:
 
 
 def _advise_fast_write(evidence: Evidence, facts: RequestFacts) -> Iterator[str]:
-    """Name the way to a faster put, if this one needed more reports than acknowledgments."""
+    """Suggest how to make a plain put faster, if it had to wait for R replicas and R > W."""
     reads, writes = find_tally(facts, "read"), find_tally(facts, "write")
-    if evidence.operation != "write" or not facts.is_overwrite or reads is None or writes is None:
+    is_plain_put = evidence.operation == "write" and facts.is_overwrite
+    if not is_plain_put or reads is None or writes is None:
         return
     r, w = reads.groups[0].needed, writes.groups[0].needed
     if r > w:
@@ -190,11 +193,11 @@ def _find_holders(evidence: Evidence) -> list[str]:
 
     A Paxos proposal may carry an earlier value rather than the write, so it proves nothing.
     """
-    return sorted(
-        {
-            node
-            for attempt in evidence.attempts
-            for node, write in attempt.writes.items()
-            if attempt.paxos_rounds is None and has_stored(evidence, write)
-        }
-    )
+    holders: set[str] = set()
+    for attempt in evidence.attempts:
+        if attempt.paxos_rounds is not None:
+            continue
+        for node, write in attempt.writes.items():
+            if has_stored(evidence, write):
+                holders.add(node)
+    return sorted(holders)

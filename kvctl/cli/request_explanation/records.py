@@ -38,14 +38,19 @@ class Standing(Enum):
 
 def compare(content: bytes, result: bytes) -> Standing:
     """Compare an encoded record with the encoded result of a read. b"" is a missing record."""
-    if not content or not result:
-        return Standing.MISSED if content else Standing.STALE if result else Standing.CURRENT
-    held, merged = decode_object(content), decode_object(result)
-    if not _dots(merge_objects(merged, held, ())) <= _dots(merged):
+    if not content:
+        return Standing.STALE if result else Standing.CURRENT
+    if not result:
         return Standing.MISSED
-    if _dots(held) >= _dots(merged):
+    held, merged = decode_object(content), decode_object(result)
+    held_dots, result_dots = _dots(held), _dots(merged)
+    # A merge drops the versions that the result supersedes, so any that it adds were missed.
+    missed_dots = _dots(merge_objects(merged, held, ())) - result_dots
+    if missed_dots:
+        return Standing.MISSED
+    if held_dots >= result_dots:
         return Standing.CURRENT
-    return Standing.INCOMPLETE if _dots(held) & _dots(merged) else Standing.STALE
+    return Standing.INCOMPLETE if held_dots & result_dots else Standing.STALE
 
 
 def _dots(stored: StoredObject) -> set[tuple[str, int]]:
@@ -77,7 +82,8 @@ def _describe_version(sibling: Sibling, context: CausalContext, now_ms: int) -> 
     dot = format_dot(fold_dot(sibling.dot, context))
     if sibling.value is None:
         return f"a tombstone ({dot})"
-    return f"{_quote(sibling.value)} ({dot}{', expired' if has_expired(sibling, now_ms) else ''})"
+    expired = ", expired" if has_expired(sibling, now_ms) else ""
+    return f"{_quote(sibling.value)} ({dot}{expired})"
 
 
 def _describe_typed(siblings: list[Sibling], kind: ValueType, now_ms: int) -> str:

@@ -30,10 +30,10 @@ class Row(NamedTuple):
 
 def build_rows(evidence: Evidence, facts: RequestFacts) -> list[Row]:
     """Return a row for each primary replica, followed by the other nodes that took part."""
-    guests = {*facts.planned, *facts.writes} - {*facts.primaries}
+    non_primaries = {*facts.planned, *facts.writes} - set(facts.primaries)
     return [
         Row(node, _describe_counted(facts, node), "; ".join(_clauses(evidence, facts, node)))
-        for node in (*sorted(facts.primaries), *sorted(guests))
+        for node in (*sorted(facts.primaries), *sorted(non_primaries))
     ]
 
 
@@ -46,7 +46,9 @@ def has_stored(evidence: Evidence, write: Exchange) -> bool:
         return False
     if span.name != "accept":
         return True
-    path = WritePath.from_attributes(span.attributes)  # An outbid proposal is not an error.
+    # The span has no error even if the node refused the proposal in favor of a higher ballot, so
+    # only a commit log batch shows that the node stored it.
+    path = WritePath.from_attributes(span.attributes)
     return path is not None and path.sequence > 0
 
 
@@ -119,8 +121,9 @@ def _describe_read(
     returned = f"returned {describe_record(read.content or b'', facts)}"
     has_result = evidence.operation == "read" and not facts.error and facts.paxos_rounds is None
     if has_result and read.content:
-        remark = _REMARKS.get(compare(read.content, facts.content))
-        returned = f"{returned}, {remark}" if remark else returned
+        standing = compare(read.content, facts.content)
+        if standing in _REMARKS:
+            returned += f", {_REMARKS[standing]}"
     span = evidence.span_of(read)
     path = None if span is None else ReadPath.from_attributes(span.attributes)
     yield returned
@@ -157,7 +160,10 @@ def _describe_write(
 ) -> Iterator[str]:
     subject = "the write" if facts.paxos_rounds is None else "the proposal"
     span = evidence.span_of(write)
-    if reason := write.reason or (span.error if span and write.reply == "none" else ""):
+    reason = write.reason
+    if not reason and write.reply == "none" and span is not None:
+        reason = span.error  # The node's own span shows a rejection that never arrived.
+    if reason:
         yield f"rejected {subject}: {reason}"
         return
     if write.content is not None and node not in facts.reads:

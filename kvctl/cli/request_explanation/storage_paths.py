@@ -55,21 +55,25 @@ def describe_read_path(path: ReadPath) -> Iterator[str]:
 
 def write_explanation(spans: Sequence[Span], partitions: int, result: PutResult) -> dict[str, Any]:
     """Return the `explanation` field of `kvctl put -o json`, which describes the last attempt."""
-    root, attempts = spans[0], spans[0].attributes["kvctl.attempts"]
-    assert isinstance(attempts, int)  # It omits the attempts that were rejected.
+    root = spans[0]
+    # The client's count omits rejected attempts, and the spans omit those that no node reported.
+    client_attempts = root.attributes["kvctl.attempts"]
+    assert isinstance(client_attempts, int)
+    reported_attempts = sum(span.parent == root.id for span in spans)
     last = _last_attempt(spans, result.coordinator)
-    listed = last[0].attributes.get(PRIMARIES_ATTRIBUTE) if last else None
+    primaries = last[0].attributes.get(PRIMARIES_ATTRIBUTE) if last else None
+    asked = set(last[0].asked) if last else set()
     paths = write_paths(spans, result)
     rejected = {
         span.process: span.error for span in last if span.name in _WRITE_SPANS and span.error
     }
     return {
         "partition": partition_of(result.key, partitions),
-        "primaries": list(dict.fromkeys(listed)) if isinstance(listed, list) else None,
+        "primaries": list(dict.fromkeys(primaries)) if isinstance(primaries, list) else None,
         "storage": msgspec.to_builtins(paths),
         "rejected": rejected,
-        "silent": sorted({*last[0].asked} - {*paths, *rejected}) if last else [],
-        "attempts": max(attempts, sum(span.parent == root.id for span in spans)),
+        "silent": sorted(asked - {*paths, *rejected}),
+        "attempts": max(client_attempts, reported_attempts),
     }
 
 
@@ -87,14 +91,17 @@ def _last_attempt(spans: Sequence[Span], coordinator: str) -> list[Span]:
 def write_paths(spans: Sequence[Span], result: PutResult) -> dict[str, WritePath | None]:
     """Return the path on each node that handled a write, or None if it is unknown."""
     paths: dict[str, WritePath | None] = dict.fromkeys(result.acked)
-    for span in _last_attempt(spans, result.coordinator):  # The last round counts.
+    # If the write took several rounds, a node's later span replaces its earlier one.
+    for span in _last_attempt(spans, result.coordinator):
         path = WritePath.from_attributes(span.attributes)
         if span.name.startswith("coordinate"):
             if path is not None:
                 paths[span.process] = path
         elif span.name == "commit" or (span.name in _WRITE_SPANS and not span.error):
-            earlier = paths.get(span.process)
-            paths[span.process] = path if path and path.sequence else earlier or path
+            # A span that changed nothing must not hide the path that is already known.
+            changed_record = path is not None and path.sequence > 0
+            if changed_record or paths.get(span.process) is None:
+                paths[span.process] = path
     return dict(sorted(paths.items()))
 
 
@@ -104,5 +111,6 @@ def describe_write_path(path: WritePath | None, subject: str) -> str:
         return f"stored {subject}"
     if not path.sequence:
         return f"received {subject}, which did not change its record"
-    batch = f"batch {path.sequence}, {'with' if path.synced else 'no'} fsync"
+    fsync = "with fsync" if path.synced else "no fsync"
+    batch = f"batch {path.sequence}, {fsync}"
     return f"appended {subject} to its commit log ({batch}) and added it to its memtable"

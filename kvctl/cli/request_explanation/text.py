@@ -27,6 +27,7 @@ _UNITS = {
     "write": ("W=", "acknowledgment"),
     "repair": ("", "replica"),
 }
+"""For the quorum of each step, the label that precedes its size and the noun that follows it."""
 
 
 def explain_request(evidence: Evidence, width: int = 0) -> Iterator[str]:
@@ -84,10 +85,13 @@ def _describe_quorum(facts: RequestFacts, tally: Tally) -> str:
     else:
         text = letter + pluralize(first.needed, unit)
     for index, group in enumerate(others, start=1):
-        is_other_set = not group.dc or any(group.dc == item.dc for item in tally.groups[:index])
-        place = f" in data center {group.dc}" if group.dc else ""
-        text += f" plus {group.needed}{place}"
-        text += " among the range's other replicas, because it is moving" if is_other_set else ""
+        text += f" plus {group.needed}"
+        if group.dc:
+            text += f" in data center {group.dc}"
+        # A group that adds no new data center is the second replica set of a moving range.
+        earlier_dcs = [earlier.dc for earlier in tally.groups[:index]]
+        if not group.dc or group.dc in earlier_dcs:
+            text += " among the range's other replicas, because it is moving"
     return text + suffix
 
 
