@@ -46,7 +46,8 @@ def main(arguments: Sequence[str] | None = None, *, engine: Engine | None = None
     try:
         return int(_run(words, given, engine) or ExitCode.DONE)
     except Terminated as stop:
-        # A supervisor expects death by the signal. PID 1 is immune, so it exits as a shell would.
+        # A supervisor expects the process to die of the signal. The kernel ignores that signal for
+        # PID 1, as in a container, which then exits with the code that a shell would report.
         signal.raise_signal(stop.number)
         return 128 + stop.number
     except KeyboardInterrupt:

@@ -13,7 +13,7 @@ from kvctl.paths import DEFAULT_CLUSTER, was_cluster_deleted
 def can_confirm(run: Invocation) -> bool:
     """Return True if the user can see and answer a prompt, and nothing suggests a script.
 
-    Use this for a command that goes on without the prompt, so that a script never waits for it.
+    Use this in a command that proceeds when it cannot prompt, so that it never blocks a script.
     """
     if run.out.quiet or run.out.is_json or os.environ.get("CI"):
         return False
@@ -24,15 +24,18 @@ def is_interactive(run: Invocation) -> bool:
     """Return True if the command runs in the foreground of a terminal."""
     if not (run.out.is_terminal and sys.stdin.isatty()):
         return False
-    with suppress(OSError):  # This is not the controlling terminal, so any process may read it.
-        return os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp()  # A background job would stop.
+    # A background job is suspended if it reads from its controlling terminal. `tcgetpgrp` fails for
+    # any other terminal, which every process may read.
+    with suppress(OSError):
+        return os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp()
     return True
 
 
 def confirm(run: Invocation, consequence: str) -> bool:
     """Warn of a consequence, and return True if the user types yes.
 
-    If the user declines, this reports that the command is canceled. Exit with code 1 then.
+    If the user declines, this reports that the command is canceled, and the caller should exit with
+    code 1.
     """
     run.out.warn(f"{consequence}; type yes to continue:")
     if sys.stdin.readline().strip().lower() == "yes":
@@ -42,10 +45,11 @@ def confirm(run: Invocation, consequence: str) -> bool:
 
 
 def confirm_inferred_cluster(run: Invocation, action: str) -> bool:
-    """Return True if a command may erase data, in a cluster that the user may not have meant.
+    """Ask before erasing data in a cluster that the user may not have meant to select.
 
-    Once a cluster is deleted, a repeated command selects the only remaining one. Scripts rely on
-    that selection, so they only get a warning. `action` precedes "cluster NAME".
+    Return True if the command may proceed. Once a cluster is deleted, repeating a command without
+    `-c` selects the only remaining cluster. Scripts rely on that selection, so they get a warning
+    instead of a prompt. `action` completes the message "about to ACTION cluster NAME".
     """
     name = run.pin_cluster()
     if name in (None, DEFAULT_CLUSTER) or not was_cluster_deleted():
@@ -58,9 +62,14 @@ def confirm_inferred_cluster(run: Invocation, action: str) -> bool:
 
 
 def inferred_ephemeral_cluster(run: Invocation) -> str | None:
-    """Return the cluster that `down` would delete, if the user may not have meant it."""
+    """Return the name of the selected cluster if it is ephemeral, so that `down` would delete it.
+
+    Returns None for the default cluster, and for a cluster that the user selected explicitly.
+    """
     from kvctl.cluster.home import Home  # noqa: PLC0415 - fast startup
 
     name = run.pin_cluster()
-    clusters = () if name in (None, DEFAULT_CLUSTER) else Home().clusters()
-    return name if any(cluster.ephemeral for cluster in clusters if cluster.name == name) else None
+    if name in (None, DEFAULT_CLUSTER):
+        return None
+    is_ephemeral = any(cluster.name == name and cluster.ephemeral for cluster in Home().clusters())
+    return name if is_ephemeral else None

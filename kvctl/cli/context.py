@@ -191,9 +191,11 @@ class Invocation:
         return self._engine
 
     def pin_cluster(self) -> str | None:
-        """Stay with the inferred cluster even if others are created or deleted, and return it.
+        """Infer the cluster now, keep it for the rest of the command, and return its name.
 
-        Returns None if the user selected the cluster, or if none exists. This reopens `engine`.
+        Creating or deleting other clusters then no longer changes the selection. This closes
+        `engine`, which is reopened on its next use. Returns None, and does nothing, if the cluster
+        was selected explicitly or no cluster exists.
         """
         if not self._owns_engine or self.options.cluster or os.environ.get("KVCTL_CLUSTER"):
             return None
@@ -349,7 +351,7 @@ class Command:
         self.diagrams: Sequence[OutputFormat] = ()
         """The diagram formats that the help and shell completion list for this command."""
         self.parser: OptionParser | None = None
-        """A replacement for the usual parsing, in which options can follow arguments."""
+        """The function to use instead of `extract_options`, which accepts options anywhere."""
         text, _, self.examples = (inspect.getdoc(function) or "").partition("\n\nExamples:\n")
         self.summary, _, self.description = text.partition("\n\n")
 
@@ -389,7 +391,8 @@ class Command:
 
         Raises `InvalidRequestError` if an option is unknown or lacks a value.
         """
-        return (self.parser or extract_options)(self.path, words, self.parameters, given)
+        parser = self.parser or extract_options
+        return parser(self.path, words, self.parameters, given)
 
     def parse_values(self, words: list[str], given: RawValues) -> dict[str, Any]:
         """Bind the positional arguments, and return the converted value of every parameter.
@@ -477,7 +480,8 @@ def _lock_timeout(timeout_s: float | None) -> Iterator[None]:
         if timeout_s:
             from kvctl.paths.lock import command_timeout_s  # noqa: PLC0415 - fast startup
 
-            stack.callback(command_timeout_s.reset, command_timeout_s.set(timeout_s))
+            token = command_timeout_s.set(timeout_s)
+            stack.callback(command_timeout_s.reset, token)
         yield
 
 
@@ -527,7 +531,8 @@ def command(
     def register(function: CommandFunction[Parameters]) -> CommandFunction[Parameters]:
         definition = Command(name, function)
         definition.needs, definition.unless = needs, unless
-        definition.ignore_broken_pipe, definition.parser = ignore_broken_pipe, parser
+        definition.ignore_broken_pipe = ignore_broken_pipe
+        definition.parser = parser
         definition.diagrams = DIAGRAM_FORMATS if diagrams is True else diagrams or ()
         _registered.append(definition)
         return function

@@ -131,7 +131,7 @@ def bench(
 
 
 def _announce_preload(run: Invocation, options: WorkloadOptions, clients: int) -> None:
-    """Point out that `--rate` does not limit the preload, unless the preload is within the rate."""
+    """Note that `--rate` does not limit the preload, if there are more keys than the rate."""
     keys = options.keys * clients
     if options.preloads and 0 < options.rate < keys:
         run.out.note(
@@ -160,7 +160,8 @@ def _warn_about_rate(run: Invocation, report: BenchReport, rate: int) -> None:
             f"the percentiles omit {pluralize(report.missed, 'scheduled request')} that never "
             "completed, so they understate the latency"
         )
-    # At a low rate, the measurement can end just before each client's next request.
+    # At a low rate, the measurement can end just before each client's next request is due, so allow
+    # one more request per client.
     completed = report.ops + report.errors + report.clients
     if completed < _RATE_SHARE_MIN * rate * report.seconds:
         run.out.warn(
@@ -180,7 +181,8 @@ def _conclude(run: Invocation, report: BenchReport) -> ExitCode:
         run.out.note(keys_left)
         if not report.lost:
             raise report.failure
-        run.out.warn(report.failure.message)  # Its exit code would hide the loss.
+        # Raising the failure would replace the exit code that reports the lost keys.
+        run.out.warn(report.failure.message)
     if report.removed:
         run.out.note_if_table(_cleanup_message(report.removed))
     if report.errors or report.lost or report.unreadable:

@@ -265,7 +265,7 @@ def _end_foreground(engine: Engine) -> None:
 
 @contextmanager
 def _stop_if_locked_out(engine: Engine) -> Iterator[None]:
-    """Keep the nodes from outliving an `up --fg` that gives up on a lock."""
+    """Stop the nodes if the block times out on a lock, so that they do not outlive `up --fg`."""
     try:
         yield
     except LockedError:
@@ -333,7 +333,8 @@ def down(
       kvctl down              stop all nodes and keep their data
       kvctl down --purge      stop all nodes and delete the cluster
     """
-    if (purge or inferred_ephemeral_cluster(run)) and not confirm_inferred_cluster(run, "delete"):
+    deletes_data = purge or inferred_ephemeral_cluster(run) is not None
+    if deletes_data and not confirm_inferred_cluster(run, "delete"):
         return ExitCode.NO
     report = run.engine.down(purge=purge, grace_s=run.options.timeout or 10.0)
     if report.killed:
@@ -393,7 +394,8 @@ def doctor(
       kvctl doctor --fix      repair them
     """
     findings = Home(lock_wait_s=run.wait_timeout_s).doctor(fix=fix)
-    # A table cell would wrap a command in the middle of its path, so that it could not be pasted.
+    # A remedy that contains a path is printed below the table. A table cell could wrap it in the
+    # middle of the path, and the command could then not be pasted.
     is_wrapped = run.out.is_terminal and run.out.format is OutputFormat.TABLE
     below = [finding for finding in findings if is_wrapped and "/" in finding.fix]
     columns: Columns = {

@@ -119,17 +119,22 @@ def install(run: Invocation, shell: ShellArgument = None) -> None:
     if shell_name == "fish":
         home = Path(os.environ.get("XDG_CONFIG_HOME") or home / ".config")
     path = home / relative_path
-    # zsh refuses to load a script that the group can modify, whatever the umask.
+    # zsh refuses to load a script that the group can modify, which some umasks would allow.
     path.parent.mkdir(0o755, parents=True, exist_ok=True)
     path.touch(0o644)
     path.write_text(script)
     if startup:
-        _add_line((_zdotdir(home) if shell_name == "zsh" else home) / startup, line)
+        startup_directory = _zdotdir(home) if shell_name == "zsh" else home
+        _add_line(startup_directory / startup, line)
     run.out.note(f"installed {shell_name} completion in {path}; open a new shell to activate it")
 
 
 def _zdotdir(home: Path) -> Path:
-    """Return the directory of `.zshrc`. zsh is asked, because `.zshenv` need not export it."""
+    """Return the directory that contains `.zshrc`.
+
+    This asks zsh for `ZDOTDIR`, because `.zshenv` can set that variable without exporting it. NUL
+    bytes separate the value from anything else that `.zshenv` prints.
+    """
     command = ["zsh", "-c", r'printf "\0%s\0" "${ZDOTDIR-}"']
     directory = os.environ.get("ZDOTDIR")
     with suppress(OSError, subprocess.TimeoutExpired, IndexError):
@@ -139,10 +144,14 @@ def _zdotdir(home: Path) -> Path:
 
 
 def _add_line(path: Path, line: str) -> None:
-    """Append a line to a startup file in any encoding, unless it is there and not commented out."""
+    """Append a line to a startup file, unless the file already has it outside a comment.
+
+    The file is handled as bytes, because its encoding is unknown.
+    """
     try:
         content = path.read_bytes() if path.exists() else b""
-        if not any(line.encode() in old for old in content.splitlines() if not _is_comment(old)):
+        active_lines = [existing for existing in content.splitlines() if not _is_comment(existing)]
+        if not any(line.encode() in existing for existing in active_lines):
             path.parent.mkdir(parents=True, exist_ok=True)
             with path.open("ab") as file:
                 file.write(f"\n{line}\n".encode())
@@ -175,10 +184,12 @@ def offer(run: Invocation) -> ExitCode:
     is not reported, because the message would appear in the middle of the line being typed.
     """
     shell = os.environ.get(COMPLETION_VARIABLE, "").removeprefix("complete_")
-    matches, offers_files = {}, True
+    matches: dict[str, str] = {}
+    offers_files = True
     with suppress(Exception):  # The command itself reports the problem when it runs.
         *words, partial = _typed_words()
-        if not words[-1].endswith(("<", ">")) and not {"<", ">"} & {*partial}:
+        is_redirection = words[-1].endswith(("<", ">")) or "<" in partial or ">" in partial
+        if not is_redirection:
             candidates = completion_candidates(words[1:], partial)
             matches = {word: text for word, text in candidates or () if word.startswith(partial)}
             offers_files = candidates is not None

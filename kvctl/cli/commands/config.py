@@ -157,7 +157,11 @@ def get(
 
 
 def _full_name(name: str, existing: Collection[str], suggestions: Collection[str] = ()) -> str:
-    """Return the setting in `existing` that `name` refers to, with or without its section."""
+    """Return the setting in `existing` that `name` refers to, with or without its section.
+
+    Raises `InvalidRequestError` if there is none. Its hint draws on `suggestions`, or on `existing`
+    if there are no suggestions.
+    """
     for section in ("", "quorum.", "storage.", "nodes."):
         if (candidate := section + name.lower()) in existing:
             return candidate
@@ -204,7 +208,8 @@ def set_(
     if not _is_builtin(run):
         return _apply(run, split_settings(settings))
     existing: Collection[str] = ()
-    with suppress(ClusterNotFoundError):  # A usage error comes first, and `_apply` reports this.
+    # A usage error takes precedence over a missing cluster, which `_apply` reports afterward.
+    with suppress(ClusterNotFoundError):
         existing = run.engine.settings()
     return _apply(run, parse_changes(settings, existing))
 

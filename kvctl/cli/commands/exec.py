@@ -17,7 +17,8 @@ from kvctl.paths import cluster_names
 from kvctl.terminal.output import Output
 from kvctl_node.errors import InvalidRequestError
 
-_CLUSTER_OPTION = re.compile(r"(?:-q*c|--cluster=)(.+)|-q*c|--cluster")
+_CLUSTER_OPTION = re.compile(r"(?:-q*c|--cluster=)(?P<value>.+)|-q*c|--cluster")
+"""Matches `-c`, `-qc` or `--cluster`, with or without a value in the same word."""
 _SEPARATOR_HINT = "put -- before the program, as in `kvctl -c NAME exec -- PROGRAM ARGS`"
 
 
@@ -30,7 +31,10 @@ def _split_program(
     therefore select their cluster there, or put `--` before the program's arguments.
     """
     rest = extract_options(name, words, options, given, interspersed=False)
-    if not rest or "--" in words[: -len(rest)]:
+    if not rest:
+        return rest
+    before_program = words[: -len(rest)]
+    if "--" in before_program:
         return rest
     program, *pending = rest
     kept: list[str] = []
@@ -42,7 +46,9 @@ def _split_program(
             del pending[:word_count]
         else:
             kept.append(pending.pop(0))
-    if pending and not any(word.startswith("-") and word != "-" for word in kept):
+    # Any remaining words start with `--`, which belongs to the program if it follows an option.
+    follows_option = any(word.startswith("-") and word != "-" for word in kept)
+    if pending and not follows_option:
         _warn(f"the first -- ends kvctl's options, and is not passed to {program!r}")
         del pending[0]
     return [program, *kept, *pending]
@@ -51,8 +57,8 @@ def _split_program(
 def _leading_cluster_option(words: list[str]) -> tuple[str, int]:
     """Return the value of a `-c` that starts `words`, and how many words it takes, or `("", 0)`."""
     option = _CLUSTER_OPTION.fullmatch(words[0])
-    if option and option[1]:
-        return option[1], 1
+    if option and option["value"]:
+        return option["value"], 1
     if option and len(words) > 1:
         return words[1], 2
     return "", 0

@@ -339,7 +339,7 @@ def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
     dc_by_node = {spec.name: spec.dc for spec in config.nodes}
     quorum = with_data_centers(status.quorum, dc_by_node, config.level)
     model = RequestModel(ring, quorum, impairments)
-    if "" in config.linearizable:
+    if "" in config.linearizable:  # The empty prefix makes every key linearizable.
         model = model.for_linearizable_keys()
     outlook = cluster_outlook(model)
     rows = [(describe_side(side),) for side in outlook.sides]

@@ -163,9 +163,11 @@ def wait(
     """
     text = " ".join(condition)
     seconds = _wait_for_cluster(run, text) if run.options.timeout else 0.0
-    if not seconds:
+    if seconds:  # Waiting for the cluster to be created has used part of the timeout.
+        left_s = max(round(run.wait_timeout_s - seconds, 1), 0.1)
+    else:
         run.note_if_stopped()
-    left_s = max(round(run.wait_timeout_s - seconds, 1), 0.1) if seconds else run.wait_timeout_s
+        left_s = run.wait_timeout_s
     seconds += run.engine.wait(text, timeout_s=left_s)
     if run.out.is_json:
         run.out.json_line(WaitDocument(text, round(seconds, 3)))
@@ -187,7 +189,8 @@ def _wait_for_cluster(run: Invocation, condition: str) -> float:
     run.out.note(f"waiting for cluster {name!r} to be created")
     started_s = time.monotonic()
     for _ in poll(run.wait_timeout_s, every_s=_CREATION_POLL_S):
-        if _exists(run.open_engine()):  # The cluster determines the engine.
+        # Reopen the engine each time, because the new cluster may use a different one.
+        if _exists(run.open_engine()):
             return time.monotonic() - started_s
     raise ClusterNotFoundError(
         f"cluster {name!r} was not created within {format_duration(run.wait_timeout_s)}",

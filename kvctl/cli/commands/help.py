@@ -92,7 +92,8 @@ def show_help(
             "hint: run `kvctl help TOPIC` to read a page, or `kvctl --help` for commands"
         )
     else:
-        _show_topic(run, tuple(" ".join(topic).split()) or ("",))
+        words = tuple(" ".join(topic).split())  # A quoted argument can contain several words.
+        _show_topic(run, words or ("",))
 
 
 def _show_topic(run: Invocation, words: tuple[str, ...]) -> None:
@@ -104,14 +105,15 @@ def _show_topic(run: Invocation, words: tuple[str, ...]) -> None:
     query = " ".join(words)
     mechanism = find_mechanism(query)
     path = (*ALIASES.get(words[0], words[:1]), *words[1:])
+    # `merkle tree` is a term, although `merkle` is a command.
+    is_multiword_term = len(words) > 1 and (mechanism is not None or find_term(query) is not None)
     if find_page(query):
         _display(run, topic_text(query))
         if query in COMMANDS:
             run.out.note_if_table(f"hint: run `kvctl {query} --help` for the command's options")
     elif (section := section_text(query)) and query not in (item.path for item in all_commands()):
         _display(run, section)
-    elif path[0] in COMMANDS and not (words[1:] and (mechanism or find_term(query))):
-        # `merkle tree` is a term, although `merkle` is a command.
+    elif path[0] in COMMANDS and not is_multiword_term:
         found, _ = find_command(path, {})
         page = help_text(found) if isinstance(found, Command) else group_help(found)
         _display(run, page, is_markdown=False)
@@ -120,7 +122,8 @@ def _show_topic(run: Invocation, words: tuple[str, ...]) -> None:
             run.out.note_if_table(f"hint: see `kvctl help {topic}` for background on this term")
     elif mechanism:
         section = section_text(mechanism.topic) or topic_text(mechanism.topic)
-        _display(run, "\n".join(filter(None, (definition_text(query), section))))
+        definition = definition_text(query)
+        _display(run, f"{definition}\n{section}" if definition else section)
     else:
         _display(run, definition_text(query) or topic_text(query))
     if mechanism and mechanism.demo:

@@ -69,12 +69,8 @@ def stop(
       kvctl stop n3 --for 10s
     """
     check_selection(nodes, everyone)
-    if (
-        everyone
-        and for_ is None
-        and _ends_ephemeral(run)
-        and not confirm_inferred_cluster(run, "delete")
-    ):
+    deletes_data = everyone and for_ is None and _ends_ephemeral(run)
+    if deletes_data and not confirm_inferred_cluster(run, "delete"):
         return ExitCode.NO
     grace_s = run.options.timeout or 10.0
     affected = _engine_for_selection(run, nodes, everyone).stop(*nodes, for_s=for_, grace_s=grace_s)

@@ -368,7 +368,7 @@ def _follow_change(
 
 
 def _note_capacity_limits(run: Invocation, config: ClusterConfig, change: MembershipChange) -> None:
-    """Say where a replica limit overrides the capacities that `node set` leads to."""
+    """Note each share of the ring that a replica limit will set, despite the new capacities."""
     if change.capacities and Capability.EXPLAIN in run.engine.capabilities:
         for limit in describe_capacity_limits(config, change.capacities):
             run.out.note(limit)

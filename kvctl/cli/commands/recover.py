@@ -102,10 +102,11 @@ def recover(
         run.out.note("hint: add `--export FILE` to see the saved records")
     for message, hint in report.warnings():
         run.out.warn(message, hint=hint)
-    for entry in entries if code is ExitCode.DONE and not dry_run else ():
-        if entry.note.is_problem:
-            hint = next_step(entry, entries, "kvctl", is_running=True)
-            run.out.warn(f"{entry.note.summary} ({entry.note.reason})", hint=hint)
+    if code is ExitCode.DONE and not dry_run:
+        for entry in entries:
+            if entry.note.is_problem:
+                hint = next_step(entry, entries, "kvctl", is_running=True)
+                run.out.warn(f"{entry.note.summary} ({entry.note.reason})", hint=hint)
     return code
 
 
@@ -114,11 +115,13 @@ class _Report:
 
     def __init__(self) -> None:
         self.counts = Counter[str | None]()
+        """The number of keys with each outcome. None counts the keys that were up to date."""
         self.rows: list[RecoveredKey] = []
         self.new_siblings: list[str] = []
         self._counters: list[str] = []
         """A comparison of the totals of each counter that has a conflict."""
         self._unread_count = 0
+        """The number of restored keys that could not be read back to check for siblings."""
         self._restores_value = False
 
     def add(self, result: Result) -> None:

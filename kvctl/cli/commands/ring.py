@@ -118,14 +118,13 @@ def where(
     if has_fallbacks and sees_liveness and is_table and not run.out.quiet:
         _note_unreachable(run, placements)
     if explain:
-        ring_map, level = snapshot.partition_map, config.level if config.centers else ""
+        level = config.level if config.centers else ""
         for key in keys:
             is_linearizable = key.decode().startswith(config.linearizable)
-            run.out.explain(
-                explain_placement(
-                    ring_map, key, config.quorum, level, is_linearizable=is_linearizable
-                )
+            sentences = explain_placement(
+                snapshot.partition_map, key, config.quorum, level, is_linearizable=is_linearizable
             )
+            run.out.explain(sentences)
 
 
 def _warn_of_unavailable_keyspaces(run: Invocation) -> None:
@@ -152,7 +151,8 @@ def _note_unreachable(run: Invocation, placements: Sequence[PlaceDocument]) -> N
     """Note which listed nodes are not responding. The ring lists them regardless of liveness."""
     silent = set(run.engine.config.names) - run.engine.gossip().keys()
     if any(silent.intersection(placement.primaries) for placement in placements):
-        names = sorted(silent)  # A silent fallback node cannot replace a replica either.
+        # List every silent node, not only the replicas, because none can act as a fallback node.
+        names = sorted(silent)
         command = f"kvctl where KEY --without {','.join(names)}"
         run.out.note_if_table(
             f"no response from {', '.join(names)}; run `{command}` to see the fallback nodes"

@@ -55,7 +55,8 @@ def scan(
     """
     if null and run.out.is_json:
         raise InvalidRequestError(f"-0 and -o {run.out.format} cannot be used together")
-    keys_only, found = keys_only or null, 0
+    keys_only = keys_only or null
+    found = 0
     listing = _Listing(run.out, keys_only=keys_only)
     show = listing.show_raw_key if null else listing.show
     with run.connect(at, r=r) as client, reporting_gaps(run, partial=partial) as gaps:
@@ -103,7 +104,8 @@ class _Listing:
                 out.line(escape_line(result.key))
         elif self._is_json:
             document = result.to_json()
-            self.conflicts += len(document["siblings"]) > 1
+            if len(document["siblings"]) > 1:
+                self.conflicts += 1
             out.json_line(document)
         else:
             out.record(result.to_json)

@@ -54,9 +54,8 @@ def status(
       kvctl status --check-quorum                     health check for a supervisor
       kvctl status -o json | jq -r '.nodes[].state'   node states for a script
     """
-    run.out.ignore_broken_pipe = (
-        check or check_quorum
-    ) and not watch  # The exit code is the result.
+    exit_code_is_result = (check or check_quorum) and not watch
+    run.out.ignore_broken_pipe = exit_code_is_result
     run.engine.inspect_keyspace(keyspace)
     while True:
         status = run.engine.status(timeout_s=run.options.timeout or STATUS_TIMEOUT_S)
@@ -65,7 +64,8 @@ def status(
         _show(run, status)
         lacks_quorum = check_quorum and not _has_quorums(run, status)
         if not watch:
-            return ExitCode.NO if lacks_quorum or (check and not status.healthy) else ExitCode.DONE
+            is_unhealthy = check and not status.healthy
+            return ExitCode.NO if lacks_quorum or is_unhealthy else ExitCode.DONE
         time.sleep(WATCH_INTERVAL_S)
 
 
@@ -74,7 +74,8 @@ def _has_quorums(run: Invocation, status: ClusterStatus) -> bool:
     if not any(node.state in (UP, JOINING, LEAVING) for node in status.nodes):
         run.out.warn("no quorum: no node is responding")
         return False
-    if status.unavailable is not UNSET:  # `_show` has named the Cassandra keyspaces.
+    if status.unavailable is not UNSET:
+        # Cassandra reports the keyspaces that lack a quorum, and `_show` has already printed them.
         return not status.unavailable
     try:
         ring = run.engine.ring(timeout_s=run.request_timeout_s)
@@ -121,8 +122,10 @@ def _show(run: Invocation, status: ClusterStatus) -> None:
     if status.linearizable:
         run.out.note_if_table(linearizable_note(status.linearizable))
     for warning in status_warnings(status, failing.values()):
-        note = run.out.note_if_table if warning.node or warning.is_minor else run.out.note
-        note(str(warning))
+        if warning.node or warning.is_minor:
+            run.out.note_if_table(str(warning))
+        else:
+            run.out.note(str(warning))
     if status.in_force:
         run.out.note(active_faults_note(status.in_force))
     if any(node.state == UP for node in status.nodes):  # Otherwise, the table says it all.
