@@ -135,8 +135,10 @@ def _getex(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> Non
             return None, old.value
         now_ms = gateway.now_ms()
         new = expiring(old.value, options.expires_ms(now_ms), now_ms)
+        if new == old and new.expires_ms is None:  # PERSIST on a key that has no expiry
+            return None, old.value
         # As in Redis, setting the same expiry again is a write, which WATCH notices.
-        return None if new == old and new.expires_ms is None else new, old.value
+        return new, old.value
 
     update_atomically(gateway, reply, arguments, modify)
 

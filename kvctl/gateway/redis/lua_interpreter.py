@@ -23,13 +23,16 @@ _RANDOM_STATE_BITS: Final = 48
 
 
 class ScriptLimits(NamedTuple):
-    """What one script may use."""
+    """The limits on the resources that one script may use."""
 
     instructions: int = 10_000_000
     calls: int = 5000
     memory_bytes: int = 64 << 20
     is_local: bool = False
-    """Whether only a test runs scripts. They may then use globals that evade the other limits."""
+    """Whether the scripts come from a test in this process, rather than from a gateway's clients.
+
+    Such scripts may also use globals that can evade the other limits, such as `coroutine`.
+    """
 
 
 GATEWAY_LIMITS: Final = ScriptLimits()
@@ -66,7 +69,8 @@ class LuaInterpreter:
     def __init__(self, seed: int | None = None, limits: ScriptLimits = GATEWAY_LIMITS) -> None:
         """`seed` determines the results of `math.random`."""
         self._lupa = import_module("lupa.lua51")
-        self._rng, self._limits = random.Random(seed), limits
+        self._rng = random.Random(seed)
+        self._limits = limits
         self._out_of_memory = f"it exceeded the memory limit of {limits.memory_bytes >> 20} MiB"
         self._reset()
 

@@ -45,12 +45,24 @@ local function decode(data, offset)
   if number < 0 then return false, rest end
   if kind == "$" then return data:sub(rest, rest + number - 1), rest + number + 2 end
   local items = {}
-  for index = 1, number do
-    local key = index
-    if kind ~= "*" then key, rest = decode(data, rest) end
-    if kind == "~" then items[key] = true else items[key], rest = decode(data, rest) end
+  if kind == "%" then
+    for _ = 1, number do
+      local key
+      key, rest = decode(data, rest)
+      items[key], rest = decode(data, rest)
+    end
+    return {map = items}, rest
   end
-  return kind == "%" and {map = items} or kind == "~" and {set = items} or items, rest
+  if kind == "~" then
+    for _ = 1, number do
+      local member
+      member, rest = decode(data, rest)
+      items[member] = true
+    end
+    return {set = items}, rest
+  end
+  for index = 1, number do items[index], rest = decode(data, rest) end
+  return items, rest
 end
 
 local function line(kind, text)
@@ -66,7 +78,8 @@ local function encode(value, depth)
   if type(value) == "string" then return "$" .. #value .. "\r\n" .. value .. "\r\n" end
   if type(value) == "number" then return (":%d\r\n"):format(value) end
   if type(value) == "boolean" and script_protocol == 3 then
-    return is_resp3 and line("#", value and "t" or "f") or line(":", value and "1" or "0")
+    if is_resp3 then return line("#", value and "t" or "f") end
+    return line(":", value and "1" or "0")
   end
   if value == true then return ":1\r\n" end
   if type(value) ~= "table" then return is_resp3 and "_\r\n" or "$-1\r\n" end
@@ -83,7 +96,10 @@ local function encode(value, depth)
   local kind, parts = "*", {}
   local function add(item) parts[#parts + 1] = encode(item, depth + 1) end
   if type(rawget(value, "map")) == "table" then
-    for key, item in pairs(value.map) do add(key) add(item) end
+    for key, item in pairs(value.map) do
+      add(key)
+      add(item)
+    end
     if is_resp3 then return "%" .. #parts / 2 .. "\r\n" .. table.concat(parts) end
   elseif type(rawget(value, "set")) == "table" then
     for key in pairs(value.set) do add(key) end
@@ -363,7 +379,9 @@ end
 local function run(source, keys, argv, ...)
   local script, problem = load_script(source)
   if not script then return problem end
-  globals.KEYS, globals.ARGV, calls, script_protocol = keys, argv, 0, 2
+  globals.KEYS, globals.ARGV = keys, argv
+  calls = 0
+  script_protocol = 2
   execute, client_protocol, random_state = ...
 
   local function describe(cause)
