@@ -305,7 +305,8 @@ _EXPORTS = {
 
 _MODULES = {name: module for module, names in _EXPORTS.items() for name in names}
 
-if not TYPE_CHECKING:  # A type checker would take a computed list for an empty one.
+# Type checkers cannot evaluate a computed `__all__`, and would conclude that nothing is exported.
+if not TYPE_CHECKING:
     __all__ = sorted(_MODULES)  # noqa: PLE0605 - it is a list
 
 

@@ -69,6 +69,7 @@ if TYPE_CHECKING:
 RECENT_REQUESTS_MAX = 40
 """The number of recent requests that a client keeps for failure reports."""
 _RECENT_CLIENTS = 40
+"""The number of recent clients that a cluster keeps for failure reports, even once they close."""
 _REQUEST_TIMEOUT_S = 5.0
 
 
@@ -345,9 +346,14 @@ class Cluster:
         return tuple(client for client in self._clients if not client.closed)
 
     def _track(self, client: KeyValueClient | AsyncClient) -> None:
-        """Add a client. Keep the latest closed ones too, for pytest's failure reports."""
-        earlier, latest = self._clients[:-_RECENT_CLIENTS], self._clients[-_RECENT_CLIENTS:]
-        self._clients = [*(other for other in earlier if not other.closed), *latest, client]
+        """Remember a new client, and forget the old clients that are closed.
+
+        Recent clients are kept even if they are closed, for pytest's failure reports.
+        """
+        recent = self._clients[-_RECENT_CLIENTS:]
+        older = self._clients[:-_RECENT_CLIENTS]
+        still_open = [other for other in older if not other.closed]
+        self._clients = [*still_open, *recent, client]
 
     def _close_clients(self) -> None:
         for client in self.clients:

@@ -76,6 +76,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    # Giving up would drop the action, and no user is waiting for this process.
+    # Wait for the registry's lock indefinitely. A timeout would drop the scheduled action, and no
+    # user is waiting for this process.
     Registry.lock_wait_s = math.inf
     sys.exit(main())

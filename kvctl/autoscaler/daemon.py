@@ -46,7 +46,7 @@ from kvctl_node.protocol.admin_messages import AUTOSCALED, CHANGES, AutoscaleNot
 
 SAMPLE_INTERVAL_S: Final = 5.0
 SAMPLE_INTERVAL_S_MIN: Final = 0.5
-"""The limit on `autoscale.speedup` for sampling, which is itself a load on the nodes."""
+"""The shortest interval at any `autoscale.speedup`, because sampling puts load on the nodes."""
 RESTART_DELAY_S: Final = 1.0
 
 

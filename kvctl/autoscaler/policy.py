@@ -7,7 +7,8 @@ time:
     in    the load was below `low` for 30 windows, and the load on the remaining nodes would stay
           below `LOAD_AFTER_SCALE_IN_MAX`
 
-`AutoscaleConfig.speedup` divides every duration except `STALE_S`, which a slow sample must not hit.
+`AutoscaleConfig.speedup` divides every duration except `STALE_S`. If that were shortened too, a
+sample that is merely slow to arrive would restart the smoothing.
 
 **Flap prevention.** The load is smoothed. After a change, the policy waits until the change is
 complete and `COOLDOWN_S` has passed. Smoothing then restarts, because the earlier samples were for

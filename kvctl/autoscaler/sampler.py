@@ -99,7 +99,8 @@ def _obstacles(
     if 2 * len(changes) <= len(status.nodes):
         yield "at least half of the nodes are not responding"
     busy = _busy_percent()
-    if 0 < host_cpu_max <= busy:  # A new node would only compete for the same CPUs.
+    has_limit = host_cpu_max > 0
+    if has_limit and busy >= host_cpu_max:  # A new node would only compete for the same CPUs.
         yield f"host CPU usage is too high ({busy:.0f}%)"
 
 

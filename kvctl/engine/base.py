@@ -245,7 +245,10 @@ class Engine(ABC):
         raise self._missing(Capability.NODE_CONTROL)
 
     def has_last_copies(self, *nodes: str) -> bool:
-        """Return True if `wipe` may erase data that no other node has, and would not refuse."""
+        """Return True if wiping the nodes may erase data that no other node has.
+
+        An engine whose `wipe` refuses to do that without `force` returns False.
+        """
         return False
 
     def members(self) -> Membership:

@@ -160,6 +160,7 @@ def apply_at_start(
     These settings cannot change while the cluster is `running`. In that case, raises
     `ContradictionError`, which names the first change.
     """
+    # A stopped cluster compares all settings, so that an omitted one returns to its default.
     differences = _differences(config, requested, written if running else None)
     changes = [change for change in differences if change.field in APPLIED_AT_START]
     if changes and running:
@@ -229,7 +230,7 @@ def _differences(
 
     The node list comes first, because the remaining node fields are matched by node name.
     """
-    if {*config.names} != {*requested.names}:
+    if set(config.names) != set(requested.names):
         yield ConfigDifference(
             "nodes", ",".join(config.names), ",".join(requested.names), RESIZE_HINT
         )

@@ -65,10 +65,9 @@ def check_names(names: Sequence[str], given: Iterable[str]) -> None:
 
 def _nodes_in_group(groups: Mapping[str, Sequence[str]], name: str) -> Sequence[str]:
     if name not in groups:
-        raise InvalidRequestError(
-            f"unknown data center or zone {name!r}",
-            hint=f"use one of: {', '.join(groups)}"
-            if groups
-            else "name the nodes instead; this cluster has no data centers or zones",
-        )
+        if groups:
+            hint = f"use one of: {', '.join(groups)}"
+        else:
+            hint = "name the nodes instead; this cluster has no data centers or zones"
+        raise InvalidRequestError(f"unknown data center or zone {name!r}", hint=hint)
     return groups[name]

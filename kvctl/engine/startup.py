@@ -24,7 +24,8 @@ def wait_for_response(engine: Engine, names: Collection[str], *, timeout_s: floa
         for node in nodes:
             if node.state == DEAD:
                 raise NodeStartError(f"{node.id} failed to start: {node.reason}")
-        is_starting = any(node.state == UNRESPONSIVE for node in nodes)
-        if not is_starting or time.monotonic() >= deadline_s:
-            return not is_starting
+        if all(node.state != UNRESPONSIVE for node in nodes):
+            return True
+        if time.monotonic() >= deadline_s:
+            return False
         time.sleep(POLL_PAUSE_S)

@@ -43,7 +43,9 @@ class StatusWarning(msgspec.Struct, frozen=True):
 
     @property
     def text_without_loss(self) -> str:
-        return "; ".join(filter(None, self.text.replace(self.loss, "").split("; ")))
+        """The other clauses of the text, or "" if it only warns of data loss."""
+        clauses = self.text.replace(self.loss, "").split("; ")
+        return "; ".join(clause for clause in clauses if clause)
 
     def __str__(self) -> str:
         return f"{self.node}: {self.text}" if self.node else self.text

@@ -186,12 +186,10 @@ def keep_stored_quorums(
     stored, requested = config.quorum, overlay(options.config, options).quorum
     for name in ("r", "w"):
         size, in_file = getattr(stored, name), getattr(requested, name)
-        if (
-            getattr(options, name) is None
-            and (options.config_settings is None or f"quorum.{name}" in options.config_settings)
-            and in_file == 2
-            and in_file != size == majority(stored.n)
-        ):
+        has_flag = getattr(options, name) is not None
+        is_written = options.config_settings is None or f"quorum.{name}" in options.config_settings
+        was_replaced = in_file == 2 and size != 2 and size == majority(stored.n)
+        if not has_flag and is_written and was_replaced:
             warn(
                 f"cluster {config.name!r} keeps {name.upper()}={size}, although the file sets "
                 f"{name} = 2; run `kvctl config set {name}=2` to change it"

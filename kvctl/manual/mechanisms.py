@@ -22,8 +22,9 @@ class Mechanism(NamedTuple):
 
 
 def mechanisms() -> Iterator[Mechanism]:
-    table = page_source("learn").partition(_TABLE_HEADING)[2].partition("\n\n")[0]
-    for row in table.splitlines()[1:]:
+    _, _, after_heading = page_source("learn").partition(_TABLE_HEADING)
+    table, _, _ = after_heading.partition("\n\n")
+    for row in table.splitlines()[1:]:  # The first line separates the heading from the rows.
         names, _, demo, manual = (cell.strip() for cell in row.strip("|").split("|"))
         link = CROSS_REFERENCE.fullmatch(manual)
         assert link is not None, f"the row for {names} must end with one link to the manual"
@@ -37,4 +38,7 @@ def find_mechanism(name: str) -> Mechanism | None:
     by_name = {normalize_term(known): row for row in mechanisms() for known in row.names}
     term = find_term(name)
     candidates = [name] if term is None else [name, term.name, *term.synonyms]
-    return next(filter(None, map(by_name.get, map(normalize_term, candidates))), None)
+    for candidate in candidates:
+        if mechanism := by_name.get(normalize_term(candidate)):
+            return mechanism
+    return None

@@ -101,13 +101,15 @@ class ClusterDirectory:
         for folder in (NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER):
             root = self.path / folder
             errors: list[OSError] = []
-            paths = [
-                Path(parent)
-                for parent, _, names in os.walk(root, onerror=errors.append, followlinks=True)
-                if any(".sqlite" in name or name == LOST_FOUND_RECORDS for name in names)
-            ]
+            paths = []
+            for parent, _, names in os.walk(root, onerror=errors.append, followlinks=True):
+                if any(".sqlite" in name or name == LOST_FOUND_RECORDS for name in names):
+                    paths.append(Path(parent))
             paths += [Path(error.filename) for error in errors if error.errno != errno.ENOENT]
-            found.update(root.joinpath(*path.relative_to(root).parts[:1]) for path in paths)
+            for path in paths:
+                # Report the entry of `root` that contains the path, however deep the path is.
+                parts = path.relative_to(root).parts
+                found.add(root / parts[0] if parts else root)
         return sorted(found)
 
     def load(self) -> ClusterConfig:

@@ -32,10 +32,11 @@ from kvctl.text.escaping import shell_join as quoted_command
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.config.permissions import hint_if_denied
 
-_POLL_FIRST_S, _POLL_MAX_S = 0.001, 0.02
+_POLL_FIRST_S = 0.001
+_POLL_MAX_S = 0.02
 _COMMAND_CHARS_MAX = 200
 SLOW_HOLDER_S = 30.0
-"""The least time that a `StallDetector` allows a holder that is not known to be suspended."""
+"""The minimum time that a `StallDetector` waits for a holder that is not known to be suspended."""
 
 command_timeout_s: ContextVar[float | None] = ContextVar("command_timeout_s", default=None)
 """The `--timeout` of the running command, which overrides a `StallDetector`'s own."""
@@ -53,14 +54,16 @@ class LockHolder(msgspec.Struct, frozen=True):
 
 
 class StallDetector:
-    """Tells a lock whose holder makes no progress from one that keeps changing hands.
+    """Distinguishes a lock whose holder makes no progress from one that keeps changing hands.
 
-    Each holder writes to the lock file, so its modification time identifies the holder. A detector
-    remembers a stalled holder, which keeps an operation's cleanup from waiting for it again.
+    Each holder writes to the lock file, so the file's modification time identifies the holder. A
+    detector remembers when it first saw the current holder. After one wait has timed out, the
+    operation's cleanup therefore does not wait the full time for the same holder again.
     """
 
     def __init__(self, path: Path, wait_s: float) -> None:
-        self._path, self._wait_s = path, wait_s
+        self._path = path
+        self._wait_s = wait_s
         self._modified_ns: int | None = None
         self._since_s = self._next_check_s = time.monotonic()
 
@@ -68,14 +71,18 @@ class StallDetector:
         """Return True if it is time to give up. Call this whenever the lock is found busy."""
         now_s = time.monotonic()
         with suppress(OSError):  # The next attempt to open the file reports the error.
-            if (modified_ns := self._path.stat().st_mtime_ns) != self._modified_ns:
-                self._modified_ns, self._since_s = modified_ns, now_s
+            modified_ns = self._path.stat().st_mtime_ns
+            if modified_ns != self._modified_ns:  # The lock has a new holder.
+                self._modified_ns = modified_ns
+                self._since_s = now_s
         held_s = now_s - self._since_s
-        if held_s < (command_timeout_s.get() or self._wait_s) or now_s < self._next_check_s:
+        timeout_s = command_timeout_s.get() or self._wait_s
+        if held_s < timeout_s or now_s < self._next_check_s:
             return False
         if held_s >= SLOW_HOLDER_S or _find_suspended_holder(self._path, read_holder(self._path)):
             return True
-        self._next_check_s = now_s + 1.0  # The search may have to inspect every process.
+        # Search for a suspended holder only once a second, because that may inspect every process.
+        self._next_check_s = now_s + 1.0
         return False
 
 
@@ -107,15 +114,18 @@ def hold_lock(
     """
     subject = subject or f"cluster {path.parent.name!r}"
     deadline_s = time.monotonic() + wait_s
-    descriptor = _acquire(
-        path, subject, lambda: time.monotonic() >= deadline_s and is_stalled(), notify
-    )
+
+    def gives_up() -> bool:
+        return time.monotonic() >= deadline_s and is_stalled()
+
+    descriptor = _acquire(path, subject, gives_up, notify)
     try:
         _write_holder(descriptor, command or command_line())
         yield
     finally:
         os.ftruncate(descriptor, 0)
-        fcntl.flock(descriptor, fcntl.LOCK_UN)  # A child forked meanwhile shares the descriptor.
+        # Closing alone would not release the lock if a forked child still has the descriptor.
+        fcntl.flock(descriptor, fcntl.LOCK_UN)
         os.close(descriptor)
 
 
@@ -159,7 +169,7 @@ def _acquire(
             if notify:
                 holder = read_holder(path) or "another process"
                 notify(f"waiting for {holder} to release the lock on {subject}")
-                notify = None
+                notify = None  # Notify only once.
         time.sleep(pause_s)
         pause_s = min(2 * pause_s, _POLL_MAX_S)
 
@@ -181,7 +191,8 @@ def _find_suspended_holder(path: Path, recorded: LockHolder | None) -> LockHolde
     """Return the holder if it is suspended, even if that happened before it wrote its record."""
     import psutil  # noqa: PLC0415 - only after a timeout
 
-    for pid in [recorded.pid] if recorded else psutil.pids():
+    candidates = [recorded.pid] if recorded else psutil.pids()
+    for pid in candidates:
         with suppress(psutil.Error):  # The process has exited, or belongs to another user.
             process = psutil.Process(pid)
             if process.status() not in (psutil.STATUS_STOPPED, psutil.STATUS_TRACING_STOP):
@@ -189,7 +200,8 @@ def _find_suspended_holder(path: Path, recorded: LockHolder | None) -> LockHolde
             if recorded:
                 return recorded
             if os.path.realpath(path) in (file.path for file in process.open_files()):
-                return LockHolder(pid, quoted_command(*process.cmdline())[:_COMMAND_CHARS_MAX], 0)
+                command = quoted_command(*process.cmdline())[:_COMMAND_CHARS_MAX]
+                return LockHolder(pid, command, 0)
     return None
 
 

@@ -22,7 +22,7 @@ _POLL_INTERVAL_S = 0.2
 
 
 def create_marker(directory: ClusterDirectory) -> None:
-    """Create the file, unless another foreground command has. Raises `HomeError`."""
+    """Create the marker file if it does not exist yet. Raises `HomeError`."""
     try:
         directory.foreground_path.touch(0o600)
     except OSError as error:

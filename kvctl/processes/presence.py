@@ -22,8 +22,13 @@ from kvctl.processes.polling import poll
 from kvctl.text.node_names import summarize_list
 
 ELSEWHERE = "running in another PID namespace, such as a container or its host"
-REPORT_AFTER_S, REJECT_AFTER_S = 0.02, 1.0
-"""How long a lock must stay held. An exiting process disappears before it releases its locks."""
+REPORT_AFTER_S = 0.02
+"""How long a lock must stay held without a visible holder before a hidden process is reported.
+
+The delay is needed because an exiting process disappears before it releases its locks.
+"""
+REJECT_AFTER_S = 1.0
+"""How long such a lock must stay held before a command refuses to run."""
 _POLL_INTERVAL_S = 0.02
 _SHARE_TIMEOUT_S = 0.5
 
@@ -31,8 +36,8 @@ _SHARE_TIMEOUT_S = 0.5
 def share_lock(descriptor: int) -> None:
     """Take a shared lock, by which `is_held` detects every process that has this descriptor.
 
-    Only a concurrent `is_held` can be in the way. If the file cannot be locked, the process merely
-    goes undetected.
+    A concurrent `is_held` locks the file briefly, so a failed attempt is retried. If the file
+    cannot be locked at all, the process merely goes undetected.
     """
     for _ in poll(_SHARE_TIMEOUT_S, every_s=_POLL_INTERVAL_S):
         with suppress(OSError):

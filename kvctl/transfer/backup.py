@@ -167,10 +167,13 @@ def _write_records(
         for page in pages_of(results):
             lines: list[bytes] = []
             for result in page:
+                # One plain value affects neither the sibling count nor the format.
                 if plain_value(result) is None:
-                    if not (versions := result.siblings):
+                    versions = result.siblings
+                    if not versions:
                         continue
-                    siblings += len(versions) > 1
+                    if len(versions) > 1:
+                        siblings += 1
                     format_number = max(format_number, _format_for(versions))
                 lines += (backup_line(result), b"\n")
                 keys += 1

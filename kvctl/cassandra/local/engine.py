@@ -278,8 +278,9 @@ class LocalCassandraEngine(CassandraEngine):
         with self._lock() as cluster:
             stopped, _ = lifecycle.stop_nodes(cluster, select_nodes(cluster.config, nodes), grace_s)
             undo_later(cluster, stopped, START, for_s)
-        if not nodes and for_s is None and is_attached(cluster.directory):
-            self.down(purge=False, grace_s=grace_s)
+        stops_cluster = not nodes and for_s is None
+        if stops_cluster and is_attached(cluster.directory):
+            self.down(purge=False, grace_s=grace_s)  # This ends the waiting `kvctl up --fg`.
         return stopped
 
     def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:

@@ -47,7 +47,8 @@ def local_status(
     for spec in config.nodes:
         node = reported.get(spec.name) or _unreachable_node(spec, share=0.0)
         if spec.name in elsewhere:
-            nodes.append(replace(node, reason="; ".join(filter(None, (node.reason, ELSEWHERE)))))
+            reason = f"{node.reason}; {ELSEWHERE}" if node.reason else ELSEWHERE
+            nodes.append(replace(node, reason=reason))
             continue
         node = _with_process(cluster, node, processes.get(spec.name))
         if node.pid and not has_proxy:
