@@ -20,7 +20,7 @@ class DataLossEstimate(NamedTuple):
     keys: int | None = 0
     """The approximate number of keys in the lost ranges, or None if it is unknown."""
     enough_for_writes: int = 0
-    """The size of the smallest write quorum among the lost nodes, or 0.
+    """The size of the smallest write quorum that the lost nodes form, or 0 if they form none.
 
     Losing that many nodes can lose acknowledged writes.
     """

@@ -49,5 +49,5 @@ class UpOptions:
     foreground: bool = False
     """Whether the caller stays attached to the cluster, as `kvctl up --fg` does."""
     config_settings: frozenset[str] | None = None
-    """The full names of the settings that the file of `config` spells out, or None for all. Only
-    these can conflict with an existing cluster."""
+    """The full names of the settings that the configuration file sets explicitly. Only these can
+    conflict with an existing cluster. None means that every setting can."""
