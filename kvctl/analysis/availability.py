@@ -4,7 +4,7 @@ A **side** is the set of nodes that some node can reach. A range is available on
 for it can succeed through at least one such node, which `request_model` decides.
 
 If every key is linearizable, the predictions are for Paxos. Otherwise they are for plain keys, and
-say so if the cluster also has linearizable ones.
+their descriptions point that out if the cluster also has linearizable keys.
 """
 
 from __future__ import annotations
@@ -38,6 +38,7 @@ _REQUESTS: Mapping[str, Callable[[RangeAvailability], bool]] = {
     "read": lambda item: item.reads is ReadAvailability.ALL,
     "write": lambda item: item.writes is not RangeHealth.BROKEN,
 }
+_BOTH_REQUESTS = "read and write"
 
 
 @lru_cache(maxsize=8)
@@ -177,30 +178,39 @@ def describe_lost_quorums(after: ClusterOutlook) -> list[str]:
 
 
 def describe_availability(sides: Mapping[str, Ranges], noun: str) -> list[str]:
-    """Return a clause that says which requests fail, in ever shorter versions, or [] if none do.
+    """Return four versions of a clause about the failing requests, longest first.
 
-    `sides` holds the ranges as seen from each side of a network partition, by letter, or under ""
-    if there is no partition. `noun` is the word for what the ranges contain.
+    Return an empty list if no request fails. `sides` maps the letter of each side of a network
+    partition to the ranges as that side sees them. Without a partition, its only key is "". `noun`
+    is the word for what the ranges contain.
     """
     shares = {
         verb: [format_share(sum(map(is_served, ranges)), len(ranges)) for ranges in sides.values()]
         for verb, is_served in _REQUESTS.items()
     }
     if shares["read"] == shares["write"]:
-        shares = {"read and write": shares["read"]}
+        shares = {_BOTH_REQUESTS: shares["read"]}
     failing = {verb: values for verb, values in shares.items() if set(values) != {"100%"}}
     if not failing:
         return []
-    clauses = []
-    for verb, (first, *others) in failing.items():
-        letter, *letters = sides
-        subject = f"side {letter}" if letter else "clients"
-        rest = (f", side {name} {share}" for name, share in zip(letters, others, strict=True))
-        clauses.append(f"{subject} can {verb} {first} of {noun}{''.join(rest)}")
+    subjects = [f"side {letter}" if letter else "clients" for letter in sides]
+    brief_subjects = [letter or "clients" for letter in sides]
+    clauses, brief_clauses = [], []
+    for verb, values in failing.items():
+        brief_verb = "use" if verb == _BOTH_REQUESTS else verb
+        clauses.append(_describe_shares(subjects, verb, values, noun))
+        brief_clauses.append(_describe_shares(brief_subjects, brief_verb, values, noun))
     text = "; ".join(clauses)
     unaffected = "".join(f"; all {verb}s have a quorum" for verb in shares if verb not in failing)
-    brief = text.replace("side ", "").replace("read and write", "use")
-    return [text + unaffected, text, brief, f"some {noun} are unavailable"]
+    return [text + unaffected, text, "; ".join(brief_clauses), f"some {noun} are unavailable"]
+
+
+def _describe_shares(subjects: Sequence[str], verb: str, shares: Sequence[str], noun: str) -> str:
+    """Return a clause such as `side A can read 70% of keys, side B 30%`."""
+    clause = f"{subjects[0]} can {verb} {shares[0]} of {noun}"
+    for subject, share in zip(subjects[1:], shares[1:], strict=True):
+        clause += f", {subject} {share}"
+    return clause
 
 
 def describe_side(side: SideOutlook) -> str:

@@ -6,12 +6,13 @@ in flight gives a value that is never seen again, so a difference is confirmed o
 has lasted for the replica timeout. No write is in flight across a broken link, so any difference
 there is confirmed at once.
 
-Hashes do not tell which replica is behind. That comes from the vector clocks in a sample of the
-differing leaves, so a node that is named is behind, but others may be too.
+Hashes do not show which replica is behind, so the detector compares the vector clocks in a sample
+of the differing leaves. Every node that it names is behind, but it may miss others that are too.
 """
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from functools import reduce
@@ -48,10 +49,13 @@ class DivergenceDetector:
     """Compares the replicas of all ranges, and remembers how long each difference has lasted."""
 
     def __init__(self, partitions: int, confirm_after_ms: int) -> None:
-        self._groups = range(-(-partitions // GROUP_PARTITIONS))
+        self._groups = range(math.ceil(partitions / GROUP_PARTITIONS))
         self._confirm_after_ms = confirm_after_ms
         self._sightings: dict[tuple[Pair, int], dict[int, tuple[int, int]]] = {}
-        """The first and last time that each digest was seen, since the replicas were last equal."""
+        """For each pair and range, the first and last time at which each digest was seen.
+
+        The most recently seen digest comes last. An entry is dropped when its replicas are equal.
+        """
         self._behind: dict[Difference, frozenset[str]] = {}
 
     def check(
@@ -60,11 +64,14 @@ class DivergenceDetector:
         """Compare the `serving` nodes. `broken` has the links that deliver no writes."""
         hashes = self._fetch_hashes(nodes, serving)
         confirmed: defaultdict[Pair, list[Difference]] = defaultdict(list)
-        earlier, self._sightings, unconfirmed = self._sightings, {}, 0
+        unconfirmed = 0
+        earlier = self._sightings
+        self._sightings = {}
         for difference in _differences(hashes):
             pair, partition, digest = difference
             seen = earlier.get((pair, partition), {})
-            seen[digest] = (seen.pop(digest, (now_ms,))[0], now_ms)
+            first_ms, _ = seen.pop(digest, (now_ms, now_ms))
+            seen[digest] = (first_ms, now_ms)  # Inserting it again moves it to the end.
             self._sightings[pair, partition] = dict(list(seen.items())[-SIGHTINGS_MAX:])
             has_lasted = any(
                 last - first >= self._confirm_after_ms for first, last in seen.values()
@@ -74,19 +81,13 @@ class DivergenceDetector:
             else:
                 unconfirmed += 1
         self._sample_keys(nodes, confirmed)
-        pairs = tuple(
-            PairDifference(
-                pair,
-                tuple(difference.partition for difference in differences),
-                tuple(
-                    name
-                    for name in pair
-                    if any(name in self._behind.get(difference, ()) for difference in differences)
-                ),
-            )
-            for pair, differences in confirmed.items()
-        )
+        pairs = tuple(self._summarize(pair, differences) for pair, differences in confirmed.items())
         return DivergenceReport(now_ms, tuple(hashes), pairs, unconfirmed)
+
+    def _summarize(self, pair: Pair, differences: Collection[Difference]) -> PairDifference:
+        partitions = tuple(difference.partition for difference in differences)
+        behind = {name for difference in differences for name in self._behind.get(difference, ())}
+        return PairDifference(pair, partitions, tuple(name for name in pair if name in behind))
 
     def _fetch_hashes(
         self, nodes: AdminQueries, serving: Collection[str]
@@ -108,17 +109,22 @@ class DivergenceDetector:
         return hashes
 
     def _sample_keys(self, nodes: AdminQueries, confirmed: Mapping[Pair, list[Difference]]) -> None:
+        """Find the nodes that are behind in a sample of the `confirmed` differences.
+
+        Every pair gets its first sample before any pair gets a second. A difference that an earlier
+        check has already attributed to a node is not read again.
+        """
         samples = [
             differences[index * len(differences) // SAMPLES_PER_PAIR]
             for index in range(SAMPLES_PER_PAIR)
             for differences in confirmed.values()
         ]
+        distinct_samples = list(dict.fromkeys(samples))
         earlier, self._behind = self._behind, {}
         try:
-            for difference in list(dict.fromkeys(samples))[:SAMPLES_MAX]:
-                self._behind[difference] = earlier.get(difference) or _find_behind(
-                    nodes, difference
-                )
+            for difference in distinct_samples[:SAMPLES_MAX]:
+                behind = earlier.get(difference) or _find_behind(nodes, difference)
+                self._behind[difference] = behind
         except (ClusterUnreachableError, InvalidRequestError):
             pass  # A node has just stopped, or no longer has the range. The next check continues.
 
@@ -139,7 +145,11 @@ def _xor(hashes: tuple[str, ...]) -> int:
 
 
 def _find_behind(nodes: AdminQueries, difference: Difference) -> frozenset[str]:
-    """Return the nodes that lack a write in one leaf, or none if the range has changed since."""
+    """Return the nodes that lack a write in the first differing leaf of the range.
+
+    Return no nodes if the hashes show that the range has changed since `difference` was found,
+    because the keys could then differ only by a write in flight.
+    """
     pair, partition, digest = difference
     children = fetch_level(nodes, TreePosition(pair, TreeLevel.LEAVES, partition)).children
     leaves = [leaf for leaf in children if not leaf.is_equal]

@@ -121,8 +121,9 @@ def extract_writes(events: Iterable[NodeEvent]) -> list[Write]:
 def _drop_retries(writes: Sequence[Write]) -> Iterator[Write]:
     """Yield `writes` without the retries whose first attempt is among them.
 
-    A retry that knows the whole clock of its write lacks `is_retry`, but it repeats the dot. Only
-    an event with `actors` tells that from a dot that a node reused after losing its disk.
+    A retry is marked with `is_retry` only if its clock is incomplete. Any other retry is recognized
+    by its repeated dot, provided that the event has `actors`. Without them, a repeated dot could
+    also be a new write from a node that lost its disk and restarted its counter.
     """
     originals = {write.dot for write in writes if not write.is_retry}
     yielded: set[Dot] = set()
@@ -268,10 +269,10 @@ def _write_facts(effect: WriteEffect) -> Iterator[str]:
     if siblings := [other for other in effect.siblings if other.how != "update"]:
         kept = "both" if len(siblings) == 1 else f"all {len(siblings) + 1}"
         unseen = " or ".join(format_dot(other.dot) for other in siblings)
-        is_unproven = write.versions is not None and write.versions <= len(siblings)
-        condition = (
-            " once they meet, unless a version has expired or is lost" if is_unproven else ""
-        )
+        condition = ""
+        if write.versions is not None and write.versions <= len(siblings):
+            # After the write, the coordinator did not hold all of these versions.
+            condition = " once they meet, unless a version has expired or is lost"
         yield f"{subject} had not seen {unseen}, so {kept} are kept as siblings{condition}."
         yield from _explain_concurrency(write, siblings)
     for other in effect.siblings:
@@ -299,8 +300,10 @@ def _explain_concurrency(write: Write, others: Sequence[Write]) -> list[str]:
     if write.how != "overwrite":
         return []
     cuts = [_describe_cut(write, other) or _describe_cut(other, write) for other in others]
-    if any(cuts) or not write.is_sure:  # An unconfirmed write may have failed to replace them.
-        return [*dict.fromkeys(filter(None, cuts))]
+    if any(cuts):
+        return list(dict.fromkeys(cut for cut in cuts if cut))
+    if not write.is_sure:
+        return []  # An unconfirmed write may simply have failed to replace the other versions.
     return [
         f"Either the writes overlapped in time, or the replicas that {write.node} read did not "
         f"have {unseen}."

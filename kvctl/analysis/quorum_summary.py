@@ -23,6 +23,7 @@ def describe_quorum(
         return f"N={quorum.n} linearizable"
     r, w, mode = str(quorum.r), str(quorum.w), quorum.mode
     if isinstance(quorum, MultiDcQuorum) and quorum.level != "quorum" and ring is not None:
+        # Every range has the same number of replicas in a data center, so the first one will do.
         replicas = Counter(dc for dc in quorum.centers for name in ring.owners[0] if name in dc)
         majorities = [str(majority(count)) for count in replicas.values()]
         r = "/".join(dict.fromkeys(majorities))

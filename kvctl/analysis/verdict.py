@@ -12,13 +12,13 @@ from kvctl.text.plural import pluralize
 
 NAMES_MAX = 3
 ROUTINE_STATES = ("rebuilding", "joining", "leaving")
-"""The states of a responding node that end by themselves."""
+"""The states of a responding node that end without the user's intervention."""
 _CLUSTER = ""
 """The name under which a view lists the warnings that concern no particular node."""
 
 
 class Verdict(NamedTuple):
-    """The severity of a cluster's problems, and a sentence in ever shorter versions."""
+    """The severity of a cluster's problems, and versions of a sentence on them, longest first."""
 
     severity: Literal["ok", "notice", "failure"]
     texts: list[str]
@@ -62,7 +62,7 @@ def verdict(
 
 
 def _versions(causes: Sequence[str], effects: Sequence[str]) -> list[str]:
-    """Return ever shorter sentences, given ever shorter descriptions of the same effect.
+    """Return versions of one sentence, longest first. `effects` must be in the same order.
 
     The first sentences list every cause. The others name only the worst cause, and count the rest.
     """
@@ -83,7 +83,7 @@ def _summarize_causes(causes: Sequence[str]) -> str:
 
 
 def _join_clauses(cause: str, effect: str) -> str:
-    return f"{cause}; {effect}" if cause and effect else cause or effect
+    return "; ".join(clause for clause in (cause, effect) if clause)
 
 
 def _state(view: ClusterView, name: str, condition: Condition) -> str:
@@ -96,7 +96,11 @@ def _state(view: ClusterView, name: str, condition: Condition) -> str:
 
 
 def _warning(view: ClusterView, name: str) -> str:
-    """Return the first clause of a warning, unless the node's state already sums it up."""
+    """Return the first clause of the most important warning about a node or the cluster, or "".
+
+    A warning of data loss is always returned. Other warnings are skipped if they are minor, or if
+    the node's state, which the verdict also names, already describes the problem.
+    """
     for warning in view.warnings.get(name, ()):
         if warning.loss:
             return f"{warning.loss.partition('; ')[0]} (see :doctor)"

@@ -26,7 +26,7 @@ def requested_theme() -> str:
 
 
 def check_terminal() -> None:
-    """Raise `InvalidRequestError` unless the dashboard has a terminal and a theme to draw with."""
+    """Raise `InvalidRequestError` if there is no usable terminal, or if the theme is unknown."""
     requested_theme()
     if "TEXTUAL_DRIVER" in os.environ:
         return  # In web mode, the streams are pipes to the server that started this process.

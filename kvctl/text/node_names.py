@@ -33,7 +33,9 @@ _EXAMPLES = 5
 def natural_order(name: str) -> tuple[str, int, str]:
     """Return a sort key that compares a name's trailing digits numerically."""
     letters = name.rstrip("0123456789")
-    return letters, int(name[len(letters) :][:100] or 0), name
+    digits = name[len(letters) :]
+    # `int` raises `ValueError` for thousands of digits, so only the first ones count.
+    return letters, int(digits[:100] or 0), name
 
 
 def format_names(names: Iterable[str]) -> str:

@@ -100,7 +100,7 @@ def slow_write_notes(config: ClusterConfig) -> list[str]:
 
 
 def fast_write_advice(w: int) -> str:
-    """Return the options that skip a put's read, and their price, in the style of a hint."""
+    """Return a hint that names the options that skip a put's read, and their drawbacks."""
     return (
         f"to wait for only W={w}, put with `--context TOKEN` from an earlier get or put, or with "
         "`--blind`; a version that the context does not cover remains as a sibling, and `--blind` "

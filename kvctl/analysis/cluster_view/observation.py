@@ -65,7 +65,7 @@ class ClusterObservation(msgspec.Struct, frozen=True, tag="cluster"):
     level: str = "quorum"
     replica_timeout_ms: int = TimingConfig().replica_timeout_ms
     resets: int = 0
-    """How often the feed has seen `kvctl reset --purge` erase the cluster, which keeps its ID."""
+    """How many times the feed has seen `kvctl reset --purge`, which keeps the cluster's ID."""
     linearizable: tuple[str, ...] = ()
     """The prefixes of the linearizable keys."""
     warnings: tuple[StatusWarning, ...] = ()

@@ -98,7 +98,9 @@ def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
 def _ring_change(view: ClusterView, ring: PartitionMap, at_ms: int) -> RingChange | None:
     """Return the latest rebalance, given that `ring` replaces the view's ring."""
     before = view.stable_ring
-    if ring is view.ring or before is None or view.ring is None or ring.owners == view.ring.owners:
+    if before is None or view.ring is None:
+        return view.ring_change
+    if ring is view.ring or ring.owners == view.ring.owners:  # No range has moved.
         return view.ring_change
     return RingChange(before, at_ms) if before.partitions == ring.partitions else None
 

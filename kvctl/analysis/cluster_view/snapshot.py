@@ -258,7 +258,10 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def warnings(self) -> Mapping[str, tuple[StatusWarning, ...]]:
-        """The warnings by node, or under "", except for nodes that have changed state since."""
+        """The current warnings by node name. Those about no particular node have the key "".
+
+        A warning is omitted if its node has changed state since the health check that reported it.
+        """
         states = {
             name: node.snapshot.state if node.answers else "" for name, node in self.nodes.items()
         }
@@ -315,15 +318,16 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     @cached_property
     def unobserved_ranges(self) -> int:
         """The number of ranges that have no responding replica with all of their data."""
-        serving = {
+        # The ranges for which each responding node is not yet authoritative.
+        unproven = {
             name: frozenset(node.snapshot.unproven)
             for name, node in self.nodes.items()
             if node.answers
         }
-        if self.ring is None or not (self.silent or any(serving.values())):
+        if self.ring is None or not (self.silent or any(unproven.values())):
             return 0
         return sum(
-            all(name not in serving or partition in serving[name] for name in replicas)
+            all(name not in unproven or partition in unproven[name] for name in replicas)
             for partition, replicas in enumerate(self.ring.owners)
         )
 
