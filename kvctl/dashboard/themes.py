@@ -41,12 +41,11 @@ _LIGHT_NODE_COLORS = (
     *("#0a47c2", "#410b2f", "#c20a47", "#790679", "#79062d", "#0b1d41", "#060679", "#6b3e74"),
     *("#0d0df2", "#85475c", "#133926", "#792d06"),
 )
-_NODES = map(
-    Translation,
-    _LIGHT_NODE_COLORS,
-    ("bright_blue", *("cyan", "green", "bright_magenta", "yellow") * 5),
-    ("blue", *("bright_black", "magenta", "black", "bright_blue") * 5),
-)
+# With 16 colors, the first node has a color of its own, because the last node's arc touches its
+# arc. The other nodes cycle through four colors.
+_DARK_16_NODE_COLORS = ("bright_blue",) + ("cyan", "green", "bright_magenta", "yellow") * 5
+_LIGHT_16_NODE_COLORS = ("blue",) + ("bright_black", "magenta", "black", "bright_blue") * 5
+_NODES = map(Translation, _LIGHT_NODE_COLORS, _DARK_16_NODE_COLORS, _LIGHT_16_NODE_COLORS)
 _SIDES = (
     Translation("#0b57d0", "bright_blue", "blue"),
     Translation("#a83a80", "white", "bright_black"),
@@ -153,14 +152,13 @@ class PaletteFilter(LineFilter):
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:
         """Return the segments in the palette's colors."""
         return [
-            Segment(text, style and self._cached_translate(style)) for text, style, _ in segments
+            Segment(text, self._cached_translate(style) if style else style)
+            for text, style, _ in segments
         ]
 
     def _translate(self, style: Style) -> Style:
-        color, background = (
-            None if color is None else self._colors.get(color.triplet)
-            for color in (style.color, style.bgcolor)
-        )
+        color = None if style.color is None else self._colors.get(style.color.triplet)
+        background = None if style.bgcolor is None else self._colors.get(style.bgcolor.triplet)
         return style + Style.from_color(color, background)
 
 

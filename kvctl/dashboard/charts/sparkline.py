@@ -16,10 +16,13 @@ def pulse_trace(beats: Sequence[bool | None], width: int, at_ms: int) -> str:
     """
     visible = beats[-width:]
     phase = (at_ms // 1000 - len(visible)) % len(PULSE)
-    return "".join(
-        " " if beat is None else pulse if beat else FLATLINE
-        for beat, pulse in zip(visible, cycle(PULSE[phase:] + PULSE[:phase]), strict=False)
-    ).rjust(width)
+    trace = ""
+    for beat, pulse in zip(visible, cycle(PULSE[phase:] + PULSE[:phase]), strict=False):
+        if beat is None:
+            trace += " "
+        else:
+            trace += pulse if beat else FLATLINE
+    return trace.rjust(width)
 
 
 def sparkline(

@@ -101,9 +101,12 @@ class ConfirmDialog(Dialog[bool]):
 
     def on_mount(self) -> None:
         """Focus Cancel if the action is harmful, so that Enter is safe."""
-        focused = (
-            "#typed" if self._confirmation_text else "#yes" if self._is_harmless else "#cancel"
-        )
+        if self._confirmation_text:
+            focused = "#typed"
+        elif self._is_harmless:
+            focused = "#yes"
+        else:
+            focused = "#cancel"
         self.query_one(focused).focus()
 
     def update_content(self) -> None:
@@ -139,7 +142,10 @@ class ConfirmDialog(Dialog[bool]):
 
 
 class Popup(Dialog[DialogResult]):
-    """A dialog without input to lose, which a click outside it or on its lower edge closes."""
+    """A dialog that closes on a click outside it or on its bottom border.
+
+    Use it only for dialogs in which the user enters nothing that a stray click could discard.
+    """
 
     @property
     def _frame(self) -> Widget:

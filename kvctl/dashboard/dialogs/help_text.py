@@ -54,9 +54,9 @@ def help_text(
 ) -> Text:
     """Build the help for `page`, followed by the help common to all pages.
 
-    Clicking a key or a command in the text runs it.
-    Keys that change the cluster are listed only if `can_act`
-    is true. `pages` lists the keys that switch pages, and `commands` the (usage, summary) pairs.
+    Clicking a key or a command in the text runs it. Keys that change the cluster are listed only if
+    `can_act` is true. `pages` lists the keys that switch pages, and `commands` the (usage, summary)
+    pairs.
     """
     page_keys = [key for key in page.KEYS if can_act or not key.modifies_cluster]
     overridden = {key.name for key in page.KEYS}
@@ -65,14 +65,15 @@ def help_text(
         for key in GLOBAL_KEYS
         if key.name not in overridden and (can_act or not key.modifies_cluster)
     ]
-    text = _key_grid([*page_keys, *sorted(global_keys, key=lambda key: not key.modifies_cluster)])
+    cluster_keys = [key for key in global_keys if key.modifies_cluster]
+    view_keys = [key for key in global_keys if not key.modifies_cluster]
+    text = _key_grid([*page_keys, *cluster_keys, *view_keys])
     for question, sentences, has_advice in explanations:
         _add_heading(text, question)
         answer = "\n".join(sentences) + "\n"
         text.append_text(link_advice(answer, action=_CLOSE_WITH) if has_advice else Text(answer))
     _add_keys(text, "Keys on this page", page_keys)
-    _add_keys(text, "Change the cluster", [key for key in global_keys if key.modifies_cluster])
-    view_keys = [key for key in global_keys if not key.modifies_cluster]
+    _add_keys(text, "Change the cluster", cluster_keys)
     _add_keys(text, "Navigate", [*view_keys, *OTHER_KEYS])
     _add_keys(text, "Pages", list(pages))
     _add_heading(text, "About this page")
@@ -95,11 +96,13 @@ def help_text(
 
 def _key_grid(keys: Sequence[Key]) -> Text:
     """List the keys by their short labels, so that they all fit on the first screen."""
-    text, row = Text.assemble(("Keys\n", f"bold {OK}")), Text()
+    text = Text.assemble(("Keys\n", f"bold {OK}"))
+    row = Text()
     for key in keys:
         hint = key_hints((key.name, key.label), action=_CLOSE_WITH)
         if row.cell_len + hint.cell_len > GRID_COLUMNS * GRID_CELL_WIDTH:
-            text, row = text.append_text(row).append("\n"), Text()
+            text.append_text(row).append("\n")
+            row = Text()
         row.append_text(hint).pad_right(GRID_CELL_WIDTH - hint.cell_len % GRID_CELL_WIDTH)
     return text.append_text(row).append("\n")
 

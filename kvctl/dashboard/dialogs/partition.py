@@ -1,8 +1,9 @@
 """The dialog for planning a network partition and previewing each side's availability.
 
 The preview is recomputed after every edit from the cluster's current state, including nodes that
-are down and links that are already cut. The first list is side A, however the nodes move, and the
-result keeps the letters and colors. The sentences are those of the confirmation.
+are down and links that are already cut. The first list remains side A however the user moves the
+nodes, and the dashboard keeps the same letters and colors once the partition is applied. The
+preview uses the same sentences as the confirmation dialog.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from kvctl.dashboard.dialogs.active_faults import fault_lines
 from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
 from kvctl.dashboard.dialogs.plan_pane import ALREADY_CUT, PlanPane
 from kvctl.dashboard.model.fault_summary import letters_by_node
-from kvctl.dashboard.model.partition_plan import PRESETS, connected_plan, suggested_plan
+from kvctl.dashboard.model.partition_plan import BRIDGE, PRESETS, connected_plan, suggested_plan
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN, side_color
 from kvctl.dashboard.widgets.key_hints import key_hints
@@ -124,8 +125,13 @@ class PartitionDialog(Dialog[Sequence[str]]):
     def update_content(self) -> None:
         """Recompute the preview from the plan and the cluster's current state."""
         view = self._view()
-        lists = {name: ascii_uppercase[n - 1] for name, n in self.pane.plan.groups.items() if n}
-        view = replace(view, side_letters=letters_by_node(view) or lists)  # Keep existing letters.
+        planned_letters = {
+            name: ascii_uppercase[group - 1]
+            for name, group in self.pane.plan.groups.items()
+            if group != BRIDGE
+        }
+        # If the network is already partitioned, its sides keep their letters.
+        view = replace(view, side_letters=letters_by_node(view) or planned_letters)
         conditions = node_conditions(view)
         self.pane.letters = letters_by_node(view, self.pane.plan.links())
         self.pane.outages = {name: conditions[name] for name in view.silent}
@@ -162,7 +168,12 @@ class PartitionDialog(Dialog[Sequence[str]]):
 
 
 def _side_line(side: SideOutlook, letters: Mapping[str, str]) -> Text:
-    style = WARN if side.writes_degraded or side.reads_stand_ins else OK
-    line = Text(availability.describe_side(side), BAD if side.no_writes or side.no_reads else style)
+    if side.no_writes or side.no_reads:
+        style = BAD
+    elif side.writes_degraded or side.reads_stand_ins:
+        style = WARN
+    else:
+        style = OK
+    line = Text(availability.describe_side(side), style)
     letter = letters.get(side.nodes[0])
     return Text.assemble((f"{letter}: ", f"bold {side_color(letter)}"), line) if letter else line

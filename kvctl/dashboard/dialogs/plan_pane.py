@@ -150,13 +150,14 @@ class PlanPane(Widget, can_focus=True):
             text.append(f"{fit_to_width(stabilize_width(sender), NAME_WIDTH - 1)} ", color)
             for column, receiver in enumerate(names):
                 link = (sender, receiver)
-                is_cut = row != column and self.plan.cuts(link)
-                style = Style.parse(f"bold {BAD}" if is_cut else DIM)
-                mark = CUT if is_cut else "."
-                if row == column:
-                    mark = "-"
                 if link in self.active_cuts:
                     mark, style = ALREADY_CUT, Style.parse(f"bold {WARN}")
+                elif row == column:
+                    mark, style = "-", Style.parse(DIM)
+                elif self.plan.cuts(link):
+                    mark, style = CUT, Style.parse(f"bold {BAD}")
+                else:
+                    mark, style = ".", Style.parse(DIM)
                 is_selected = (row, column) == (self.row, self.column)
                 text.append(
                     mark, style + Style(underline=link in self.plan.toggled, reverse=is_selected)
@@ -214,6 +215,8 @@ class PlanPane(Widget, can_focus=True):
                 self.action_toggle_item()
             else:
                 self.action_group(clicked)
-        elif 0 <= (column := (event.x - NAME_WIDTH) // self._link_width) < len(self.plan.groups):
+            return
+        column = (event.x - NAME_WIDTH) // self._link_width
+        if 0 <= column < len(self.plan.groups):
             self.column = column
             self.action_toggle_item()

@@ -44,7 +44,11 @@ _SURVEYED = ("overview", "nodes", "hints", "merkle", "load")
 
 
 def page_class(name: str, engine: Engine | None = None) -> type[Page]:
-    """Import and return the class of the page called `name`, as far as `engine` can support it."""
+    """Import and return the class of the page called `name`.
+
+    If `engine` lacks a capability that the page needs, return the page's variant for surveys, or
+    else a page that says that it is not available.
+    """
     needed = Capability.EVENTS if name in _SURVEYED else _NEEDS.get(name)
     if engine is None or needed is None or needed in engine.capabilities:
         module = import_module(f"{__name__}.{name}")

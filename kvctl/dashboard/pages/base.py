@@ -106,6 +106,7 @@ class Page(Container):
         self._last_lookup: tuple[object, int] = (None, 0)
         """The fingerprint and time of the last lookup."""
         self._hastened: object = None
+        """The fingerprint for which `hasten_lookup` last requested a lookup."""
         self._selected_node = ""
         """The node that the user selected last."""
 

@@ -226,7 +226,8 @@ class ConflictsPage(Page):
 
     def menu(self, context: RenderContext) -> Menu | None:
         """Return a menu with the ways to resolve the selected key."""
-        conflict, create = self.conflict, conflict_menu_items(context)
+        conflict = self.conflict
+        create = conflict_menu_items(context)
         if conflict is None:
             return Menu(self.NAME, ["No key is selected."], create) if create else None
         node, count = conflict.versions[self._selected_index(conflict)].dot

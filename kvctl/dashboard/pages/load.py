@@ -164,8 +164,9 @@ class LoadPage(Page):
     def paint(self, context: RenderContext) -> None:
         trend_width = column_widths(COLUMNS, self.table.size.width)[-1]
         columns, rows = load_table(context, trend_width)
+        # The first row marks the faults. A demo's narration leaves no room for it if it is empty.
         if self.narrated_view is not None and not rows[0].cells[-1].text.strip():
-            del rows[0]  # A demo's narration leaves no room for a row without any fault.
+            del rows[0]
         self.table.show(columns, rows if context.view.nodes else [], "no nodes have responded yet")
         history = [node.load for node in context.view.nodes.values()]
         notes = f"trends cover the last {format_span(trend_width)}"
@@ -182,6 +183,7 @@ class LoadPage(Page):
         chart = self.query_one("#load-chart", TextPane)
         lines = chart_lines(context, history, *chart.size)
         chart.show(*lines)
-        if (title := CHART_TITLE if lines else "") != chart.border_title:
+        title = CHART_TITLE if lines else ""
+        if title != chart.border_title:
             chart.border_title = title
             chart.set_class(not lines, "-empty")

@@ -205,8 +205,9 @@ class MerklePage(Page):
         rows = pair_rows(context, self._trees.roots_match(context.view))
         self.table.show(PAIR_COLUMNS, rows, context.empty_message("no node pairs to compare"))
         self._follow_repair(context.view)
-        remedy, width = repair_remedy(context, self.cursor_node), self.app.size.width
-        state = with_remedy(convergence_lines(context), remedy, width - len("╭─ node pairs:  ─╮"))
+        remedy = repair_remedy(context, self.cursor_node)
+        room = self.app.size.width - len("╭─ node pairs:  ─╮")
+        state = with_remedy(convergence_lines(context), remedy, room)
         self.table.border_title = escape_line(Text.assemble("node pairs: ", state))
         self._trees.paint(context)
 

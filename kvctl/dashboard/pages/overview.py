@@ -158,7 +158,8 @@ class OverviewPage(Page):
         scan = view.siblings
         if not (view.conflicts or (scan and scan.keys)) or self.host.narration is not None:
             return None
-        # Nodes before release 0.9.0 do not report a request that adds or replaces a sibling.
+        # Any later request may have made the scan out of date, because nodes before release 0.9.0
+        # do not report that a write has added or replaced a sibling.
         is_current = (
             scan is not None
             and not (scan.gaps or self.query_one(ConflictSummary).failure)
@@ -197,13 +198,13 @@ class OverviewPage(Page):
         nodes.show(NODE_COLUMNS, node_rows(context), context.empty_message("no nodes yet"))
         self.show_gossip(partial(gossip_table, context, show_counters=self.shows_counters))
         requests = self.query_one("#operations", FixedTable)
+        no_requests = NO_REQUESTS_SINCE_RESET if context.view.resets else NO_REQUESTS
+        if self.host.can_start_traffic:
+            no_requests += "; press T to start traffic"
         requests.show(
             OPERATION_COLUMNS,
             operation_rows(context, last_size(requests).width),
-            context.empty_message(
-                (NO_REQUESTS_SINCE_RESET if context.view.resets else NO_REQUESTS)
-                + ("; press T to start traffic" if self.host.can_start_traffic else "")
-            ),
+            context.empty_message(no_requests),
         )
         self._paint_summaries(context, self.lay_out(context))
         self.query_one(RingPane).picture = ring_picture(
@@ -251,14 +252,13 @@ class OverviewPage(Page):
             ring.styles.width = columns.ring or layout.width
             ring.styles.height = "100%" if columns.ring else STRIP_HEIGHT
             self.query_one("#overview-tables").styles.width = columns.tables
-            details.set(display=columns.details > 0).set_styles(
-                width=columns.details, height="100%"
-            )
+            details.set(display=columns.details > 0)
+            details.set_styles(width=columns.details, height="100%")
         return layout
 
     def lay_out(self, context: RenderContext) -> int:
         """List the active faults, and size all panes. Return the height of the summaries."""
-        layout, view = self._arrange_columns(), self.narrated_view
+        layout = self._arrange_columns()
         used = self.query_one(FaultPane).paint(context, self.selected_node, layout.fault_lines_max)
         stack = self.query_one("#overview-tables").query_children(FixedTable)
         tables = {table.id or "": table for table in stack}
@@ -267,6 +267,7 @@ class OverviewPage(Page):
             for name, table in tables.items()
         }
         focused = next((name for name, table in tables.items() if table.has_focus), NODES)
+        view = self.narrated_view
         subject = None if view is None else _NARRATED_TABLES.get(view, NODES)
         preferred = GOSSIP if self.shows_counters and focused == NODES else focused
         heights = layout.heights(sizes, used + self.count_note_lines(), preferred, subject)
@@ -276,8 +277,10 @@ class OverviewPage(Page):
                 _set_height(table, heights[name], sizes[name])
         if focused not in heights:
             self.screen.set_focus(tables[next(iter(heights))])
-        summaries, height = self.query_one(f"#{SUMMARIES}"), heights.get(SUMMARIES, 0)
-        summaries.display, summaries.styles.height = height > 0, height
+        height = heights.get(SUMMARIES, 0)
+        summaries = self.query_one(f"#{SUMMARIES}")
+        summaries.display = height > 0
+        summaries.styles.height = height
         summaries.set_class(height >= SUMMARY_BOX_MIN, "-boxes")
         return height
 

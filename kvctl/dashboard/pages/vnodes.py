@@ -56,10 +56,12 @@ def vnode_rows(context: RenderContext, ring: PartitionMap, bar_width: int) -> li
     """Return each node's capacity and number of virtual nodes, also as a bar."""
     view, counts = context.view, vnode_counts(ring)
     before = vnode_counts(ring_before_rebalance(view, context.now_ms) or ring)
-    largest, rows = max(counts.values()), []
+    largest = max(counts.values())
+    rows = []
     for name, node in view.nodes.items():
         if is_listed(context, name):
-            color, change = name_color(context, name), counts[name] - before[name]
+            color = name_color(context, name)
+            change = counts[name] - before[name]
             cells = (
                 Cell(full_name(view, name), f"bold {color}"),
                 Cell(f"{node.declared.capacity:g}"),
@@ -73,10 +75,9 @@ def vnode_rows(context: RenderContext, ring: PartitionMap, bar_width: int) -> li
 
 def role_legend(context: RenderContext, node: str, roles: Counter[RangeRole]) -> list[Text]:
     """Explain and count the roles that occur."""
+    has_changed = roles[RangeRole.GAINED] > 0 or roles[RangeRole.LOST] > 0
     meanings = {
-        RangeRole.REPLICATED: f"kept by {node}"
-        if roles[RangeRole.GAINED] or roles[RangeRole.LOST]
-        else f"replicated on {node}",
+        RangeRole.REPLICATED: f"kept by {node}" if has_changed else f"replicated on {node}",
         RangeRole.GAINED: f"just gained by {node}",
         RangeRole.INCOMING: f"streaming to {node}",
         RangeRole.LOST: f"just handed off by {node}",
@@ -122,7 +123,7 @@ class VnodesPage(Page):
         """A range on the grid's current page."""
         self._page_size = 1
         self._shown_key = ""
-        """The located key to whose range the grid has last turned."""
+        """The located key at the last paint. The grid turns to a key's range only once."""
 
     def compose(self) -> ComposeResult:
         with Horizontal():
@@ -151,7 +152,8 @@ class VnodesPage(Page):
             self._paint_ranges(context, ring, self.selected_node)
 
     def _paint_ranges(self, context: RenderContext, ring: PartitionMap, node: str) -> None:
-        roles, use_symbols = range_roles(context.view, node, context.now_ms), context.use_symbols
+        use_symbols = context.use_symbols
+        roles = range_roles(context.view, node, context.now_ms)
         marks = [MARKS[role] for role in roles]
         legend = role_legend(context, node, Counter(roles))
         key = self.app.query_one(OverviewPage).located_key
@@ -183,7 +185,8 @@ class VnodesPage(Page):
 
     def _paint_grid(self, marks: Sequence[Mark], *, use_symbols: bool) -> int:
         """Draw the current page of ranges, and return the number of pages."""
-        pane, ranges = self.query_one("#range-grid", TextPane), len(marks)
+        ranges = len(marks)
+        pane = self.query_one("#range-grid", TextPane)
         width, height = last_size(pane)
         grid = fit_grid(ranges, width - LABEL_WIDTH, height, has_colors=not use_symbols)
         self._page_size = grid.page_size

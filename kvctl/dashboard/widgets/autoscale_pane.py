@@ -39,12 +39,20 @@ def autoscale_lines(report: AutoscaleReport, node_count: int) -> list[Text]:
 def _gauge(status: AutoscaleDocument) -> Text:
     """Draw the load as a bar from 0 to 100%, with a mark at each threshold."""
     percent = status.load * 100
-    color = BAD if percent > status.high else WARN if percent < status.low else OK
+    if percent > status.high:
+        color = BAD
+    elif percent < status.low:
+        color = WARN
+    else:
+        color = OK
     marks = {round(threshold * GAUGE_WIDTH / 100) for threshold in (status.low, status.high)}
     gauge = Text.assemble(("load ", DIM), (f"{status.load:.0%} ".ljust(5), f"bold {color}"))
     for cell in range(GAUGE_WIDTH):
         is_filled = cell + 0.5 <= status.load * GAUGE_WIDTH
-        gauge.append(*((FULL, color) if is_filled else (EMPTY, DIM)))
+        if is_filled:
+            gauge.append(FULL, color)
+        else:
+            gauge.append(EMPTY, DIM)
         if cell + 1 in marks:
             gauge.append(SEPARATOR, "bold")
     return gauge.append(f" scale in below {status.low}%, out above {status.high}%", DIM)

@@ -21,16 +21,19 @@ def convergence_lines(context: RenderContext) -> list[Text]:
     if sync.state is SyncState.DIVERGED:
         pairs = pluralize(len(sync.pairs), "pair differs", "pairs differ")
         lines = [Text(f"{pairs} in {pluralize(sync.ranges, 'range')}", f"bold {WARN}")]
-        lines += [Text(f"{_subject(sync.behind)} behind", WARN)] if sync.behind else []
+        if sync.behind:
+            lines.append(Text(f"{_subject(sync.behind)} behind", WARN))
     elif context.view.changes or any(item.is_active for item in streaming(context.view)):
         lines = [Text("not converged yet", WARN)]
     elif sync.state is SyncState.CHECKING:
         lines = [Text("some roots differ; comparing ranges...", DIM)]
+    elif sync.uncompared:
+        lines = [Text("the compared replicas agree")]
+    elif warned_nodes := context.view.warnings.keys() - {""}:
+        lines = [Text(f"converged; see warning on {format_names(warned_nodes)}", WARN)]
     else:
-        lines = [Text("the compared replicas agree") if sync.uncompared else Text("converged", OK)]
-        if (warned := context.view.warnings.keys() - {""}) and not sync.uncompared:
-            lines = [Text(f"converged; see warning on {format_names(warned)}", WARN)]
-        elif sync.state is SyncState.IN_FLIGHT and not sync.uncompared:
+        lines = [Text("converged", OK)]
+        if sync.state is SyncState.IN_FLIGHT:
             lines[0].append(", with writes in flight", DIM)
     if sync.uncompared:
         lines.append(Text(f"{format_names(sync.uncompared)} cannot be compared", DIM))
@@ -38,10 +41,14 @@ def convergence_lines(context: RenderContext) -> list[Text]:
 
 
 def with_remedy(parts: list[Text], remedy: Text, width: int) -> Text:
-    """Join `parts` and `remedy` into one line. Parts are dropped from the end to make it fit."""
-    line = Text("; ").join([*parts, remedy] if remedy else parts)
-    is_cut = remedy and parts and line.cell_len > width
-    return with_remedy(parts[:-1], remedy, width) if is_cut else line
+    """Join `parts` and `remedy` into one line, dropping the last parts until the remedy fits."""
+    if not remedy:
+        return Text("; ").join(parts)
+    line = Text("; ").join([*parts, remedy])
+    while parts and line.cell_len > width:
+        parts = parts[:-1]
+        line = Text("; ").join([*parts, remedy])
+    return line
 
 
 def describe_silence(context: RenderContext) -> str:

@@ -53,9 +53,10 @@ def fault_entries(context: RenderContext, selected_node: str) -> list[FaultEntry
     entries = [*_losses(context), *_outages(context, selected_node), *_warnings(context)]
     for fault in view.faults.values():
         age = format_onset(view.fault_onsets.get(fault.id), context.now_ms)
-        remedy = ("H", "heal") if len(view.faults) == 1 else (f":heal {fault.id}", "")
+        command = f":heal {fault.id}"
+        key, verb = ("H", "heal") if len(view.faults) == 1 else (command, "")
         description = _describe_fault(context, fault)
-        entries.append(FaultEntry(fault.id, age, description, *remedy, f":heal {fault.id}"))
+        entries.append(FaultEntry(fault.id, age, description, key, verb, command))
     if context.side_names and not cut_links(view):
         sides = _format_sides(context, context.sides)
         text = Text.assemble(("no heartbeats", PARTITIONED), "  ", sides, no_wrap=True)
@@ -67,10 +68,12 @@ def _losses(context: RenderContext) -> Iterator[FaultEntry]:
     """Yield each warning of data loss on its own, so that other problems cannot crowd it out."""
     nodes: dict[str, list[str]] = {}
     for name, warnings in context.view.warnings.items():
-        for loss in filter(None, (warning.loss for warning in warnings)):
-            nodes.setdefault(loss, []).append(name)
+        for warning in warnings:
+            if loss := warning.loss:
+                nodes.setdefault(loss, []).append(name)
     for loss, names in nodes.items():
-        yield FaultEntry(format_names(names), "", Text(loss), _DOCTOR, "", _DOCTOR, ALARM)
+        subject = format_names(names)
+        yield FaultEntry(subject, "", Text(loss), key=_DOCTOR, command=_DOCTOR, style=ALARM)
 
 
 def _outages(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]:
@@ -78,22 +81,27 @@ def _outages(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]
         if found := outage(context.view, name):
             age = format_onset(outage_onset(context.view, name), context.now_ms)
             command = f":{found.verb} {name}" if found.verb else ""
-            remedy = (found.key, found.verb) if name == selected_node else (command, "")
-            yield FaultEntry(name, age, Text(found.reason), *remedy, command, ALARM)
+            key, verb = (found.key, found.verb) if name == selected_node else (command, "")
+            yield FaultEntry(name, age, Text(found.reason), key, verb, command, ALARM)
 
 
 def _warnings(context: RenderContext) -> Iterator[FaultEntry]:
     """Yield the warnings that are not about an outage, once for all the nodes that share them."""
-    view, nodes = context.view, dict[tuple[str, bool, bool], list[str]]()
-    for name in (name for name in view.warnings if name not in view.silent):
+    view = context.view
+    nodes: dict[tuple[str, bool, bool], list[str]] = {}
+    for name, warnings in view.warnings.items():
+        if name in view.silent:
+            continue
         is_routine = name in view.nodes and view.nodes[name].snapshot.state in ROUTINE_STATES
-        for warning in view.warnings[name]:
+        for warning in warnings:
             if text := warning.text_without_loss:
                 nodes.setdefault((text, is_routine, warning.is_minor), []).append(name)
     for (text, is_routine, is_minor), names in nodes.items():
-        remedy = ("5", "progress", "5") if is_routine else ("", "", "")
         style = f"bold {WARN}" if is_routine or is_minor else ALARM
-        yield FaultEntry(format_names(names) or "!", "", Text(text), *remedy, style)
+        entry = FaultEntry(format_names(names) or "!", "", Text(text), style=style)
+        if is_routine:  # The key 5 opens the Merkle page, which shows the progress.
+            entry = entry._replace(key="5", verb="progress", command="5")
+        yield entry
 
 
 def _describe_fault(context: RenderContext, fault: LinkFault) -> Text:
@@ -132,12 +140,19 @@ def _format_sides(context: RenderContext, groups: tuple[frozenset[str], ...]) ->
 
 
 def _entry_lines(entry: FaultEntry, indent: int, width: int, console: Console) -> list[Text]:
-    """Lay out an entry with its key on the right. A reason wraps, because it may hold a remedy."""
-    label = Text.assemble((entry.key, "bold"), (f" {entry.verb}" if entry.verb else "", DIM))
-    remedy = Text(" ") + clickable(escape_line(label), entry.command) if entry.key else Text()
+    """Lay out an entry with its key on the right.
+
+    A fault's description is truncated to one line. The text of an outage or a warning wraps
+    instead, because it may end with a remedy.
+    """
+    remedy = Text()
+    if entry.key:
+        label = Text.assemble((entry.key, "bold"), (f" {entry.verb}" if entry.verb else "", DIM))
+        remedy = Text(" ") + clickable(escape_line(label), entry.command)
     start = escape_line(Text.assemble((entry.subject, entry.style)))
     start.append(f"{entry.age}  ".rjust(indent - start.cell_len))
-    room, text = max(1, width - start.cell_len - remedy.cell_len), escape_line(entry.description)
+    room = max(1, width - start.cell_len - remedy.cell_len)
+    text = escape_line(entry.description)
     first, *rest = text.wrap(console, room, overflow="ellipsis" if text.no_wrap else "fold")
     first.truncate(room, pad=True)
     return [start + first + remedy, *(Text(" " * start.cell_len) + line for line in rest)]
@@ -145,7 +160,8 @@ def _entry_lines(entry: FaultEntry, indent: int, width: int, console: Console) -
 
 def fault_lines(entries: list[FaultEntry], width: int, height: int, console: Console) -> list[Text]:
     """Lay out the entries that fit in `height` lines, and at least the first one."""
-    indent, lines = max(len(entry.subject) for entry in entries) + _AGE_WIDTH + 3, list[Text]()
+    indent = max(len(entry.subject) for entry in entries) + _AGE_WIDTH + 3
+    lines: list[Text] = []
     for index, entry in enumerate(entries):
         block = _entry_lines(entry, min(indent, width // 4), width, console)
         reserved = 1 if index + 1 < len(entries) else 0  # for the line that counts the rest

@@ -171,8 +171,10 @@ class FixedTable(ScrollView, can_focus=True):
     def on_resize(self) -> None:
         """Recompute the column widths, and keep the selected row visible at a new height."""
         self._lay_out()
-        # A border can go and the height shrink by as much, with a taller layout in between.
-        if (heights := (self.outer_size.height, self.size.height)) != self._heights:
+        # The outer height is compared too. A table that shrinks and loses its border can end up
+        # with its old content height, after a taller interim layout has reset the scroll position.
+        heights = (self.outer_size.height, self.size.height)
+        if heights != self._heights:
             self._heights = heights
             self.call_after_refresh(self._scroll_to_cursor)
 
@@ -280,7 +282,7 @@ class FixedTable(ScrollView, can_focus=True):
             strip = self._draw_row(row.cells, overlay)
         else:
             message = stabilize_width(self._empty_message) if y == 1 and not self.rows else ""
-            may_quote_data = "'" in message
+            may_quote_data = "'" in message  # Quoted data must not become a clickable command.
             text = Text(message) if may_quote_data else link_advice(message)
             strip = Strip(text.render(self.app.console)).apply_style(Style(dim=True))
         return strip.crop_extend(offset_x, offset_x + self.size.width, fill).apply_style(base)

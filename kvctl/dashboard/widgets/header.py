@@ -35,7 +35,10 @@ _STYLES = {"ok": OK, "notice": f"bold {WARN}", "failure": ALARM}
 def header_text(
     context: RenderContext, width: int, breadcrumb: Sequence[str] = (), node: str = ""
 ) -> Text:
-    """Render the header as one line. The details give way first, and then the verdict's words.
+    """Render the header as one line.
+
+    The full verdict is shown only if all details fit next to it. Otherwise, each shorter verdict is
+    tried with fewer and fewer details, until the line fits.
 
     `breadcrumb` is the path from the cluster to the selected item, and gets the remaining space.
     `node` is the selected node, which ends the path and is never omitted.
@@ -46,11 +49,13 @@ def header_text(
     cluster = Text(name, "bold")
     start = [_freshness_text(context), cluster, *_mode_texts(context)]
     selection = f" {BREADCRUMB_SEPARATOR} {stabilize_width(node)}" if node else ""
-    verdicts, details = _verdict_texts(context), list(_detail_texts(context))
-    counts = range(len(details), -1, -1)
-    shorter = ([text, *details[:count]] for text in verdicts[1:] or verdicts for count in counts)
-    for end in ([verdicts[0], *details], *shorter):
-        parts = [*start, *end]
+    verdicts = _verdict_texts(context)
+    details = list(_detail_texts(context))
+    endings = [[verdicts[0], *details]]
+    for shorter in verdicts[1:] or verdicts:
+        endings += [[shorter, *details[:count]] for count in range(len(details), -1, -1)]
+    for ending in endings:
+        parts = [*start, *ending]
         room = width - sum(part.cell_len for part in parts) - cell_width(selection)
         if room >= 2 * (len(parts) - 1):
             break
@@ -97,7 +102,7 @@ def _mode_texts(context: RenderContext) -> Iterator[Text]:
 
 
 def _verdict_texts(context: RenderContext) -> list[Text]:
-    """Say what is wrong, in ever shorter versions."""
+    """Return versions of the sentence that says what is wrong, longest first."""
     view = context.view
     if context.problem:
         return [Text(stabilize_width(context.problem), ALARM)]

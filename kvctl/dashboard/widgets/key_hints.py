@@ -20,7 +20,9 @@ _TEXTUAL_NAMES = {
 }
 """The keys whose Textual name differs from the displayed name."""
 _ADVICE = re.compile(
+    # A key follows the word "press", or a comma in a list of keys.
     r"(?:\b[Pp]ress |(?<=, )(?=\S (?:to|for) ))(?P<key>[A-Za-z0-9?])"
+    # Its purpose extends to the next punctuation mark.
     r"(?: again)? (?:to|for) [\w -]*\w"
     r"|`(?P<command>:[a-z][a-z0-9 _-]*)`"
 )
@@ -79,7 +81,8 @@ def link_advice(sentence: str, style: str = "", *, action: str = "app.follow") -
 
     The sentence must not contain stored data, which could pose as advice.
     """
-    text, end = Text(style=style), 0
+    text = Text(style=style)
+    end = 0
     for match in _ADVICE.finditer(sentence):
         text.append(sentence[end : match.start()])
         text.append_text(clickable(Text(match[0]), match["key"] or match["command"], action=action))

@@ -174,10 +174,8 @@ def _condition_span(context: RenderContext, name: str) -> tuple[str, str]:
 
 def _detail_cells(context: RenderContext, name: str) -> tuple[Cell, ...]:
     """Return the cells of `DETAIL_COLUMNS`. RTT is gray if the latest poll could not measure it."""
-    node, phi, suspicion = context.view.nodes[name], context.phis.get(name), UNKNOWN
-    if phi is not None:
-        style = BAD if phi > PHI_BAD else WARN if phi > PHI_WARN else ""
-        suspicion = Cell(f"{min(phi, 99):.1f}", style)
+    node = context.view.nodes[name]
+    suspicion = _phi_cell(context.phis.get(name))
     if not node.answers:
         return (suspicion, *[UNKNOWN] * (len(DETAIL_COLUMNS) - 1))
     snapshot, rates = node.snapshot, node.rates
@@ -192,11 +190,26 @@ def _detail_cells(context: RenderContext, name: str) -> tuple[Cell, ...]:
     )
 
 
+def _phi_cell(phi: float | None) -> Cell:
+    if phi is None:
+        return UNKNOWN
+    text = f"{min(phi, 99):.1f}"
+    if phi > PHI_BAD:
+        return Cell(text, BAD)
+    if phi > PHI_WARN:
+        return Cell(text, WARN)
+    return Cell(text)
+
+
 def peer_columns(
     view: ClusterView, first: Sequence[Column], width: int, choices: Sequence[int]
 ) -> tuple[Column, ...]:
-    """Return `first` and a column per node, with the first of the widths `choices` that fits."""
-    names, room = tuple(view.nodes), width - SCROLLBAR_WIDTH - sum(c.width + 1 for c in first)
+    """Return the columns in `first`, followed by one column per node.
+
+    The nodes' columns get the first width in `choices` that fits, or the last if none does.
+    """
+    names = tuple(view.nodes)
+    room = width - SCROLLBAR_WIDTH - sum(column.width + 1 for column in first)
     size = next((size for size in choices if (size + 1) * len(names) <= room), choices[-1])
     return (*first, *(Column(heading, size) for heading in column_headings(names, size)))
 
@@ -209,13 +222,11 @@ def gossip_table(
     The row of a node that is not responding is empty, because its last report is out of date.
     """
     first = Column("OBSERVER", OBSERVER_WIDTH)
-    widths, cell = (
-        (_counter_widths(context.view), _counter_cell)
-        if show_counters
-        else (LIVENESS_WIDTHS, _liveness_cell)
-    )
+    widths = _counter_widths(context.view) if show_counters else LIVENESS_WIDTHS
+    cell = _counter_cell if show_counters else _liveness_cell
     columns = peer_columns(context.view, [first], width, widths)
-    rows, column_width = [], columns[-1].width
+    column_width = columns[-1].width
+    rows = []
     for observer, node in context.view.nodes.items():
         if not is_listed(context, observer):
             continue
@@ -228,11 +239,10 @@ def gossip_table(
             if column_width >= STATE_AND_AGE_WIDTH and observer in context.offline:
                 cells[0] = Cell("no response", DIM)
         side = context.side_names.get(observer)
-        label = (
-            Cell(f"{observer} {side}", f"bold {side_color(side)}")
-            if side
-            else Cell(observer, "bold" if node.answers else DIM)
-        )
+        if side:
+            label = Cell(f"{observer} {side}", f"bold {side_color(side)}")
+        else:
+            label = Cell(observer, "bold" if node.answers else DIM)
         rows.append(Row(observer, (label, *cells)))
     return columns, rows
 
@@ -249,24 +259,31 @@ def _liveness_cell(view: ClusterView, observer: str, member: str, width: int) ->
         text = f"{entry.state} {age}"
     elif width >= GLYPH_AND_AGE_WIDTH:
         text += f" {age}"
-    word = len(text.split()[0])
-    parts = ((word, alarm_style(condition)), (width, condition_style(condition)))
+    state_length = len(text.split()[0])  # The age after the state is not highlighted.
+    parts = ((state_length, alarm_style(condition)), (width, condition_style(condition)))
     return Cell(fit_to_width(text, width), parts=parts)
 
 
 def _counter_widths(view: ClusterView) -> list[int]:
-    """Return the column widths that hold every counter. A truncated one would be another number."""
+    """Return `COUNTER_WIDTHS`, each widened if necessary to hold the largest counter.
+
+    A counter is never truncated, because it would read as a different number.
+    """
     counters = (entry.heartbeat for row in view.liveness.values() for entry in row.values())
     needed = len(str(max(counters, default=0)))
     return [max(width, needed) for width in COUNTER_WIDTHS]
 
 
 def _counter_cell(view: ClusterView, observer: str, member: str, width: int) -> Cell:
-    """Show the observer's counter for a member, and why it is behind or how it has arrived."""
+    """Show the observer's heartbeat counter for a member.
+
+    If there is room, add the age of a stale counter, or the node that relayed a fresh one.
+    """
     entry = view.liveness[observer].get(member)
     if entry is None or not entry.heartbeat:
         return Cell("?" if entry is None else "-", DIM)
-    condition, note = liveness_condition(entry.state), ""
+    condition = liveness_condition(entry.state)
+    note = ""
     if observer == member:
         note = "own"
     elif entry.age_ms > HEARTBEAT_FRESH_MS:

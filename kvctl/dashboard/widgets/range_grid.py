@@ -47,8 +47,9 @@ KEY_MARK = Mark(MARK, "@")
 
 def grid_lines(marks: Sequence[Mark], grid: Grid, page: int, *, use_symbols: bool) -> list[Text]:
     """Draw one page of the ranges. Each line starts with the number of its first range."""
-    first, lines = page * grid.page_size, []
+    first = page * grid.page_size
     end = min(first + grid.page_size, len(marks))
+    lines = []
     for start in range(first, end, grid.columns * grid.rows_per_line):
         middle = start + grid.columns
         upper = marks[start:middle]

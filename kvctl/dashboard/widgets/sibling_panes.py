@@ -111,7 +111,12 @@ def sibling_lines(
 def _clock_summary(conflict: KeyConflict) -> Text:
     """Name the siblings' common ancestor, and the key's clock."""
     ancestor = common_ancestor(conflict)
-    shared = "unknown" if ancestor is None else format_clock(ancestor) if ancestor.saw else "none"
+    if ancestor is None:
+        shared = "unknown"
+    elif ancestor.saw:
+        shared = format_clock(ancestor)
+    else:
+        shared = "none"
     return Text.assemble(
         ("common ancestor ", DIM),
         (stabilize_width(shared), OK if ancestor and ancestor.saw else DIM),
@@ -140,7 +145,8 @@ def _row(lines: tuple[Pieces, ...], indexes: range, column_width: int) -> Text:
     for index, line in zip(indexes, lines, strict=True):
         if row:
             row.append(SEPARATOR, DIM)
-        start, remaining = len(row), column_width
+        start = len(row)
+        remaining = column_width
         for piece, style in line:
             visible = truncate(piece, remaining)
             row.append(visible, style)

@@ -24,7 +24,7 @@ MESSAGE_TIMEOUT_S = 30.0
 AGE_STEP_S = 5
 """The interval at which the age of a message is updated."""
 SHORT_HEIGHT = 24
-"""The screen height up to which a command yields its line to the background traffic."""
+"""Up to this screen height, a command that needs an extra line is hidden while traffic runs."""
 COMMAND_IS_LONG = "[command too long to show]"
 _GAP = "  "
 
@@ -100,12 +100,14 @@ def status_lines(message: str, style: str, hint: str, command: str, *, width: in
     if cell_width(bracketed) > width:
         bracketed = COMMAND_IS_LONG
     hint = stabilize_width(hint)
+    # Stored data in quotes or in a shell command must not become a clickable command.
     may_quote_data = "'" in hint or "`kvctl" in hint
     advice = Text(hint, DIM) if may_quote_data else link_advice(hint, DIM)
     parts = [part for part in (Text(bracketed, DIM), advice) if part]
     line = Text(_GAP).join([Text(stabilize_width(message), style), *parts])
     if cell_width(line.plain) <= width:
         return [line]
-    if parts and cell_width((details := Text(_GAP).join(parts)).plain) <= width:
+    details = Text(_GAP).join(parts)
+    if parts and cell_width(details.plain) <= width:
         parts = [details]
     return [Text(message, style), *parts]

@@ -97,7 +97,10 @@ class SummaryPane(TextPane, can_focus=True):
             self.show(*_wrapped(self.empty_lines(context), width)[:height])
         else:
             about = [Text(), *_wrapped([self.ABOUT], width)]
-            self.show(self.EMPTY, *(about if len(about) < height else ()))
+            if len(about) < height:
+                self.show(self.EMPTY, *about)
+            else:
+                self.show(self.EMPTY)
 
     def is_unknown(self, context: RenderContext) -> bool:
         """Return whether too few nodes respond to say that there is nothing to report."""
@@ -258,10 +261,13 @@ class HintSummary(SummaryPane):
         known = hint_queues(context.view)
         queues = [queue for queue in known if queue.pending]
         if not queues:
-            if not (delivered := [queue for queue in known if queue.state == DELIVERED]):
+            delivered = [queue for queue in known if queue.state == DELIVERED]
+            if not delivered:
                 return []
-            age = format_onset(Onset(max(q.history.at_ms for q in delivered)), context.now_ms)
-            outcome = f"delivered to {format_names({q.target for q in delivered})} {age} ago"
+            delivered_ms = max(queue.history.at_ms for queue in delivered)
+            age = format_onset(Onset(delivered_ms), context.now_ms)
+            targets = format_names({queue.target for queue in delivered})
+            outcome = f"delivered to {targets} {age} ago"
             return [*_wrapped(self.empty_lines(context), width, ""), Text(outcome, OK)][:height]
         notes = _wrapped(self._notes(context), width)
         listed = queues if len(queues) <= height else queues[: height - 1]
@@ -326,19 +332,23 @@ class RepairSummary(SummaryPane):
         repairs = list_repairs(context.view)
         active = [repair for repair in repairs if repair.is_active]
         lines = convergence_lines(context)
-        has_news = len(lines) > 1 or lines[0].style != OK
+        is_converged = len(lines) == 1 and lines[0].style == OK
         remedy = repair_remedy(context, self.selected_node)
         advice = list(remedy.wrap(self.app.console, max(1, width))) if remedy else []
         repair_height = REPAIR_HEIGHT if active else 0
         lines = lines[: max(1, height - len(advice) - repair_height)] + advice
         for index, repair in enumerate(active):
-            block, room = _repair_lines(repair, width), height - len(lines)
+            block = _repair_lines(repair, width)
+            room = height - len(lines)
             reserved = 1 if index + 1 < len(active) else 0  # for the line that counts the rest
             if index > 0 and len(block) + reserved > room:
                 return [*lines[: height - 1], Text(f"and {len(active) - index} more", DIM)]
             lines += block[:room]
-        past = [past_repair_text(repair, context.now_ms) for repair in repairs[len(active) :]]
-        for text in past if repairs or has_news else [self.ABOUT]:
+        if is_converged and not repairs:
+            notes = [self.ABOUT]
+        else:
+            notes = [past_repair_text(repair, context.now_ms) for repair in repairs[len(active) :]]
+        for text in notes:
             block = _wrapped([text], width)
             if len(lines) + len(block) > height:
                 break

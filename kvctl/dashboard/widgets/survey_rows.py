@@ -172,7 +172,8 @@ def gossip_table(
 ) -> tuple[tuple[Column, ...], list[Row]]:
     """Return each node's view of its peers, with their heartbeats if there is room."""
     columns = peer_columns(view, name_columns(view, "OBSERVER"), width, GOSSIP_WIDTHS)
-    rows, column_width = [], columns[-1].width
+    column_width = columns[-1].width
+    rows = []
     for observer, report in _reports(context, view):
         cells = []
         for name in view.nodes:

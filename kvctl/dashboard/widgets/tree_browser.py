@@ -93,9 +93,13 @@ class TreeBrowser(Vertical):
 
     def request(self, view: ClusterView) -> TreePosition | None:
         """Return the position to fetch, or None if neither it nor the view has changed."""
-        target, previous = self.target, self._requested
-        if target is None or (previous and previous[0] is view and previous[1] == target):
+        target = self.target
+        if target is None:
             return None
+        if self._requested is not None:
+            previous_view, previous_target = self._requested
+            if previous_view is view and previous_target == target:
+                return None
         self._requested = (view, target)
         return target
 
@@ -169,12 +173,20 @@ class TreeBrowser(Vertical):
             return
         siblings = levels[target.level - 1].children[::by]
         numbers = [child.number for child in siblings if not (must_differ and child.is_equal)]
-        following = [number for number in numbers if (number - target.parent) * by > 0]
-        if numbers:
-            self._select(target._replace(parent=(following or numbers)[0]))
+        if not numbers:
+            return
+        if by > 0:
+            following = [number for number in numbers if number > target.parent]
+        else:
+            following = [number for number in numbers if number < target.parent]
+        chosen = following[0] if following else numbers[0]
+        self._select(target._replace(parent=chosen))
 
     def select_next_difference(self) -> bool:
-        """Select the level's next differing subtree, or the first group. Return False if none."""
+        """Select the next differing subtree on this level. Return False if the trees do not differ.
+
+        If the root is selected, descend to the first differing group instead.
+        """
         if self.target is None or not self.levels or not self.levels[0].differing:
             return False
         self._focus("#tree")
@@ -185,7 +197,8 @@ class TreeBrowser(Vertical):
         return True
 
     def paint(self, context: RenderContext) -> None:
-        age_ms, roots_match = context.view.at_ms - self._compared_ms, self.roots_match(context.view)
+        age_ms = context.view.at_ms - self._compared_ms
+        roots_match = self.roots_match(context.view)
         target, tree = self.target, self.query_one(TreePane)
         is_offline = target is not None and not context.offline.isdisjoint(target.pair)
         levels = () if is_offline else self.levels
