@@ -117,9 +117,11 @@ class FeedMonitor:
             self._status.show(f"all running nodes are on version {VERSION}", OK)
 
     def _report_erasure(self, *, is_reset: bool) -> None:
-        for callback in self._reset_callbacks if is_reset else self._recreation_callbacks:
+        callbacks = self._reset_callbacks if is_reset else self._recreation_callbacks
+        for callback in callbacks:
             callback()
-        name, verb = self.view.cluster, "reset" if is_reset else "recreated"
+        name = self.view.cluster
+        verb = "reset" if is_reset else "recreated"
         self._status.show(f"cluster {name!r} was {verb}; cleared the dashboard's history")
 
     def replace(self, view: ClusterView) -> None:
@@ -127,7 +129,8 @@ class FeedMonitor:
         if letters := self.view.side_letters:
             is_healed = cut_links(self.view) and not cut_links(view)
             view = msgspec.structs.replace(view, side_letters={} if is_healed else letters)
-        self.view, self.problem = view, ""
+        self.view = view
+        self.problem = ""
 
     def toggle_freeze(self) -> None:
         """Freeze or unfreeze the display. In a replay, pause or resume playback."""

@@ -100,8 +100,10 @@ def active_keys(page: Page, *, can_act: bool, is_replay: bool = False) -> tuple[
     """
     menu = [key for key in GLOBAL_KEYS if key.name == "enter"]
     keys = (*menu, *page.KEYS) if page.LISTS_NODES else (*page.KEYS, *menu)
+    if is_replay:
+        keys = (*REPLAY_KEYS, *keys)
     active: dict[str, Key] = {}
-    for key in (*(REPLAY_KEYS if is_replay else ()), *keys):
+    for key in keys:
         if key.label and key.name not in FOOTER_KEYS and (can_act or not key.modifies_cluster):
             active.setdefault(key.name, key)
     return tuple(active.values())

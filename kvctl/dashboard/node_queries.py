@@ -153,11 +153,12 @@ def to_key_conflict(result: GetResult, writes: Sequence[Write], cluster_id: str)
     versions, written_ms = [], result.written_ms
     for version in result.siblings:
         document = version.to_json()
-        value, size = document["value"], 0
         if version.elements is not None:
-            value, size = f"{{{', '.join(document['elements'])}}}", sum(map(len, version.elements))
-        elif version.value is not None:
-            size = len(version.value)
+            value = "{" + ", ".join(document["elements"]) + "}"
+            size = sum(map(len, version.elements))
+        else:
+            value = document["value"]
+            size = 0 if version.value is None else len(version.value)
         is_truncated = value is not None and len(value) > VALUE_CHARACTERS_MAX
         text = value[:VALUE_CHARACTERS_MAX] if is_truncated else value
         at_ms = written_ms.get(version.dot, 0)

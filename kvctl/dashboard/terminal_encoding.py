@@ -51,9 +51,11 @@ class InputDecoder:
         """Return the characters that `data` completes."""
         data, self._incomplete_report = self._incomplete_report + data, b""
         decoded = self._decoder.decode(_LEGACY_MOUSE_REPORT.sub(self._drop_report, data), final)
-        text, self._incomplete_key = self._incomplete_key + decoded, ""
+        text = self._incomplete_key + decoded
+        self._incomplete_key = ""
         if not final and (incomplete := _INCOMPLETE_KEY.search(text)):
-            text, self._incomplete_key = text[: incomplete.start()], incomplete[0]
+            self._incomplete_key = incomplete[0]  # The next call continues this escape sequence.
+            text = text[: incomplete.start()]
         return _COMPOSED_TEXT.sub(_split_key_event, text)
 
     def _drop_report(self, report: re.Match[bytes]) -> bytes:

@@ -115,9 +115,10 @@ def _tolerate_closed_output() -> Iterator[None]:
 
 
 def ignore_needless_resumes() -> None:
-    """Ignore a SIGCONT that finds the terminal as the dashboard left it, as after `kill -STOP`.
+    """Ignore SIGCONT if the dashboard is in the foreground and the terminal is still in raw mode.
 
-    Textual starts another input thread on every SIGCONT, and then waits for a key when it quits.
+    That is the case after `kill -STOP`. Textual would start a second input thread, as it does on
+    every SIGCONT, and would then wait for a key press when it quits.
     """
     import termios  # noqa: PLC0415 - not in a browser
 
@@ -125,7 +126,8 @@ def ignore_needless_resumes() -> None:
 
     def handle(number: int, frame: FrameType | None) -> None:
         with suppress(OSError, termios.error):  # The terminal has been closed.
-            if not termios.tcgetattr(0)[_LOCAL_MODES] & termios.ICANON and not _is_in_background():
+            is_canonical = termios.tcgetattr(0)[_LOCAL_MODES] & termios.ICANON
+            if not is_canonical and not _is_in_background():
                 return
         if callable(resume):
             resume(number, frame)

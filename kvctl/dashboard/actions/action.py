@@ -143,7 +143,8 @@ def recheck_confirmation(
         {name: view.nodes[name].process for name in action.downed_nodes if name in view.nodes}
         for view in (asked, current)
     )
-    if asked.incarnation != current.incarnation or (asked.is_complete and before != now):
+    has_node_changed = asked.is_complete and before != now
+    if asked.incarnation != current.incarnation or has_node_changed:
         return None
     after = predict_quorum_loss(current, action)
     if after is None:

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 ResolvedCommand = Action | str
 """An action on the cluster, or a Textual action string for the application."""
 START_COMMANDS = frozenset(("start", "restart"))
-"""Commands that wait for a node to be ready by default. The dashboard needs only a response."""
+"""The commands that normally wait until a node is ready. The dashboard waits only for a reply."""
 STARTUP_TIMEOUT_S = 10.0
 _OPERAND_COUNTS = {"put": 2, "get": 1, "del": 1, "incr": 1, "where": 1}
 """The commands whose keys and values may start with a dash, and how many operands each takes."""
@@ -183,10 +183,12 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
         changed = getattr(engine, name)(*nodes, **options)
         if not changed:
             return ActionResult(f"no nodes to {name}")
-        is_done = name not in START_COMMANDS or (  # A Cassandra node takes too long to wait for.
-            nodes_report_progress(engine)
-            and wait_for_response(engine, changed, timeout_s=STARTUP_TIMEOUT_S)
-        )
+        if name not in START_COMMANDS:
+            is_done = True
+        elif nodes_report_progress(engine):
+            is_done = wait_for_response(engine, changed, timeout_s=STARTUP_TIMEOUT_S)
+        else:
+            is_done = False  # A Cassandra node takes too long to start for the action to wait.
         verb = past_tense if is_done else f"{name}ing"
         return ActionResult(
             f"{verb} {format_names(changed)}",

@@ -20,7 +20,10 @@ ANCESTOR, UPDATES = b"milk", (b"milk\neggs", b"milk\nbread")
 
 
 def choose_coordinators(view: ClusterView, key: str) -> tuple[str | None, str | None]:
-    """Return two replicas of `key` that can reach each other, as far as there are any."""
+    """Return two replicas of `key` on the side of the network that has the most of its replicas.
+
+    Both are the same node if that side has only one replica, and None if no replica is reachable.
+    """
     if view.ring is None:
         return None, None
     replicas = set(view.ring.owners[view.ring.partition_of(key.encode())])
@@ -38,11 +41,12 @@ def create_conflict(view: ClusterView) -> Action:
             for number in count(1):
                 key = f"{KEY_PREFIX}{number}"
                 coordinators = choose_coordinators(view, key)
-                if not (unused := client.get(key, via=coordinators[0])).found:
+                current = client.get(key, via=coordinators[0])
+                if not current.found:
                     break
-            read = client.put(key, ANCESTOR, context=unused.context, via=coordinators[0])
+            ancestor = client.put(key, ANCESTOR, context=current.context, via=coordinators[0])
             for value, via in zip(UPDATES, coordinators, strict=True):
-                client.put(key, value, context=read.context, via=via)
+                client.put(key, value, context=ancestor.context, via=via)
         return ActionResult(
             f"wrote {key} twice, concurrently",
             _delete_example(key),

@@ -92,7 +92,10 @@ def _follow(change: MembershipChange, begun: PlanAnswer) -> Task:
 
 
 def wipe(node: str) -> Action:
-    """Build an action that deletes a node's data. It asks again if that may be the last copy."""
+    """Build an action that deletes a node's data.
+
+    The action asks for a second confirmation if the node may hold the last copy of some data.
+    """
     wiped = ActionResult(f"wiped {node}", irreversible_reason="wiped data is permanently deleted")
 
     def run(engine: Engine, _: OnProgress) -> str:

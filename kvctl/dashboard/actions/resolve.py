@@ -45,7 +45,8 @@ def keep_sibling(conflict: KeyConflict, dot: Dot) -> Action:
 
 def _preview_line(version: SiblingVersion, *, kept: bool) -> str:
     value = "(deleted)" if version.value is None else abbreviate(version.value)
-    value = value if version.type == "value" else f"{version.type} {value}"
+    if version.type != "value":
+        value = f"{version.type} {value}"
     return f"{'keep' if kept else DROP_LABEL}  {version.dot[0]}:{version.dot[1]}  {value}"
 
 

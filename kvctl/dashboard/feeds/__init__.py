@@ -9,7 +9,7 @@
 * `poll_connection`: keeps the live feed connected to one node.
 * `deadline`: times a poll without counting the dashboard's own lag.
 * `event_reader`: reads the live feed's events, and detects a reset of the cluster.
-* `divergence_checks`: finds the ranges behind the Merkle roots that differ.
+* `divergence_checks`: finds the ranges in which replicas differ, when their Merkle roots do.
 * `survey`: polls any other engine through `Engine.survey`.
 * `recorder` and `replay`: write a feed to a file and play it back.
 * `process_lookup`: queries the operating system for a node's process.

@@ -1,4 +1,4 @@
-"""The live feed's checks for replicas that differ, which run only while some Merkle roots do."""
+"""The live feed's checks for divergent replicas, which run only while some Merkle roots differ."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ CHECK_INTERVAL_S = 1.0
 CHECK_SHARE_MAX = 0.1
 """The maximum fraction of time spent on checks."""
 PAUSE_MAX_S = 3.0
-"""The longest pause in a small cluster, where a slow check is one that waited for a hung node."""
+"""The longest pause between checks, before it is scaled up for a large cluster.
+
+In a small cluster, a check is slow only if it waited for a hung node, which causes no load.
+"""
 SETTLE_S = 0.1
 """The time for the other nodes to respond to the same round of polls."""
 
@@ -39,7 +42,8 @@ class DivergenceChecks:
             await roots_changed.wait()
             await asyncio.sleep(SETTLE_S)
             roots_changed.clear()
-            view, started_s = sink.view, loop.time()
+            view = sink.view
+            started_s = loop.time()
             if not view.mismatched_roots:
                 if view.divergence is not None and view.divergence.pairs:
                     sink.observe(DivergenceReport(self._clock(), ()))

@@ -62,7 +62,11 @@ class EventReader:
         return list(merge(*by_source, key=attrgetter("at_ms")))
 
     def _parse(self, source: tuple[str, str], lines: Iterable[bytes]) -> list[NodeEvent]:
-        """Parse the last events. Those about writes are numerous, and tracing covers them."""
+        """Parse the most recent events in `lines`, and set `was_reset` if they reveal a reset.
+
+        Events about individual writes are skipped, because they are numerous and the traces of
+        requests already cover them.
+        """
         kept = deque[bytes](maxlen=PAST_EVENTS_MAX)
         for line in lines:
             if any(marker in line for marker in _KEY_EVENT_MARKERS):
@@ -73,7 +77,8 @@ class EventReader:
         for event in events:
             previous = self._latest.get(source, event)
             is_renumbered = (event.generation, event.seq) <= (previous.generation, previous.seq)
-            # A restored backup of a node's directory also goes back, but to older events.
+            # Restoring a backup of a node's directory also lowers the numbers, but then the events
+            # are older as well.
             self.was_reset |= is_renumbered and event.at_ms > previous.at_ms
             self._latest[source] = event
         return events

@@ -130,7 +130,8 @@ class LiveFeed:
                         self._report_config(sink, config)
                         await self._observe(config, events, sink)
                         config = self._directory.load()
-                    self._resets += events.was_reset
+                    if events.was_reset:
+                        self._resets += 1
         except StoreError as error:
             raise FeedError(error.message, error.hint) from error
 
@@ -176,17 +177,21 @@ class LiveFeed:
             if (latest.nodes, latest.cluster_id) != (config.nodes, config.cluster_id):
                 return
             if latest != config:
-                self._report_config(sink, config := latest)
+                config = latest
+                self._report_config(sink, config)
 
     async def _follow_warnings(self, sink: Sink) -> None:
         """Run the checks of `kvctl status` every few seconds, and when a node changes state."""
-        checked, due_ms = None, 0.0
+        checked_states = None
+        due_ms = 0.0
         while True:
             await asyncio.sleep(2 * FOLLOW_INTERVAL_S * self._schedule.slowdown)
-            states = [(n.process, n.answers, n.snapshot.state) for n in sink.view.nodes.values()]
-            if states != checked or self._clock() >= due_ms:
-                self._update_cluster(sink, warnings=await asyncio.to_thread(self._check_warnings))
-                checked = states
+            nodes = sink.view.nodes.values()
+            states = [(node.process, node.answers, node.snapshot.state) for node in nodes]
+            if states != checked_states or self._clock() >= due_ms:
+                warnings = await asyncio.to_thread(self._check_warnings)
+                self._update_cluster(sink, warnings=warnings)
+                checked_states = states
                 due_ms = self._clock() + 1000 * WARNINGS_INTERVAL_S * self._schedule.slowdown
 
     def _check_warnings(self) -> Sequence[object]:
@@ -197,13 +202,20 @@ class LiveFeed:
     # ------------------------------------------------------------ cluster description
 
     def _report_config(self, sink: Sink, config: ClusterConfig) -> None:
-        """Report the configuration. The ring that the nodes have described takes precedence."""
-        cluster, known = self._cluster_from_config(config), self._cluster
+        """Report the configuration.
+
+        A ring that a node has described takes precedence over the configured one, unless one of its
+        members is no longer in the configuration.
+        """
+        cluster = self._cluster_from_config(config)
+        known = self._cluster
         if known is None or (known.cluster_id, known.resets) != (config.cluster_id, self._resets):
-            self._last_operation, self._ring_epoch = {}, 0
+            self._last_operation = {}
+            self._ring_epoch = 0
         else:
             cluster = replace(cluster, warnings=known.warnings)
-            if self._ring_epoch and sink.view.ring and {*sink.view.ring.members} <= {*config.names}:
+            ring = sink.view.ring
+            if self._ring_epoch and ring and set(ring.members) <= set(config.names):
                 cluster = replace(cluster, ring=known.ring)
         self._report_cluster(sink, cluster)
 
@@ -257,7 +269,8 @@ class LiveFeed:
         name, wake = spec.name, self._wake[spec.name]
         described_hash = ""
         first_id = 0
-        is_first, was_running = True, False
+        is_first = True
+        was_running = False
         nonce = version = ""
         while True:
             first_id += _IDS_PER_POLL
@@ -270,12 +283,17 @@ class LiveFeed:
             if not isinstance(status, StatusDone):
                 process = await asyncio.to_thread(self._look_up, name)
                 is_running = process.state is ProcessStatus.RUNNING
-                is_new, was_running = is_running and not was_running, is_running
-                if is_new:  # The poll may have begun before the process did, or had no connection.
+                is_new = is_running and not was_running
+                was_running = is_running
+                if is_new:
+                    # The poll may have begun before the process started or was connected, so poll
+                    # again before reporting the node as silent.
                     continue
                 sink.observe(NodeSilent(self._clock(), name, *process))
             else:
-                snapshot, now_ms, was_running = status.snapshot, self._clock(), True
+                snapshot = status.snapshot
+                now_ms = self._clock()
+                was_running = True
                 for reply in replies.values():
                     if isinstance(reply, Description):
                         self._on_description(sink, reply, snapshot.ring_epoch)
@@ -351,7 +369,9 @@ class LiveFeed:
         first_read = asyncio.ensure_future(asyncio.to_thread(reader.read, {}))
         try:
             await asyncio.shield(first_read)
-        finally:  # The reader outlives this task, and does not return an event twice.
+        finally:
+            # Deliver these events even if this task is canceled. The reader outlives the task, and
+            # would not return them again.
             self._report_events(sink, reader, await first_read)
         while not reader.was_reset:
             await asyncio.sleep(FOLLOW_INTERVAL_S)
@@ -378,9 +398,12 @@ class LiveFeed:
 
 
 def _with_admin_results(response: NodeResponse, replies: Mapping[int, ClientReply]) -> NodeResponse:
-    hints, repair = _admin_response(replies, HINTS), _admin_response(replies, REPAIR_STATUS)
-    faults, changes = _admin_response(replies, FAULTS), _admin_response(replies, CHANGES)
-    traced, roots = _admin_response(replies, OPERATIONS), _admin_response(replies, MERKLE_ROOTS)
+    hints = _admin_response(replies, HINTS)
+    repair = _admin_response(replies, REPAIR_STATUS)
+    faults = _admin_response(replies, FAULTS)
+    changes = _admin_response(replies, CHANGES)
+    traced = _admin_response(replies, OPERATIONS)
+    roots = _admin_response(replies, MERKLE_ROOTS)
     return replace(
         response,
         hints=hints.queues if hints else (),

@@ -8,7 +8,7 @@
 * `outages`: why a node does not respond, and how to bring it back.
 * `overview_layout`: the size of each pane of the overview page.
 * `partition_plan`: a network partition that the user is editing.
-* `range_map`: what each token range is to one node, and the size of the grid that shows them.
+* `range_map`: the role of each token range for one node, and the size of the grid that shows them.
 * `rebalance_progress`: how much data remains to be streamed during a topology change.
 * `repairs`: the running and latest rebuilds, joins and repairs.
 * `ring_walk`: the primary replicas and fallback nodes of a key.

@@ -12,7 +12,7 @@ from kvctl.analysis.cluster_view.observation import PairDifference
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 
 RECENT_WRITES_MS = 3000
-"""How long after a node's data has changed writes may explain a difference."""
+"""For this long after a node's data has changed, a difference may be due to writes in flight."""
 
 
 class SyncState(Enum):
@@ -56,20 +56,28 @@ class Convergence:
 
     @property
     def nodes_to_repair(self) -> frozenset[str]:
-        """The nodes of which a repair would cover every difference."""
+        """The nodes that are in every differing pair, so that repairing one of them is enough.
+
+        If some of these nodes are known to be behind, only those are returned.
+        """
         counts = Counter(name for pair in self.pairs for name in pair.nodes)
         common = frozenset(name for name, count in counts.items() if count == len(self.pairs))
-        return common & self.behind or common
+        return (common & self.behind) or common
 
 
 def convergence(view: ClusterView) -> Convergence:
-    """Return the state of the replicas. Equal roots override a report, which may be older."""
+    """Return the state of the replicas.
+
+    A pair whose roots are now equal counts as converged even if the latest divergence report lists
+    it, because that report may be older than the roots.
+    """
     report, mismatched = view.divergence, view.mismatched_roots
     ready = {name for name in serving_nodes(view) if _has_tree(view, name)}
     ready -= {name for pair in mismatched for name in pair if not reports_ranges(view, name)}
     uncompared = tuple(name for name in view.nodes if name not in ready)
     mismatched = frozenset(pair for pair in mismatched if ready.issuperset(pair))
-    pairs = tuple(pair for pair in (report.pairs if report else ()) if pair.nodes in mismatched)
+    reported = report.pairs if report else ()
+    pairs = tuple(pair for pair in reported if pair.nodes in mismatched)
     is_changing = view.at_ms - _changed_ms(view) <= RECENT_WRITES_MS
     if pairs:
         state = SyncState.DIVERGED
@@ -77,8 +85,10 @@ def convergence(view: ClusterView) -> Convergence:
         state = SyncState.UNKNOWN
     elif not mismatched or _is_cleared(view):
         state = SyncState.CONVERGED
+    elif is_changing and not view.hints_total:
+        state = SyncState.IN_FLIGHT
     else:
-        state = SyncState.IN_FLIGHT if is_changing and not view.hints_total else SyncState.CHECKING
+        state = SyncState.CHECKING
     return Convergence(state, pairs, uncompared, is_changing)
 
 
@@ -87,7 +97,10 @@ def _changed_ms(view: ClusterView) -> int:
 
 
 def _is_cleared(view: ClusterView) -> bool:
-    """Return whether a check found no difference behind roots that have not changed since."""
+    """Return True if the latest check found no real difference between the mismatched nodes.
+
+    The check must have compared all of those nodes, and no root may have changed since.
+    """
     report = view.divergence
     if report is None or report.pairs or report.unconfirmed or report.at_ms < _changed_ms(view):
         return False

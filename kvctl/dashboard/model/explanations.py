@@ -112,7 +112,9 @@ def _last_outage(view: ClusterView, name: str) -> list[NodeEvent]:
 def _describe_causes(
     view: ClusterView, name: str, can_act: bool, is_selected: bool
 ) -> Iterator[str]:
-    if (found := outage(view, name)) and (process := view.nodes[name].process):
+    found = outage(view, name)
+    process = view.nodes[name].process
+    if found and process:
         how = f"Press {found.key}" if is_selected else f"Type `:{found.verb} {name}`"
         advice = f" {how} to {found.verb} it." if can_act and found.key else ""
         yield f"The {name} process is {process.value}.{advice}"
@@ -242,10 +244,12 @@ def _describe_siblings(conflict: KeyConflict) -> Iterator[str]:
         )
         yield f"Write {dots[index]} had not seen {others}. Its own clock {own}."
     clocks = (version.clock for version in conflict.versions[:VERSIONS_MAX])
-    if gap := next((clock.unseen[0] for clock in clocks if clock and clock.unseen), None):
+    gaps = [clock.unseen[0] for clock in clocks if clock and clock.unseen]
+    if gaps:
+        node, counter, _ = gaps[0]
         yield (
             f"A counter covers all of a node's earlier writes, unless `except` lists them: the "
-            f"client had not read {gap[0]}:{gap[1]}, so its write did not replace that one."
+            f"client had not read {node}:{counter}, so its write did not replace that one."
         )
     ancestor = common_ancestor(conflict)
     if ancestor is not None and ancestor.saw:

@@ -26,14 +26,20 @@ def name_sides(sides: Sides, chosen: Mapping[str, str]) -> dict[str, str]:
     The letter that was `chosen` for a node goes to the first side that has such a node. The other
     sides get the remaining letters in order.
     """
+    if len(sides) < 2:
+        return {}
     named: dict[str, frozenset[str]] = {}
     for side in sides:
-        if wanted := {chosen[name] for name in side if name in chosen} - named.keys():
+        wanted = {chosen[name] for name in side if name in chosen} - named.keys()
+        if wanted:
             named[min(wanted)] = side
-    labels = (*ascii_uppercase, *map(str, range(len(ascii_uppercase) + 1, len(sides) + 1)))
-    free = (label for label in labels if label not in named)
-    named |= {next(free): side for side in sides if side not in named.values()}
-    return {name: label for label, side in named.items() for name in side if len(sides) > 1}
+    # Any sides after Z are numbered, starting with 27.
+    numbers = range(len(ascii_uppercase) + 1, len(sides) + 1)
+    labels = [*ascii_uppercase, *map(str, numbers)]
+    free_labels = [label for label in labels if label not in named]
+    unnamed = [side for side in sides if side not in named.values()]
+    named.update(zip(free_labels, unnamed, strict=False))
+    return {name: label for label, side in named.items() for name in side}
 
 
 def lettered_sides(
@@ -47,7 +53,11 @@ def lettered_sides(
     sides = connected_groups(serving_nodes(view), broken_links(view) | planned)
     if len(sides) < 2:
         return {"": sides[0]} if sides else {}
-    cut, groups, detached = cut_links(view) | planned, [set(side) for side in sides], []
+    cut = cut_links(view) | planned
+    groups = [set(side) for side in sides]
+    detached = []
+    # A silent node joins the only side to which it has an intact link. If there is no such side, it
+    # forms a side with other silent nodes. If there are several, it belongs to none of them.
     for name in view.silent:
         linked = [
             group
@@ -59,9 +69,10 @@ def lettered_sides(
         elif not linked:
             detached.append(name)
     indexes = {name: index for index, name in enumerate(view.nodes)}
+    all_groups = [*map(frozenset, groups), *connected_groups(detached, cut)]
+    # The largest group comes first, and the configuration order of the nodes breaks ties.
     ordered = sorted(
-        (*map(frozenset, groups), *connected_groups(detached, cut)),
-        key=lambda group: (-len(group), min(map(indexes.__getitem__, group))),
+        all_groups, key=lambda group: (-len(group), min(indexes[name] for name in group))
     )
     letters = name_sides(tuple(ordered), view.side_letters)
     responding = (group.difference(view.silent) for group in ordered)
@@ -70,8 +81,10 @@ def lettered_sides(
 
 def letters_by_node(view: ClusterView, planned: frozenset[Link] = frozenset()) -> dict[str, str]:
     """Return the letter of each node in `lettered_sides`. Empty if there is only one side."""
-    sides = lettered_sides(view, planned).items()
-    return {name: letter for letter, side in sides for name in side if letter}
+    sides = lettered_sides(view, planned)
+    if len(sides) < 2:
+        return {}
+    return {name: letter for letter, side in sides.items() for name in side}
 
 
 def endpoints(fault: LinkFault) -> list[str]:

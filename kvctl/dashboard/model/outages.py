@@ -31,7 +31,8 @@ def outage(view: ClusterView, name: str) -> Outage | None:
         return None
     known = _OUTAGES[node.process]
     for warning in view.warnings.get(name, ()):
-        if not (text := warning.text_without_loss):  # A loss is listed on its own.
+        text = warning.text_without_loss  # The list of faults has a separate entry for data loss.
+        if not text:
             continue
         if node.process in (ProcessStatus.STOPPED, ProcessStatus.PAUSED):
             return known._replace(reason=f"{known.reason}; {text}")
@@ -51,7 +52,8 @@ def recovery_hint(view: ClusterView, selected: str) -> str:
     The hint gives a command rather than a key, because it stays while the selection moves.
     """
     for name in sorted(view.nodes, key=lambda name: name != selected):
-        if (found := outage(view, name)) and found.verb in ("start", "resume"):
+        found = outage(view, name)
+        if found and found.verb in ("start", "resume"):
             state = "down" if is_down(view, name) else "paused"
             return f"{name} is {state}: type `:{found.verb} {name}`"
     return ""

@@ -18,9 +18,9 @@ SUMMARY_LINES = 3
 SUMMARY_BOX_MIN, SUMMARY_BOX_USUAL, SUMMARY_BOX_MAX = 5, 7, 13
 """The heights of the summaries if they are boxes, side by side."""
 WIDE_WIDTH, VAST_WIDTH = 100, 150
-"""The minimum widths of a screen that has boxed panes, and of one that has room for details."""
+"""The screen widths from which panes have borders, and from which the node details are shown."""
 HIGH_HEIGHT, TALL_HEIGHT = 16, 50
-"""The minimum heights of a screen that has pane titles, and of one that has room for more."""
+"""The screen heights from which panes have titles, and from which the ring can be large."""
 STRIP_HEIGHT = 2
 RING_SIZE, LARGE_RING_SIZE = (40, 24), (64, 32)
 LARGE_RING_SHARE_MAX = 0.28
@@ -29,7 +29,7 @@ TABLES_WIDTH = 78
 NARRATED_REQUESTS = 3
 """The number of recent requests that are worth showing during a demo."""
 LINES_PER_FAULT = 3
-"""The page height that allows the list of faults one more line."""
+"""The list of faults may take one line for each `LINES_PER_FAULT` lines of the page."""
 
 
 class Columns(NamedTuple):
@@ -119,7 +119,8 @@ class OverviewLayout(NamedTuple):
     ) -> dict[str, int]:
         """Return the heights of the panes to show, given the lines `used` by faults and notes.
 
-        A narrated page shows the table that the step is about, and the others if they fit.
+        During a demo, `narrated` names the table that the current step is about. That table is
+        always shown, and the others only if they fit.
         """
         lines = self.page_height - used - (0 if self._is_wide else STRIP_HEIGHT)
         if narrated is not None:

@@ -1,4 +1,4 @@
-"""What each token range is to one node, and how a grid of all ranges fits on the screen."""
+"""The role of each token range for one node, and the size of a grid that shows all ranges."""
 
 from __future__ import annotations
 

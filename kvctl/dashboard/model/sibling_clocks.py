@@ -109,7 +109,9 @@ def scan_fingerprint(view: ClusterView) -> object:
     changes = [(item.generation, item.conflicts, item.sibling_changes) for item in snapshots]
     expires_ms = view.siblings.expires_ms if view.siblings else None
     has_expired = expires_ms is not None and expires_ms <= view.at_ms
-    return changes, network_sides(view), has_expired and expires_ms
+    # The time is included, rather than a flag, so that each expiry changes the fingerprint.
+    expired_ms = expires_ms if has_expired else None
+    return changes, network_sides(view), expired_ms
 
 
 class SharedParts(NamedTuple):

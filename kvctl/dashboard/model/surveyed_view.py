@@ -117,7 +117,8 @@ def _node_view(node: NodeStatus, survey: Survey, before: NodeView | None, at_ms:
     report = _report(survey, node.id) if process is ProcessStatus.RUNNING else None
     gossip = report.gossip if report else None
     members = {name: MemberBelief(state=peer.liveness) for name, peer in (gossip or {}).items()}
-    responded_ms = at_ms if report else before.responded_ms if before else 0
+    previous_ms = before.responded_ms if before else 0
+    responded_ms = at_ms if report else previous_ms
     return NodeView(
         declared=DeclaredNode(
             node.id, endpoint=node.endpoint, zone=node.zone, capacity=node.capacity, dc=node.dc

@@ -98,7 +98,9 @@ class TrafficRun:
             letter: tuple(sorted(side, key=natural_order)[:ENTRY_NODES_MAX])
             for letter, side in list(sides.items())[:SIDES_MAX]
             if letter
-        } or {"": ()}
+        }
+        if not routes:
+            routes = {"": ()}  # The main client has no side, and may use any node.
         for side in self.clients.keys() - routes.keys():
             self.clients[side].tally = None
         for side, nodes in routes.items():
@@ -207,14 +209,17 @@ def traffic_line(run: TrafficRun, width: int) -> Text:
         return _counts_text("", run.totals).append(cleanup, WARN)
     tallies = dict(sorted(run.tallies.items()))
     texts = [_counts_text(side, tally.totals) for side, tally in tallies.items()]
-    room = (width + 3 - sum(map(len, texts))) // len(texts) - len(" | get  put ") - 1
+    # Each client gets an equal share of the spare width. The share includes a separator, which the
+    # last client does not need.
+    spare = width - sum(map(len, texts)) + len(" | ")
+    room = spare // len(texts) - len(" | ") - len(" get ") - len(" put ")
     marks = min(RECENT_COUNT, room // 2)
-    for text, tally in zip(texts, tallies.values(), strict=True):
-        for operation, outcomes in tally.recent.items() if marks > 0 else ():
-            text.append(f" {operation} ", DIM).append_tokens(
-                map(_MARKS.__getitem__, outcomes[-marks:])
-            )
-            text.pad_right(max(0, marks - len(outcomes)))
+    if marks > 0:
+        for text, tally in zip(texts, tallies.values(), strict=True):
+            for operation, outcomes in tally.recent.items():
+                text.append(f" {operation} ", DIM)
+                text.append_tokens(_MARKS[outcome] for outcome in outcomes[-marks:])
+                text.pad_right(max(0, marks - len(outcomes)))
     line = Text(f" {SEPARATOR} ").join(texts)
     for note in (key_hints(("T", "stop"), style=DIM), Text(f"{run.prefix}*", DIM)):
         if len(line) + 2 + len(note) <= width:

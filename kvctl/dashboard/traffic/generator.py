@@ -171,9 +171,11 @@ class TrafficGenerator:
         try:
             self._ring = self._ring or engine.ring(timeout_s=TIMEOUT_S)
             replicas = self._ring.locate(key).primaries
-            via = min(nodes, key=lambda name: name not in replicas, default=None)
+            candidates = [name for name in nodes if name in replicas] or nodes
+            via = candidates[0] if candidates else None
             current = client.get(key, r=1, via=via)
-            if len(current.siblings) > 1 or current.revision is not None:
+            is_linearizable = current.revision is not None
+            if len(current.siblings) > 1 or is_linearizable:
                 return True
             value = f"written on side {self._side}"
             self._contexts[key] = client.put(key, value, context=current.context, via=via).context
