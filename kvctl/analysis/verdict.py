@@ -15,6 +15,7 @@ ROUTINE_STATES = ("rebuilding", "joining", "leaving")
 """The states of a responding node that end without the user's intervention."""
 _CLUSTER = ""
 """The name under which a view lists the warnings that concern no particular node."""
+_PARTITION = "network partition"
 
 
 class Verdict(NamedTuple):
@@ -39,7 +40,7 @@ def verdict(
     if keyspaces:
         failures.append(_describe_state(keyspaces, "unavailable", noun="keyspaces"))
     if len(sides) > 1:
-        failures.append("network partition")
+        failures.append(_PARTITION)
     failures += [_describe_state(names, state) for state, names in failed_states.items()]
     failures += [_describe_warning(names, text) for text, names in warnings.items()]
 
@@ -78,7 +79,7 @@ def _summarize_causes(causes: Sequence[str]) -> str:
     """Name the first cause briefly and count the others, as in `partition (+2 more)`."""
     if not causes:
         return ""
-    first = causes[0].replace("network ", "")
+    first = "partition" if causes[0] == _PARTITION else causes[0]
     return f"{first} (+{len(causes) - 1} more)" if len(causes) > 1 else first
 
 

@@ -1,0 +1,18 @@
+"""Tests for the sentence that says what is wrong with a cluster."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from kvctl.analysis.cluster_view.connectivity import node_conditions
+from kvctl.analysis.request_model import AVAILABLE
+from kvctl.analysis.verdict import verdict
+from kvctl.engine.status_warnings import StatusWarning
+from tests.unit.analysis.cluster_view.scripted_cluster import all_up, view_after
+
+
+def test_the_short_verdict_keeps_the_words_of_a_warning() -> None:
+    warning = StatusWarning("the network proxy is not running; run `kvctl up`", "n1")
+    view = replace(view_after(*all_up()), reported_warnings=(warning,))
+    texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)}).texts
+    assert set(texts) == {"n1: the network proxy is not running"}
