@@ -73,7 +73,7 @@ class AsyncRequestLoop(RequestLoop):
         self._waiters: dict[int, list[asyncio.Future[None]]] = {}
         """The futures of the waiting tasks, by request ID."""
         self._submitted: list[tuple[Pending, asyncio.Future[None]]] = []
-        """The calls since the last turn."""
+        """The requests submitted since the last turn, each with the future that its task awaits."""
 
     async def call(self, send: Callable[[], PendingT]) -> PendingT:
         """Wait for a free slot, submit a request with `send`, and return it once it is done.
@@ -85,7 +85,8 @@ class AsyncRequestLoop(RequestLoop):
         try:
             async with attachment.slots:
                 pending = await self._with_topology(attachment, send)
-                self._submitted.append((pending, future := self._wait(attachment, pending)))
+                future = self._wait(attachment, pending)
+                self._submitted.append((pending, future))
                 try:
                     await future
                 except asyncio.CancelledError:
@@ -170,7 +171,8 @@ class AsyncRequestLoop(RequestLoop):
         return attachment
 
     def _detach(self) -> None:
-        attachment, self._attachment, self._submitted = self._attachment, None, []
+        attachment, self._attachment = self._attachment, None
+        self._submitted = []
         if attachment is not None:
             self._poll.mirror_to(None)
             attachment.release()
@@ -237,7 +239,8 @@ class AsyncRequestLoop(RequestLoop):
         with self._lock:
             if attachment is not self._attachment:
                 return
-            # A task learns of its cancellation only after this turn, which would send its request.
+            # A canceled task resumes, and withdraws its request, only after this turn. The turn
+            # would send the request first, so it is withdrawn here.
             submitted, self._submitted = self._submitted, []
             if canceled := [pending for pending, future in submitted if future.cancelled()]:
                 self.withdraw(canceled, _CANCELED)

@@ -372,7 +372,8 @@ class Client(BaseClient, KeyValueClient):
 
         scan = Scan(read_page, self._config, r=r, via=via, gaps=gaps)
         if conflicts_only:
-            return islice(scan.conflicts(self.batch), limit and min(limit, sys.maxsize))
+            stop = None if limit is None else min(limit, sys.maxsize)  # `islice` accepts no more.
+            return islice(scan.conflicts(self.batch), stop)
         return ScanResults(scan, limit, keys_only=keys_only)
 
     def batch(

@@ -119,7 +119,8 @@ class Connection:
     def open(self, now: float) -> bool:
         """Start connecting. Return False if the node's key or a file descriptor is missing."""
         assert self.channel is None
-        group, self.open_error = self._group, None
+        self.open_error = None
+        group = self._group
         try:
             channel = group.transport.open(self.name, self.endpoint)
         except ConfigError:
@@ -144,7 +145,8 @@ class Connection:
             self._group.by_descriptor.pop(channel.monitor_descriptor, None)
             channel.close()
         self.in_flight = self.backlog_bytes = 0
-        self.failure, self.is_stopping = failure, False
+        self.failure = failure
+        self.is_stopping = False
         self._set_state(ConnectionState.BROKEN if failure else ConnectionState.IDLE, now)
 
     def mark_ready(self, now: float) -> None:

@@ -121,12 +121,14 @@ class Dispatcher:
             if pending.done:
                 continue
             if failure == RESET and pending.via is not None and not pending.is_data_request:
-                # Another request, perhaps a probe, caused the reset. This one is exempt.
+                # Faults on client links reset only data requests, so another request, perhaps a
+                # probe, caused the reset. This one is retried once the node can be reconnected.
                 pending.node, pending.retry_at = None, now + 2 * RECONNECT_AFTER_S
                 continue
             if pending.request.id not in unsent_ids:
                 pending.abandon_attempt()
-                if pending.is_ordered and (pending.may_forward or failure in ("", RESET)):
+                may_still_apply = pending.may_forward or failure in ("", RESET)
+                if pending.is_ordered and may_still_apply:
                     pending.node, pending.retry_at = None, pending.attempt_ends
                     continue
             self._assign(pending, now)
@@ -136,12 +138,15 @@ class Dispatcher:
         for connection in list(self.router.connections.values()):
             if connection.backlog_bytes > BACKLOG_BYTES_MAX or (
                 connection.backlog_bytes > IDLE_BACKLOG_BYTES_MAX
-                and not any(
-                    pending.writes and pending.node == connection.name
-                    for pending in self._in_flight.values()
-                )
+                and not self._has_write_in_flight(connection)
             ):
                 self._on_connection_lost(connection, "", now)
+
+    def _has_write_in_flight(self, connection: Connection) -> bool:
+        return any(
+            pending.writes and pending.node == connection.name
+            for pending in self._in_flight.values()
+        )
 
     def _admit_reads(self, now: float) -> None:
         """Queue the waiting reads that fit in the window, each for the least busy replica."""
@@ -157,7 +162,10 @@ class Dispatcher:
                 self._assign(held, now)
 
     def _update_queued_timestamps(self) -> None:
-        """Have the queued requests follow the clock. The others do so at their next attempt."""
+        """Update the timestamps of the queued requests after the clock has moved.
+
+        The other requests are updated when their next attempt begins.
+        """
         for connection in self.router.connections.values():
             for pending in connection.unsent:
                 pending.follow_clock(self.clock)

@@ -49,7 +49,11 @@ class Transport(Protocol):
     """The source of one client's channels."""
 
     def open(self, node: str, endpoint: str) -> Channel:
-        """Start connecting to a node. Raises `ConfigError` for its key, or `OpenFilesError`."""
+        """Start connecting to a node.
+
+        Raises `ConfigError` if the node's public key cannot be loaded, and `OpenFilesError` if too
+        few file descriptors are free.
+        """
 
     def wait(self, timeout_ms: int) -> Iterable[int]:
         """Block until a descriptor may be ready or the timeout passes, and return those ready."""

@@ -8,7 +8,7 @@ is reserved. Instead, each socket is preceded by a check, and one thread at a ti
 from __future__ import annotations
 
 import os
-import resource  # noqa: F401 - raising the limit needs it, when no descriptor is left for an import
+import resource  # noqa: F401 - see `room_for`
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -23,7 +23,7 @@ CONTEXT_FDS = 3 * _MAILBOX + 2
 CONNECTION_FDS = 3 * _MAILBOX + 1
 """The mailboxes of a socket and of both ends of its monitor, and the connection itself."""
 _MARGIN = 8
-"""For files that other threads open meanwhile, such as modules and pending connections."""
+"""Spare descriptors for what other threads open meanwhile, such as modules and connections."""
 
 _lock = RLock()
 
@@ -32,7 +32,10 @@ _lock = RLock()
 def room_for(count: int) -> Iterator[None]:
     """Make room for `count` descriptors, and keep other clients from opening any in the block.
 
-    This raises the soft limit if necessary, and `OpenFilesError` if the hard limit is too low.
+    The soft limit is increased if necessary. That needs the `resource` module, which is imported in
+    advance because no descriptor may be left to import it now.
+
+    Raises `OpenFilesError` if the hard limit is too low.
     """
     with _lock:
         ensure_spare_fds(count + _MARGIN, "this process")

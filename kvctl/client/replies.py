@@ -71,6 +71,8 @@ class ReplyHandler(Dispatcher):
                 len(reply.content) > SMALL_BYTES or self._reads.estimate
             ):
                 self._reads.on_response(pending, len(reply.content))
+            # If an abandoned attempt of an overwrite succeeds, its retry must end first (see
+            # `dispatch`).
             if connection.name not in pending.late or not pending.overwrites:
                 self._finish(pending, now)
         elif type(reply) is not Failed:

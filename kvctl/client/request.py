@@ -303,15 +303,16 @@ class Pending(msgspec.Struct, eq=False):
         """Update the timestamps if the clock has moved. Call this only between attempts.
 
         The start time of a put that may have been applied never moves forward, because nodes use it
-        to tell whether they have forgotten an earlier attempt. Its expiry is frozen too, so no
-        retry is valid after that time: it would be acknowledged, but stored already expired.
+        to tell whether they have forgotten an earlier attempt. The expiry time of such a put is
+        frozen too. If the clock moves forward, its age is therefore limited to its TTL: a later
+        retry would be acknowledged, but would store a value that has already expired.
         """
         if self.clock_ahead_s is None or self.clock_ahead_s == clock.ahead_s:
             return
         by_ms = int((clock.ahead_s - self.clock_ahead_s) * 1000)
         self.clock_ahead_s = clock.ahead_s
         request = self.request
-        if not (isinstance(request, ClientPut) and request.attempt):
+        if not isinstance(request, ClientPut) or request.attempt == 0:
             self._shift_timestamps(by_ms)
             self.update_expiry()
             return
@@ -537,7 +538,8 @@ def rejection_error(pending: Pending, failed: Failed) -> StoreError:
         hint = f"{hint}; {fast_write_advice(failed.sufficient_w)}"
     error = failure_error(failed, hint)
     if pending.writes and pending.unanswered_by and not isinstance(error, IndeterminateError):
-        reason = failed.message.removesuffix("; nothing was stored")  # True only of the retry.
+        # "Nothing was stored" is true only of the retry, and not of the earlier attempt.
+        reason = failed.message.removesuffix("; nothing was stored")
         return IndeterminateError(
             "an earlier attempt got no response and may have been applied; "
             f"the retry failed: {reason}",

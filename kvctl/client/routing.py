@@ -196,8 +196,12 @@ class Router:
             for connection in ordered:
                 if error := connection.open_error:
                     return OpenFilesError(error.message, hint=error.hint)
-        none = f"{pending.via} is not a cluster member" if pending.via else "no node is eligible"
-        details = summarize_list(map(_describe, ordered)) if ordered else none
+        if ordered:
+            details = summarize_list(map(_describe, ordered))
+        elif pending.via:
+            details = f"{pending.via} is not a cluster member"
+        else:
+            details = "no node is eligible"
         return no_response_error(pending, sent, details)
 
     def _candidates(self, pending: Pending) -> list[Connection]:

@@ -120,7 +120,8 @@ class ScanState:
             gaps.total_ranges = config.partitions
 
     def _live_entries(self, page: Page, *, keys_only: bool) -> list[GetResult]:
-        kind, cluster_id = KeyOnlyResult if keys_only else GetResult, self._config.cluster_id
+        kind = KeyOnlyResult if keys_only else GetResult
+        cluster_id = self._config.cluster_id
         results = [kind(key, content, cluster_id=cluster_id) for key, content in page.entries]
         return [result for result in results if result.found]
 
@@ -174,6 +175,7 @@ class ScanState:
         factor = min(max(len(self._config.nodes) // 2, BULK_PAGE_FACTOR_MIN), BULK_PAGE_FACTOR_MAX)
         limit = factor * SCAN_PAGE_KEYS
         query = self._query(cursor)._replace(limit=limit)
+        # What the scan has read so far, measured in bulk pages, predicts the ranges per page.
         pages_read = max(
             self._keys_read / (BULK_PAGE_FILL * limit), self._bytes_read / BULK_PAGE_BYTES
         )

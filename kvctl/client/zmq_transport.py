@@ -99,7 +99,8 @@ class ZmqTransport:
         self.poll = SocketPoll(forks=True)
         """The poller of all channels. It may be replaced only while no channel is open."""
         self.transports = sockets.transports
-        self._sockets, self._extra_fds = sockets, extra_fds
+        self._sockets = sockets
+        self._extra_fds = extra_fds
         self._directory = ClusterDirectory(sockets.keys_dir.parent)
         self._cluster_id = cluster_id
         self._config_version: tuple[int, int, int] | None = None
