@@ -213,8 +213,10 @@ class StorageEngine(Protocol):
     def settle_loss(self, *, is_recovered: bool, range_lost_ms: int = 0) -> None:
         """Record in `lost+found` whether other replicas had the data that this node lost.
 
-        This applies, with the turn's commit, to the losses that have not been settled yet. One
-        from before `range_lost_ms`, when a range was lost on all replicas, is not recovered.
+        The outcome is written with the turn's commit, and applies to all of this node's losses that
+        are still waiting for a rebuild. `range_lost_ms` is the latest time at which one of the
+        affected ranges was lost on all replicas, or 0. If any of the losses dates from that time or
+        earlier, they do not count as recovered, regardless of `is_recovered`.
         """
 
     def scan(

@@ -54,11 +54,8 @@ BAD_ROWS_MAX = 20_000
 """A table is abandoned after this many unreadable rows in succession."""
 _ERRORS = (*CORRUPTION_ERRORS, CorruptRecordError, ValueError, OverflowError)
 _LOG_COLUMNS = "sequence, segment, checksum, batch"
-_DATABASE_QUERIES = (
-    f"SELECT {_LOG_COLUMNS} FROM log",
-    "SELECT name, value, checksum FROM metadata",
-    "SELECT * FROM manifest",
-)
+_SELECT_METADATA = "SELECT name, value, checksum FROM metadata"
+_DATABASE_QUERIES = (f"SELECT {_LOG_COLUMNS} FROM log", _SELECT_METADATA, "SELECT * FROM manifest")
 _UNKNOWN_AGE = 0
 
 _Version = tuple[bytes, int, Record | None]
@@ -98,9 +95,10 @@ class DamagedStore:
         paths = sorted(self._directory.rglob(FILE_PATTERN))
         merged = heapq.merge(log, *map(self._read_table, paths), key=itemgetter(0))
         for sort_key, group in groupby(merged, key=itemgetter(0)):
-            versions = sorted(group, key=itemgetter(1))
-            kept = [record for _, age, record in versions[:-1] if age == _UNKNOWN_AGE]
-            if records := [record for record in (*kept, versions[-1][2]) if record is not None]:
+            *older, (_, _, newest) = sorted(group, key=itemgetter(1))
+            undated = [record for _, age, record in older if age == _UNKNOWN_AGE]
+            records = [record for record in (*undated, newest) if record is not None]
+            if records:
                 record = reduce(_merge_records, map(self._migrate, records))
                 yield StoredEntry(*decode_sort_key(sort_key), record)
 
@@ -119,7 +117,7 @@ class DamagedStore:
         database = self._connect(copy, _DATABASE_QUERIES, f"BEGIN; {adapt_table_sql(SCHEMA)}")
         database.text_factory = partial(bytes.decode, errors="replace")
         with suppress(*_ERRORS):
-            for name, value, checksum in database.execute(_DATABASE_QUERIES[1]):
+            for name, value, checksum in database.execute(_SELECT_METADATA):
                 if isinstance(name, str) and metadata_checksum(name, value) == checksum:
                     self.metadata[name] = value
         tables = list(_read_rows(database, "* FROM manifest", decode_entry))
@@ -131,13 +129,15 @@ class DamagedStore:
 
     def _decode(self, row: Sequence[Any]) -> list[LogEntry]:
         batch = verify_batch(*row)
-        return (
-            decode_old_batch(batch)[0] if needs_migration(self._format) else decode_entries(batch)
-        )
+        if needs_migration(self._format):
+            entries, _hints = decode_old_batch(batch)
+            return entries
+        return decode_entries(batch)
 
     def _read_table(self, path: Path) -> Iterator[_Version]:
         table = self._connect(path, [f"SELECT {COLUMNS} FROM blocks"], CREATE_SSTABLE_SQL)
-        age, previous = self._segments.get(path.name, _UNKNOWN_AGE), b""
+        age = self._segments.get(path.name, _UNKNOWN_AGE)
+        previous = b""
         number = last_intact = 0
         while number - last_intact < BAD_ROWS_MAX:
             number += 1
@@ -146,8 +146,8 @@ class DamagedStore:
                 continue
             last_intact, previous = number, block.header.sort_keys[-1]
             for index, sort_key in enumerate(block.header.sort_keys):
-                for payload in block.payloads(index, index + 1) or ():
-                    yield sort_key, age, decode_payload(payload)
+                if payloads := block.payloads(index, index + 1):
+                    yield sort_key, age, decode_payload(payloads[0])
             if not block.header.next_sort_key:
                 return
 
@@ -173,18 +173,22 @@ def _read_rows(
 
     Each row is a separate query, so that a bad page costs only its own rows.
     """
-    query, bad_rows = f"SELECT {selection} WHERE rowid > ? ORDER BY rowid LIMIT 1", 0
+    query = f"SELECT {selection} WHERE rowid > ? ORDER BY rowid LIMIT 1"
+    bad_rows = 0
     while bad_rows < BAD_ROWS_MAX:
         try:
             if (row := database.execute(query, (after,)).fetchone()) is None:
                 return
             item = decode(row)
         except _ERRORS:
-            after, bad_rows = after + 1, bad_rows + 1
+            after += 1
+            bad_rows += 1
         else:
-            if row[0] > after:
+            row_id = row[0]
+            if row_id > after:  # A corrupt page can return an earlier row.
                 yield item
-            after, bad_rows = max(row[0], after + 1), 0
+            after = max(row_id, after + 1)
+            bad_rows = 0
 
 
 def _merge_records(left: Record, right: Record) -> Record:

@@ -37,10 +37,14 @@ def encode_line(key: bytes, stored: StoredObject, *, with_object: bool = False) 
 def _version(version: Sibling, siblings: Sequence[Sibling]) -> dict[str, Any]:
     if version.value is None:
         return {"deleted": True}
-    parts = [part for part in siblings if part.type is version.type] if version.type else [version]
+    if version.type is ValueType.VALUE:
+        parts, groups = [version], []
+    else:  # A counter or a set consists of all siblings of its type.
+        parts = [part for part in siblings if part.type is version.type]
+        groups = split_by_expiry(parts)
     times_ms = [part.expires_ms or 0 for part in parts]
     expiry: dict[str, Any] = {"expires_ms": max(times_ms)} if all(times_ms) else {}
-    if len(groups := split_by_expiry(parts) if version.type else []) > 1:
+    if len(groups) > 1:
         expiry["by_expiry"] = [_expiry_group(*group) for group in groups]
     if version.type is ValueType.COUNTER:
         return {"type": "counter", "total": total_of(parts), **expiry}

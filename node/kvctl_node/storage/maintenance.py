@@ -285,7 +285,10 @@ class Maintenance:
     def _set_aside(
         self, entry: Path, result: CompactionResult, older_tables: Sequence[SSTable]
     ) -> int:
-        """Save a corrupt SSTable and the records that its replacement hides, and count those."""
+        """Save a corrupt SSTable to `entry`, with the older records that its replacement hides.
+
+        Return the number of those records.
+        """
         make_directory(entry)  # The user may have emptied `lost+found`.
         link_into(entry, result.run[0].path)
         if not result.hidden:

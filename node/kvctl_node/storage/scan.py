@@ -93,6 +93,7 @@ class _PageBuilder:
     def add(self, batch: ScanBatch) -> bytes | None:
         """Add the entries that fit. Return the sort key of the first that does not, if any."""
         sort_keys, values = batch
+        # Add the batch in one step if it fits, and has no removal markers or lazy records.
         if len(self._records) + len(values) <= self._limit and set(map(type, values)) == {Record}:
             records = cast("Sequence[Record]", values)
             content_bytes = self._content_bytes + sum(map(len, map(_content_of, records)))
@@ -170,6 +171,8 @@ def _merge(scans: Sequence[Iterator[ScanBatch]]) -> Iterator[tuple[ScanBatch, in
     Yield each batch with the number of entries that it was merged from. A batch ends at the last
     key up to which every source has been read, so it has the newest entry of each of its keys.
     """
+    # Each head holds the unmerged sort keys and values of one source, and its scan. The heads are
+    # ordered oldest first, so that a newer entry replaces an older one in `newest`.
     heads = [(*batch, scan) for scan in reversed(scans) if (batch := next(scan, None))]
     while len(heads) > 1:
         bound = min([sort_keys[-1] for sort_keys, _, _ in heads])

@@ -13,8 +13,11 @@ from kvctl_node.storage.disk.commit_marker import MARKER_FILE, SEAL_FILE
 from kvctl_node.storage.disk.directory_lock import LOCK_FILE
 
 _WRITTEN_FILES = (
-    *(DATABASE_FILE + suffix for suffix in ("", "-wal")),
-    *(MARKER_FILE, SEAL_FILE, LOCK_FILE),
+    DATABASE_FILE,
+    f"{DATABASE_FILE}-wal",
+    MARKER_FILE,
+    SEAL_FILE,
+    LOCK_FILE,
     *KEPT_BY_WIPE,
 )
 
@@ -47,7 +50,10 @@ def _is_denied(path: Path, mode: int) -> bool:
 
 
 def translate_os_error(error: OSError, directory: Path) -> StorageError:
-    """Convert an error from a file of the node or the cluster, which defaults to `directory`."""
+    """Convert an error from a file of the node or the cluster.
+
+    The message names `directory` if the error does not name a file.
+    """
     path = Path(os.fsdecode(error.filename)) if error.filename else directory
     if not isinstance(error, PermissionError):
         return StorageError(f"cannot access {path}: {error.strerror}")

@@ -20,4 +20,5 @@ def copy_with_new_first_page(source: Path, target: Path, schema: str) -> None:
         blank.executescript(f"PRAGMA page_size = {PAGE_BYTES}; {schema}; COMMIT;")
     page = target.read_bytes()[:PAGE_BYTES]
     with copyfile(source, target).open("r+b") as copy:
-        copy.write(page[:28] + bytes(4) + page[32:])  # With no page count, the size applies.
+        # Bytes 28 to 31 hold the page count. If it is 0, SQLite derives it from the file's size.
+        copy.write(page[:28] + bytes(4) + page[32:])

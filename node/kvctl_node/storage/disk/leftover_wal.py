@@ -41,7 +41,8 @@ def _find_leftover_wal(directory: Path, marker: CommitMarker) -> Path | None:
         wal_status, replaced_ns = wal.stat(), database.stat().st_ctime_ns
     except FileNotFoundError:
         return None
-    if not (wal_status.st_size and marker.was_touched and replaced_ns >= wal_status.st_mtime_ns):
+    looks_restored = marker.was_touched and replaced_ns >= wal_status.st_mtime_ns
+    if not wal_status.st_size or not looks_restored:
         return None
     uri = f"{database.absolute().as_uri()}?immutable=1"  # This mode ignores the WAL.
     try:

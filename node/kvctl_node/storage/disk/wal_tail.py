@@ -58,14 +58,20 @@ def has_corrupt_commits(path: Path) -> bool:
     """
     with suppress(FileNotFoundError), path.open("rb") as file:
         header = file.read(_HEADER.size).ljust(_HEADER.size)
+        # The lowest bit of the magic number selects the byte order of the checksums.
         order = ">" if header[3] & 1 else "<"
+        salts = header[16:24]
         checksum = _checksum(header[:24], order, (0, 0))
         is_intact = _CHECKSUM.pack(*checksum) == header[24:]
         for frame in _own_frames(file, header):
             if is_intact:
+                # Each checksum continues the previous one, over the frame's first two fields and
+                # its page. The rest of the frame's header holds the salts and that checksum.
                 checksum = _checksum(frame[:8] + frame[_FRAME.size :], order, checksum)
-                is_intact = frame[8 : _FRAME.size] == header[16:24] + _CHECKSUM.pack(*checksum)
-            if not is_intact and _FRAME.unpack_from(frame)[1]:
+                is_intact = frame[8 : _FRAME.size] == salts + _CHECKSUM.pack(*checksum)
+            _, database_pages, *_ = _FRAME.unpack_from(frame)
+            is_commit = database_pages != 0
+            if is_commit and not is_intact:
                 return True
     return False
 
@@ -79,16 +85,20 @@ def apply_frames(path: Path, database: Path) -> None:
             page_number, database_pages, *_ = _FRAME.unpack_from(frame)
             if 0 < page_number <= pages_max:
                 uncommitted[page_number] = frame[_FRAME.size :]
-            while database_pages and uncommitted:
-                page_number, page = uncommitted.popitem()
-                target.seek((page_number - 1) * PAGE_BYTES)
-                target.write(page)
+            is_commit = database_pages != 0
+            if is_commit:
+                for number, page in uncommitted.items():
+                    target.seek((number - 1) * PAGE_BYTES)
+                    target.write(page)
+                uncommitted.clear()
 
 
 def _own_frames(file: BinaryIO, header: bytes) -> Iterator[bytes]:
-    """Yield the complete frames that have at least one of the two salts, which may be corrupt."""
-    while len(frame := file.read(_FRAME.size + PAGE_BYTES)) == _FRAME.size + PAGE_BYTES:
-        if frame[8:12] == header[16:20] or frame[12:16] == header[20:24]:
+    """Yield the complete frames of this WAL. One matching salt is enough, as one may be corrupt."""
+    first_salt, second_salt = header[16:20], header[20:24]
+    frame_bytes = _FRAME.size + PAGE_BYTES
+    while len(frame := file.read(frame_bytes)) == frame_bytes:
+        if frame[8:12] == first_salt or frame[12:16] == second_salt:
             yield frame
 
 

@@ -255,9 +255,10 @@ class SSTable:
                 payloads = block.payloads(begin, end)
                 if payloads is None:
                     self._raise_corrupt(RECORD_CORRUPT)
-                for header, more in self._blocks_after(block, stop, blocks_ahead):
-                    sort_keys += header.sort_keys
-                    payloads += more
+                for next_header, next_payloads in self._blocks_after(block, stop, blocks_ahead):
+                    sort_keys += next_header.sort_keys
+                    payloads += next_payloads
+                    header = next_header  # The scan continues after the batch's last block.
                 blocks_ahead = BLOCKS_AHEAD_MAX
                 yield sort_keys, decode_payloads(payloads)
             elif sort_keys:

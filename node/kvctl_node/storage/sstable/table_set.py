@@ -74,15 +74,22 @@ class TableSet:
         return cached
 
     def find_with_path(self, partition: int, key: bytes) -> tuple[Record | None, ReadPath]:
-        """Call `find`, and also return the path that it took, as its counters show."""
-        cached, hits, misses = self.row_cache_hits, self.bloom_hits, self.bloom_false_positives
+        """Call `find`, and also return the path that it took.
+
+        The path is derived from the changes in the counters, so that `find` does no work for it.
+        """
+        cache_hits_before = self.row_cache_hits
+        hits_before = self.bloom_hits
+        false_positives_before = self.bloom_false_positives
         record = self.find(partition, key)
-        if self.row_cache_hits > cached:
+        if self.row_cache_hits > cache_hits_before:
             return record, ReadPath(source="row_cache")
-        key_hash, is_hit = hash_of(key), self.bloom_hits > hits
+        key_hash = hash_of(key)
         passed = {table.path.name: table.bloom.may_contain(key_hash) for table in self.newest_first}
         candidates = [name for name in passed if passed[name]]
-        missed = self.bloom_false_positives - misses
+        # `find` tries the candidates in order, and stops at the first one that has the key.
+        missed = self.bloom_false_positives - false_positives_before
+        is_hit = self.bloom_hits > hits_before
         return record, ReadPath(
             source="sstable" if is_hit else "none",
             sstable=candidates[missed] if is_hit else "",
