@@ -90,7 +90,9 @@ def describe_shortfall(
     causes = [
         f"{cause} {', '.join(sorted(nodes))}" for cause, nodes in nodes_by_cause.items() if nodes
     ]
-    summary = ", ".join(counts) + (f" ({'; '.join(causes)})" if causes else "")
+    summary = ", ".join(counts)
+    if causes:
+        summary += f" ({'; '.join(causes)})"
     if not empty:
         return summary
     owners = ", ".join(plan.fallbacks[node] for node in empty)
@@ -104,9 +106,12 @@ def describe_shortfall(
 def _describe_count(
     quorum: Quorum, group: QuorumGroup, wording: Wording, not_awaited: list[str]
 ) -> str:
-    count, verb = str(group.count_members(quorum.acked)), wording.verb
     if group.count_members(not_awaited):
-        count, verb = f"at most {group.count_members([*quorum.acked, *not_awaited])}", "available"
+        count = f"at most {group.count_members([*quorum.acked, *not_awaited])}"
+        verb = "available"
+    else:
+        count = str(group.count_members(quorum.acked))
+        verb = wording.verb
     if group.dc:
         return (
             f"{count} of {group.size} replicas in data center {group.dc} {verb}, majority required"

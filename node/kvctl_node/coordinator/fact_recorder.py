@@ -99,12 +99,16 @@ class FactRecorder:
 
     def on_sent(self, peer: str, message: PeerMessage) -> None:
         """Start an exchange if `message` is a request of a traced coordinator."""
-        if not isinstance(message, _Request) or (log := self._find_log(message.id)) is None:
+        if not isinstance(message, _Request):
+            return
+        if (log := self._find_log(message.id)) is None:
             return
         is_write = isinstance(message, ReplicaPut | KeyAccept)
         span = replica_span_id(self._name, message.id, peer, _SPAN_ROLES[type(message)])
-        exchange = log.awaited[peer, message.id, is_write] = Exchange(span=span)
-        (log.writes if is_write else log.reads)[peer] = exchange
+        exchange = Exchange(span=span)
+        log.awaited[peer, message.id, is_write] = exchange
+        exchanges = log.writes if is_write else log.reads
+        exchanges[peer] = exchange
 
     def on_received(self, peer: str, message: PeerMessage) -> None:
         """Complete an exchange if `message` is the first reply to it."""
@@ -113,7 +117,9 @@ class FactRecorder:
         if (log := self._find_log(message.id)) is None:
             return
         is_write = isinstance(message, _WriteReply)
-        if isinstance(message, _Rejection):  # Only Paxos rejects reads, and its IDs are unique.
+        if isinstance(message, _Rejection):
+            # A rejection does not say whether it answers a read or a write. Only Paxos rejects
+            # reads, and each of its rounds has its own ID, so an awaited write must be the target.
             is_write = (peer, message.id, True) in log.awaited
         if (exchange := log.awaited.pop((peer, message.id, is_write), None)) is not None:
             exchange.is_late = log.facts is not None
@@ -149,12 +155,11 @@ class FactRecorder:
     def _complete_reads(self, log: _Log) -> dict[str, Exchange]:
         """Add the coordinator's record to the replies that only confirmed its digest."""
         own = log.reads.get(self._name, Exchange()).content
-        return {
-            node: replace(read, content=own)
-            if read.reply == "done" and read.content is None
-            else read
-            for node, read in log.reads.items()
-        }
+        reads = dict(log.reads)
+        for node, read in log.reads.items():
+            if read.reply == "done" and read.content is None:
+                reads[node] = replace(read, content=own)
+        return reads
 
     def _find_log(self, message_id: int) -> _Log | None:
         return self._logs.get(message_id & ~ROUND_BITS)

@@ -195,13 +195,16 @@ class GetCoordinator(RequestCoordinator):
         return max(self._r, self._plan.size - self._r + 1)
 
     def _fail(self) -> None:
-        quorum, wording, reason, hint = self._quorum, READS, "", UNREACHABLE_HINT
         if self._read_repair_quorum is not None:
             quorum, wording = self._read_repair_quorum, REPAIRS
             reason = "; blocking read repair needs N - R + 1 replicas to hold it"
-        elif quorum.groups[0].needed != self._r:
-            wording = READS._replace(letter="")
+        elif self._quorum.groups[0].needed != self._r:
+            quorum, wording = self._quorum, READS._replace(letter="")
             reason = f"; with R={self._r}, blocking read repair needs N - R + 1 responses"
+        else:
+            quorum, wording = self._quorum, READS
+            reason = ""
+        hint = UNREACHABLE_HINT
         if find_rebuilding(quorum, self._plan):
             hint = (
                 "rebuilding needs more replicas online; run `kvctl start NODE` for any that are "
@@ -315,9 +318,12 @@ class GetCoordinator(RequestCoordinator):
         return dict.fromkeys(self._quorum.inconclusive, b"") | returned
 
     def facts(self) -> RequestFacts | None:
-        facts, quorum, own = super().facts(), self._quorum, self.here.name
+        facts = super().facts()
         assert facts is not None
-        facts.r, facts.content, facts.tallies = self._r, self._content, [quorum.tally("read")]
+        quorum, own = self._quorum, self.here.name
+        facts.r = self._r
+        facts.content = self._content
+        facts.tallies = [quorum.tally("read")]
         if self._read_repair_quorum is not None:
             facts.tallies.append(self._read_repair_quorum.tally("repair"))
         if not quorum.is_waiting_for(own):

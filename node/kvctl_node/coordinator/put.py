@@ -280,7 +280,8 @@ class PutCoordinator(RequestCoordinator):
 
     def _start_read(self, now: Instant) -> None:
         prior = PriorRead(self.here, self._request, self._partition, self._plan.read_plan)
-        self._state, self._prior_read, self._read_quorum = _READING, prior, prior.quorum
+        self._state = _READING
+        self._prior_read, self._read_quorum = prior, prior.quorum
         prior.send(self.id, self.deadline_ms)
         self._check_read(prior, now)
 
@@ -571,7 +572,9 @@ class PutCoordinator(RequestCoordinator):
         facts = super().facts()
         assert facts is not None
         reads = self._ensure_reports().quorum if self._state is _OVERWRITING else self._read_quorum
-        facts.tallies = [self._quorum.tally("write"), *([reads.tally("read")] if reads else [])]
+        facts.tallies = [self._quorum.tally("write")]
+        if reads is not None:
+            facts.tallies.append(reads.tally("read"))
         facts.is_overwrite = self._request.kind == _OVERWRITE
         if hasattr(self, "_prior_read"):
             facts.reads[self.here.name] = self._prior_read.own_exchange()

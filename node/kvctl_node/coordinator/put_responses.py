@@ -180,14 +180,20 @@ def prior_read_failed(
 def note_sufficient_w(
     failure: Failed, request: ClientPut, reads: Quorum, writes: Quorum, *, timed_out: bool
 ) -> Failed:
-    """Mark the failure of a plain put that would have met its write quorum without reading."""
+    """Set `sufficient_w` if a plain put would have met its write quorum without reading.
+
+    The client then suggests a kind of write that needs no read quorum.
+    """
     is_plain_put = request.kind == PutKind.OVERWRITE and request.value is not None
-    if not is_plain_put or request.attempt or reads.is_reached or writes.groups[0].dc:
+    is_retry = request.attempt != 0
+    is_per_dc = bool(writes.groups[0].dc)
+    if not is_plain_put or is_retry or is_per_dc or reads.is_reached:
         return failure
-    responsive = [*reads.acked, *reads.inconclusive, *writes.acked]
-    if not (timed_out or writes.acked):
-        responsive += [node for node in writes.nodes if node not in reads.failed]
-    if any(group.count_members({*responsive}) < group.needed for group in writes.groups):
+    responsive = {*reads.acked, *reads.inconclusive, *writes.acked}
+    if not timed_out and not writes.acked:
+        # The read failed early, so the nodes that it did not wait for are presumed responsive.
+        responsive.update(node for node in writes.nodes if node not in reads.failed)
+    if any(group.count_members(responsive) < group.needed for group in writes.groups):
         return failure
     return replace(failure, sufficient_w=writes.groups[0].needed)
 

@@ -25,6 +25,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from operator import eq
 from typing import Any, Final, NamedTuple, Protocol
 
 from kvctl_node.coordinator.fact_recorder import ExplainableRequest, FactRecorder
@@ -219,7 +220,7 @@ class RequestTracer:
             if span is None or not isinstance(message, ReplicaGet | KeyRead):
                 remaining.append(message)
                 continue
-            self._storage.trace_next_read(span.attributes, message.key.__eq__)
+            self._storage.trace_next_read(span.attributes, partial(eq, message.key))
             dispatch(sender, (message,), now)
             self._storage.cancel_read()
         return remaining
@@ -279,7 +280,8 @@ class RequestTracer:
     def on_begin(self, request: TraceableRequest) -> None:
         """Register a traced request that this node starts to coordinate.
 
-        The request starts next, so the next quorum read is its own if it makes one right away.
+        The node starts the request right after creating it. If the request is a get, the next
+        quorum read of its key is therefore its own, and is traced.
         """
         attributes: Attributes = {}
         self.facts.on_begin(request)
@@ -366,7 +368,9 @@ class RequestTracer:
             else:
                 self._storage.add_late_hints(subject.key, attributes)
         self._replica_writes, self._written = [], set()
-        in_flight = [entry for entry in self._coordinating if not entry[0].done]
+        in_flight = [
+            (request, attributes) for request, attributes in self._coordinating if not request.done
+        ]
         self._coordinating = in_flight[-BUFFERED_SPANS_MAX:]
 
     def _on_sent(self, peer: str, message: PeerMessage, began: Instant) -> None:

@@ -49,10 +49,11 @@ class UpdateCoordinator(PutCoordinator):
     def _replicate_applied(self, earlier: MintedVersion, result: int, now: Instant) -> None:
         """Replicate the version that this node stored before a ring change.
 
-        Merging is idempotent. It comes first because the local record counts toward W, and may have
-        been lost or handed off since.
+        The version is first merged into the local replica again, which is idempotent. The local
+        record counts toward W, and may have been lost or handed off in the meantime.
         """
-        sent, self._result = earlier.record, result
+        self._result = result
+        sent = earlier.record
         record = self.here.replica.apply(
             self._partition, self._request.key, sent.content, sent.recent
         )

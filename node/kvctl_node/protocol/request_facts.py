@@ -75,7 +75,7 @@ class RequestFacts(msgspec.Struct, kw_only=True):
     began_s: float
     """The start of the attempt on the monotonic clock, which all processes on a host share."""
     wall_ms: int
-    """The coordinator's wall-clock time at the start, by which versions have expired or not."""
+    """The coordinator's wall-clock time at the start, which decides whether a version expired."""
     partition: int
     primaries: list[str]
     others: list[str]

@@ -476,8 +476,9 @@ class Proposer(RequestCoordinator):
         return None if self._phase in (Phase.QUEUED, Phase.BACKING_OFF) else self._quorum
 
     def facts(self) -> RequestFacts | None:
-        facts, own = super().facts(), self.here.name
+        facts = super().facts()
         assert facts is not None
+        own = self.here.name
         facts.paxos_rounds = list(self._rounds)
         if self._rounds:
             facts.tallies = [self._quorum.tally(cast("Step", self._rounds[-1]))]
