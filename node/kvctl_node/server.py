@@ -255,9 +255,10 @@ def _skip_lost_revisions(
 ) -> None:
     """Keep revisions growing if the only replica may have lost its ballot ceiling.
 
-    No peer remembers the ballots, but they grow by less than one per microsecond, so the clock
-    exceeds them all. A copy is exempt, because every moved or cloned home looks like one. This must
-    precede the first commit, which marks the disk as current.
+    With N=1, no peer remembers the ballots. They grow by less than one per microsecond, however, so
+    the Unix time in microseconds exceeds them all, and becomes the new floor. A disk that only
+    looks like an old copy is exempt, because every moved or cloned directory looks like one. Call
+    this before the first commit, which marks the disk as current.
     """
     if not config.linearizable or config.quorum.n > 1:
         return

@@ -63,7 +63,11 @@ class _AliasFinder:
         return None
 
     def _is_library_module(self, name: str, path: Sequence[str] | None) -> bool:
-        """Return False for the course's tests, and for a user's own directory named `kvctl`."""
+        """Return whether a module belongs to the installed package, and is not a test.
+
+        pytest must still rewrite the course's tests, and the modules in a user's own directory that
+        happens to be named `kvctl`.
+        """
         if not name.startswith(self._prefix) or name.rpartition(".")[2].startswith("test_"):
             return False
         return any(directory.startswith(self._directories) for directory in path or ())

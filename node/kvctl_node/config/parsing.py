@@ -150,7 +150,8 @@ def read_toml(data: bytes, type: type[T]) -> T:
 def _check_toml_sizes(text: bytes) -> None:
     """Reject the keys and numbers that are too large for `tomllib`.
 
-    It stores every prefix of a dotted key, which can exhaust memory.
+    `tomllib` stores every prefix of a dotted key, which can exhaust memory. It also converts
+    integers with `int`, which has a limit of its own (see `DIGITS_MAX`).
     """
     syntax = re.sub(_TOML_STRING_OR_COMMENT, b"", text)
     if re.search(rb"[=\[,]\s*+[+-]?(?:0[xob]|[0-9])[0-9a-fA-F_]{%d}" % DIGITS_MAX, syntax):

@@ -48,8 +48,9 @@ class Drain:
             if isinstance(request, DATA_REQUESTS | ClientDescribe):
                 failed = Failed(request.id, FailureKind.UNAVAILABLE, message, hint, stopping=True)
                 outbox.reply(client, failed)
-                self._has_new_client |= client not in self._rejected_clients
-                self._rejected_clients.add(client)
+                if client not in self._rejected_clients:
+                    self._rejected_clients.add(client)
+                    self._has_new_client = True
 
     def poll_busy(self) -> bool:
         """Return whether a request is unanswered, or a new client was rejected since last time."""

@@ -148,7 +148,8 @@ class Member(msgspec.Struct):
             if delta.since:
                 return False
             self.generation, self.heartbeat, self.version = delta.generation, delta.heartbeat, 0
-            self.heard_s, self.heard_from, self.values = emitted_s, sender, {}
+            self.heard_s, self.heard_from = emitted_s, sender
+            self.values = {}
             self._apply_values(delta)
             return True
         changed = self.apply_heartbeat(delta.heartbeat, emitted_s, sender)

@@ -134,11 +134,8 @@ def load_public_key(path: Path) -> CurveKey:
             mode = os.fstat(file.fileno()).st_mode
             document = file.read(KEY_FILE_BYTES_MAX)
     except OSError as error:
-        raise ConfigError(
-            f"cannot read key file {path}: {error.strerror}",
-            hint=hint_if_denied(error, path)
-            or "run `kvctl doctor --fix` to regenerate missing keys",
-        ) from error
+        hint = hint_if_denied(error, path) or "run `kvctl doctor --fix` to regenerate missing keys"
+        raise ConfigError(f"cannot read key file {path}: {error.strerror}", hint=hint) from error
     exposed = stat.S_IMODE(mode) & 0o077
     try:
         key = _DECODER.decode(document)

@@ -135,7 +135,11 @@ class EventLoop:
         logger.info("stopped after %d event loop iterations", self.turns)
 
     def _drain(self) -> None:
-        """Run turns until every client has had time to read its response or rejection."""
+        """Run turns until every client has had time to read its response or rejection.
+
+        The drain ends `DRAIN_LINGER_S` after the node was last busy, or after `DRAIN_MAX_S` in all.
+        If it has involved no clients, it ends sooner, at the first turn without input.
+        """
         drain = self._core.drain
         drain.begin()
         began_s = busy_s = self._clock.now().monotonic_s
@@ -145,10 +149,12 @@ class EventLoop:
             had_input = self.turn(DRAIN_QUIET_MS)
             now_s = self._clock.now().monotonic_s
             was_busy, is_busy = is_busy, drain.poll_busy()
-            if was_busy or is_busy:
-                busy_s, has_clients = now_s, True
-            is_idle = not (had_input or has_clients)
-            if is_idle or now_s >= min(busy_s + DRAIN_LINGER_S, began_s + DRAIN_MAX_S):
+            if was_busy or is_busy:  # The turn that sends the last response counts as busy too.
+                busy_s = now_s
+                has_clients = True
+            is_idle = not had_input and not has_clients
+            deadline_s = min(busy_s + DRAIN_LINGER_S, began_s + DRAIN_MAX_S)
+            if is_idle or now_s >= deadline_s:
                 return
 
     def wait_ms(self) -> int:

@@ -233,9 +233,9 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
     ) -> None:
         """Raise `UnavailableError` if members that would remain are marked as lost.
 
-        One that is running again does not block a force-removal, because its readmission may be
-        waiting for the votes of the very nodes to be removed. It is readmitted before data moves,
-        which is impossible if it is paused or partitioned.
+        A lost member that is running again does not block a force-removal, because its readmission
+        may be waiting for the votes of the very nodes to be removed. It must be readmitted before
+        any data moves, however, so it does block the removal if it is paused or partitioned.
         """
         if force_removed:
             running = others & self.liveness.connected

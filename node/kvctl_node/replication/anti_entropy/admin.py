@@ -104,9 +104,10 @@ class AntiEntropyCommands:
 
     def on_hashes_command(self, arguments: HashesRequest, now: Instant) -> HashesAnswer:
         """Return the parents' child hashes. Raise `InvalidRequestError` on bad input."""
-        is_own = arguments.peer == self._ring.name
-        find_pair = self._scheduler.pair_with if is_own else self._require_pair
-        pair = find_pair(arguments.peer)
+        if arguments.peer == self._ring.name:
+            pair = self._scheduler.pair_with(arguments.peer)
+        else:
+            pair = self._require_pair(arguments.peer)
         if arguments.level not in tuple(MerkleLevel):
             raise InvalidRequestError(f"invalid Merkle tree level {arguments.level}")
         if len(arguments.parents) > PARENTS_MAX:

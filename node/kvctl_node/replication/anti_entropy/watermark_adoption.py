@@ -19,7 +19,9 @@ def adopt_watermarks(replica: Replica, closing: MerkleReply) -> None:
         authority.mark_incomplete(authority.rebuilding)
     authority.losses.adopt(closing.losses)
     marks.advance_reap_watermark(closing.reap_watermark_ms)
-    if authority.complete.isdisjoint(authority.rebuilding):  # The test above needs the old mark.
+    # While a rebuilding partition still counts as complete, the disk keeps its own consent mark.
+    # The first test above needs it to detect a missed reap in the exchanges with other peers.
+    if authority.complete.isdisjoint(authority.rebuilding):
         marks.advance_reap_consent(closing.reap_consent_ms)
     marks.advance_prune_consent(closing.prune_consent_ms, closing.pruned_length)
     if closing.prune_watermark_ms is not None:

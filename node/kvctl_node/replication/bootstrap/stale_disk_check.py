@@ -244,18 +244,20 @@ class StaleDiskCheck:
         batches: dict[str, list[_Candidate]] = {}
         for candidate in candidates:
             for witness in self._roster.witnesses_for(candidate.partition) or ():
-                standing, stale = self._roster.reply_of(witness), candidate.stored.context
+                standing = self._roster.reply_of(witness)
                 if predates_watermarks(
-                    stale, standing.reap_watermark_ms, standing.pruned_through_ms
+                    candidate.stored.context, standing.reap_watermark_ms, standing.pruned_through_ms
                 ):
                     batches.setdefault(witness, []).append(candidate)
         current = {witness: self._roster.reply_of(witness).current for witness in batches}
         queries = {witness: self._query(batch) for witness, batch in batches.items()}
         responses = yield from self._runner.request(queries, WitnessReply)
-        obsolete: dict[bytes, int] = {}  # Each key has the highest reap watermark of its witnesses.
+        # Maps each obsolete key to the highest reap watermark of the witnesses that reported it.
+        obsolete: dict[bytes, int] = {}
         unchecked: set[bytes] = set()
         for witness, batch in batches.items():
-            keys, reply = [candidate.key for candidate in batch], responses.get(witness)
+            keys = [candidate.key for candidate in batch]
+            reply = responses.get(witness)
             if reply and len(reply.obsolete) == len(batch) and reply.current == current[witness]:
                 for key in compress(keys, reply.obsolete):
                     obsolete[key] = max(obsolete.get(key, 0), reply.reap_watermark_ms)

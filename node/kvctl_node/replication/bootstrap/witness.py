@@ -3,8 +3,9 @@
 `verdicts` defines when a record is *obsolete*.
 
 A node is a witness for the partitions that are complete on its disk (`replica.authority`), even
-during its own check. It never reports a key as obsolete whose own record is unverified or corrupt,
-so it does not call that key's partition current, and the check asks the other replicas too.
+during its own check. If its own record of a key is unverified or corrupt, it never reports that key
+as obsolete. It does not report the key's partition as current either, so that the stale node also
+asks the other replicas.
 """
 
 from __future__ import annotations
@@ -51,17 +52,20 @@ class Witness(msgspec.Struct, frozen=True):
         # Before release 0.7.0 there were no consent marks, so intact disks would seem out of date.
         complete = authority.complete if marks.has_reap_consent else current
         is_witness = all(ring.map.partition_of(key) in complete for key, _ in message.records)
+        records = message.records if is_witness else ()
         try:
             obsolete = [
                 self._is_obsolete(key, decode_context(context), message, marks)
-                for key, context in (message.records if is_witness else ())
+                for key, context in records
             ]
         except CorruptRecordError:
             return  # The sender repeats its query.
         holes = storage.corrupt_partitions()  # The verdicts may have revealed new ones.
+        owned = ring.map.partitions_of(ring.name)
+        is_all_current = authority.refusal is None and current.issuperset(owned)
         response = WitnessReply(
             message.id,
-            authority.refusal is None and current.issuperset(ring.map.partitions_of(ring.name)),
+            is_all_current,
             marks.reap_watermark_ms,
             tuple(obsolete),
             marks.pruned_through_ms,

@@ -56,16 +56,19 @@ class ConflictTracker:
         Two tombstones are not a conflict, and neither are two dots of the same request.
         """
         siblings = len(stored.versions)
-        self.changes += siblings > 1 or key in self.keys
-        if siblings > 1:
+        is_conflicted = siblings > 1
+        was_conflicted = key in self.keys
+        if is_conflicted or was_conflicted:
+            self.changes += 1
+        if is_conflicted:
             self._note_end(key, stored)
         elif self._ends_ms:
             self._ends_ms.pop(key, None)
-        if (siblings > 1) == (key in self.keys):
+        if is_conflicted == was_conflicted:
             return
-        self._set_conflicted(key, conflicted=siblings > 1)
+        self._set_conflicted(key, conflicted=is_conflicted)
         name = key.decode("utf-8", "replace")
-        if siblings > 1:
+        if is_conflicted:
             self._outbox.record("sibling_created", key=name, siblings=siblings)
         else:
             self._outbox.record("siblings_settled", key=name)

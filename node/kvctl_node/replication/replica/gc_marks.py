@@ -88,7 +88,8 @@ class GcMarks(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def future_watermark_ms(self, now_ms: int, timing: TimingConfig) -> int:
         """Return the highest watermark of any member if it is later than `now_ms`, or else 0."""
         exact_ms = max(self.reap_watermark_ms, self.prune_consent_ms, self.reap_consent_ms)
-        estimate_ms = self.prune_estimate_ms  # This can be a peer's current time.
+        # The estimate can be a peer's current time, so it must be ahead by more than clock skew.
+        estimate_ms = self.prune_estimate_ms
         is_ahead = exact_ms > now_ms or estimate_ms > now_ms + 2 * timing.clock_skew_ms
         return max(exact_ms, estimate_ms) if is_ahead else 0
 
@@ -152,10 +153,12 @@ class GcMarkStore:
     def advance_prune_consent(self, through_ms: int, length: int) -> None:
         """Consent to pruning clocks to `length`, by dropping entries up to `through_ms`."""
         marks = self.read()
-        if length and not 0 < marks.pruned_length <= length:
+        is_covered = 0 < marks.pruned_length <= length  # A length of 0 means that none is set.
+        if length and not is_covered:
             self._write(pruned_length=length)
         if through_ms > marks.prune_consent_ms:
-            # Store the watermark too, because a missing one would follow the consent mark.
+            # Store the watermark too. If it is missing, `GcMarks.from_metadata` takes the consent
+            # mark for it, so it would rise before the other members have consented.
             self._write(prune_watermark_ms=marks.prune_watermark_ms, prune_consent_ms=through_ms)
 
     def advance_prune_estimate(self, full_clock: CausalContext) -> None:

@@ -8,8 +8,10 @@ A node therefore records a *loss*, with the current time, if a partition becomes
 none of its streaming sources held it completely (`authority`). Replicas adopt each other's latest
 losses at the end of every exchange, so a loss outlives later rebuilds and membership changes.
 
-A witness vouches for no record that a loss may have taken (`bootstrap.verdicts.may_be_lost`). A
-disk that knows of the loss has been merged with the other replicas since, and is checked as usual.
+A record that has a write from before a loss is never reported as obsolete, because the loss may be
+the reason why the witness lacks it (`bootstrap.verdicts.may_be_lost`). The exception is a record on
+a stale disk that knows of the loss. That disk has been merged with the other replicas since, and is
+checked as usual.
 """
 
 from __future__ import annotations
@@ -47,6 +49,7 @@ class RangeLosses:
     def adopt(self, losses: Mapping[int, int]) -> None:
         """Add the losses that are later than the known ones."""
         known = self._lost_ms
-        if later := {lost: at_ms for lost, at_ms in losses.items() if at_ms > known.get(lost, 0)}:
+        later = {lost: at_ms for lost, at_ms in losses.items() if at_ms > known.get(lost, 0)}
+        if later:
             known.update(later)
             self._storage.set_metadata(_RANGE_LOSSES, msgspec.msgpack.encode(known))

@@ -77,7 +77,11 @@ class UnixListeners:
             self._watcher = server, thread
 
     def on_tick(self, now_s: float) -> bool:
-        """Remove or restore the sockets. Return True if a server may have lost its wakeup."""
+        """Remove or restore the sockets.
+
+        Return True if the caller must check the servers for input. Binding a ZeroMQ socket can
+        consume the edge-triggered event that would have woken up the poller.
+        """
         self._check_spare_fds()
         if now_s < self._restore_s or not self._servers or not self._is_supported:
             return False
@@ -87,10 +91,12 @@ class UnixListeners:
 
     def close(self) -> None:
         """Remove the socket files. Call this before closing the servers."""
-        watcher, self._watcher, self._servers = self._watcher, None, {}
+        watcher, self._watcher = self._watcher, None
+        self._servers = {}
         if watcher is not None:
-            watcher[0].monitor(None, 0)
-            watcher[1].join()
+            server, thread = watcher
+            server.monitor(None, 0)  # The resulting `EVENT_MONITOR_STOPPED` ends the thread.
+            thread.join()
         self._unlink()
 
     def _restore(self) -> None:

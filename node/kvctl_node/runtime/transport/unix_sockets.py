@@ -107,7 +107,8 @@ def is_private(directory: Path) -> bool:
 
 def is_listener_undetectable(path: str) -> bool:
     """Return True if the probe misses a listener that was just bound, as it does under gVisor."""
-    return _probe(path) not in (errno.EPROTOTYPE, errno.ENOENT)  # A cleaner may have removed it.
+    # ENOENT says nothing about the kernel, because a cleaner of `/tmp` may have removed the file.
+    return _probe(path) not in (errno.EPROTOTYPE, errno.ENOENT)
 
 
 def _probe(path: str) -> int:
