@@ -171,13 +171,14 @@ class Task:
         raise TaskKilled
 
     def runs_on(self, thread: threading.Thread) -> bool:
-        """Return whether `thread` is this task's stack."""
+        """Return whether `thread` is the real thread that executes this task."""
         return thread is self._thread
 
     def forget(self) -> None:
         """Release the function and the result of a task that is done."""
         if self.done:
-            self._function, self.result = lambda: None, None
+            self._function = lambda: None
+            self.result = None
 
     def stack(self) -> list[tuple[FrameType, int]]:
         """Return the task's frames and their lines, starting with the innermost."""

@@ -43,7 +43,7 @@ class _KombuPoller(Poller):
             super().unregister(file)
 
     def poll(self, timeout: float | None = None) -> list[tuple[int, int]]:
-        return super().poll(timeout and timeout * 1000)
+        return super().poll(None if timeout is None else timeout * 1000)
 
     def close(self) -> None:
         """Do nothing, because a poll object has no descriptor."""
@@ -65,9 +65,12 @@ def _create_qos(init: Function, actor: Actor, qos: Any, *arguments: Any, **optio
 def _use_own_pool(
     method: Function, actor: Actor, pool: Any, /, *arguments: Any, **options: Any
 ) -> Any:
+    """Call a method on the function's own copy of a pool, which is created on first use."""
+
     def create() -> Any:
         own = copy.copy(pool)
         import_module("kombu.resource").Resource.__init__(own, pool.limit, pool.preload, False)
+        # Map the copy to itself, so that a call on the copy does not copy it again.
         return actor.process.own(own, lambda: own)
 
     return method(actor.process.own(pool, create), *arguments, **options)
@@ -95,7 +98,8 @@ def simulated_kombu() -> Iterator[None]:
             stack.enter_context(
                 redirect(eventio, "_get_poller", lambda actor: partial(_KombuPoller, actor))
             )
-        for member in virtual.Channel, import_module("vine").promise:  # Their sets must replay.
+        # kombu keeps these objects in sets, whose order must not depend on memory addresses.
+        for member in virtual.Channel, import_module("vine").promise:
             stack.enter_context(redirect(member, "__hash__", lambda actor, instance: 0))
         stack.enter_context(wrap(virtual.QoS, "__init__", _create_qos))
         for name in "acquire", "release", "replace":
@@ -112,12 +116,17 @@ def own_globals(run: Run) -> Iterator[None]:
 
     def switch_to(process: Process | None) -> None:
         nonlocal current
-        if process is not current:
-            old, new = saved.setdefault(current, {}), saved.get(process, {})
-            for key, initial in _GLOBALS.items():
-                if key[1] in (variables := getattr(sys.modules.get(key[0]), "__dict__", {})):
-                    old[key], variables[key[1]] = variables[key[1]], new.get(key, initial)
-            current = process
+        if process is current:
+            return
+        outgoing = saved.setdefault(current, {})
+        incoming = saved.get(process, {})
+        for key, initial in _GLOBALS.items():
+            module, name = key
+            variables = getattr(sys.modules.get(module), "__dict__", {})
+            if name in variables:
+                outgoing[key] = variables[name]
+                variables[name] = incoming.get(key, initial)
+        current = process
 
     def prepare_thread() -> None:
         actor = actor_of(run)

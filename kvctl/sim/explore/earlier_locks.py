@@ -38,7 +38,10 @@ _TYPES = {*_WRAPPERS, id(threading.Condition), id(defaultdict)}
 
 
 class _OwnLock:
-    """The `lock` of a standard class, of which each function gets its own, as a process would."""
+    """A descriptor for the `lock` attribute of a class in the standard library.
+
+    Each function gets its own lock, as a separate process would.
+    """
 
     def __get__(self, instance: object, owner: type | None = None) -> Any:
         if instance is None:
@@ -62,14 +65,15 @@ class _Replacements(ExitStack):
     def search(self, owner: object) -> None:
         """Replace the locks and lock factories among the attributes of a module or a class."""
         values = list(vars(owner).values())
-        if "__dataclass_fields__" in vars(owner):  # `__init__` keeps each `default_factory`.
-            for cell in getattr(vars(owner).get("__init__"), "__closure__", None) or ():
+        if "__dataclass_fields__" in vars(owner):
+            # The generated `__init__` of a dataclass keeps each `default_factory` in its closure.
+            init = vars(owner).get("__init__")
+            for cell in getattr(init, "__closure__", None) or ():
                 with suppress(ValueError):  # The cell is empty.
                     self._replace(cell, "cell_contents", _FACTORIES.get(id(cell.cell_contents)))
-        if _FACTORIES.keys().isdisjoint(map(id, values)) and _TYPES.isdisjoint(
-            map(id, map(type, values))
-        ):
-            return  # This test is much faster than the loop.
+        has_factory = not _FACTORIES.keys().isdisjoint(map(id, values))
+        if not has_factory and _TYPES.isdisjoint(map(id, map(type, values))):
+            return  # Most owners have nothing to replace, and this is much faster than the loop.
         for name, value in list(vars(owner).items()):
             if type(value) is threading.Condition:
                 self._search_condition(value)
@@ -82,7 +86,8 @@ class _Replacements(ExitStack):
         if lock := self._wrap(vars(condition).get("_lock")):
             self._replace(condition, "_lock", lock)
             for name, value in list(vars(condition).items()):
-                if type(value) is BuiltinMethodType:  # It has copied the lock's methods.
+                # A condition stores the bound methods of its lock as attributes.
+                if type(value) is BuiltinMethodType:
                     self._replace(condition, name, getattr(lock, name))
 
     def _wrap(self, value: object) -> Any:
@@ -123,6 +128,7 @@ def simulated_locks() -> Iterator[None]:
         stack.enter_context(mock.patch.object(queue, "SimpleQueue", _PYTHON_QUEUE))
         for name in "acquire", "__enter__":
             stack.enter_context(wrap(threading.Semaphore, name, acquire_semaphore))
-        for owner in logging.Handler, functools.cached_property:  # The latter before Python 3.12
+        # `cached_property` has a lock only before Python 3.12.
+        for owner in logging.Handler, functools.cached_property:
             stack.enter_context(mock.patch.object(owner, "lock", _OwnLock(), create=True))
         yield

@@ -1,7 +1,8 @@
-"""Failures that a test did not ask to be checked for, which become notes.
+"""Failures that the search reports as notes, because the test did not ask to be checked for them.
 
-A test that lists no faults need not allow for an outage, although its error handling must not
-crash. A test without `pause_s_max` may rely on a key that has a TTL (see `expiries`).
+A test that does not pass `faults` need not survive an outage, although its error handling must not
+crash. A test that does not pass `pause_s_max` may assume that a key with a TTL has not expired (see
+`expiries`).
 """
 
 from __future__ import annotations
@@ -29,15 +30,15 @@ def has_outage(schedule: Schedule) -> bool:
 def has_crashed(run: Run) -> bool:
     """Return whether a function raised an error that does not simply report an outage."""
     failure = run.failure
-    return bool(
-        failure and failure.actor.process.number and _is_crash(failure.error, failure.actor)
-    )
+    if failure is None or failure.actor.process.number == 0:  # Number 0 is the test itself.
+        return False
+    return _is_crash(failure.error, failure.actor)
 
 
 def _is_crash(error: BaseException, actor: Actor) -> bool:
     if isinstance(error, BaseExceptionGroup):
         return any(_is_crash(member, actor) for member in error.exceptions)
-    # `pytest.fail` and `sys.exit` raise no `Exception`.
+    # `pytest.fail` and `sys.exit` are deliberate too. Their errors do not derive from `Exception`.
     if isinstance(error, AssertionError | SimulationError) or not isinstance(error, Exception):
         return False
     return not (_is_own_error(error) or _wraps_connection_error(error, actor))
@@ -55,14 +56,17 @@ def _is_own_error(error: BaseException) -> bool:
 
 
 def _wraps_connection_error(error: BaseException, actor: Actor) -> bool:
-    pending, seen = [error], set()
+    """Return whether an error is, was caused by, or contains an error that `actor` tolerates."""
+    pending = [error]
+    seen = set()
     while pending:
         error = pending.pop()
         if actor.tolerates(error):
             return True
         if id(error) not in seen:
             seen.add(id(error))
-            # An accident in an `except` block has the same context as a deliberate `raise`.
+            # Python sets `__context__` on any error in an `except` block, even an accidental one
+            # such as a `TypeError`. Follow it only if the error comes from a `raise` statement.
             context = error.__context__ if _is_from_raise_statement(error) else None
             linked = error.__cause__, context, *error.args, *vars(error).values()
             pending += [other for other in linked if isinstance(other, BaseException)]
@@ -77,7 +81,11 @@ def _is_from_raise_statement(error: BaseException) -> bool:
 
 
 def describe(run: Run, title: str, *, unlisted: Sequence[Kind], has_expiry: bool) -> str:
-    """Return the note for a failure. `unlisted` has the default faults, if it needs an outage."""
+    """Return the note for a failure.
+
+    If the failure needs an outage, `unlisted` has the default kinds of fault, which the test must
+    list in order to fail. Otherwise, it is empty. `has_expiry` says whether a key must expire.
+    """
     assert run.failure is not None
     causes, options = [], []
     if unlisted:
@@ -86,11 +94,13 @@ def describe(run: Run, title: str, *, unlisted: Sequence[Kind], has_expiry: bool
     if has_expiry:
         causes.append("a key expires that the test seems to rely on")
         options.append(f"pause_s_max={WAIT_S_MAX}")
-    error, place = run.failure.error, run.failure.location
-    text = traceback.format_exception_only(error)[0].splitlines()[0][:_MESSAGE_CHARS_MAX]
+    first_line = traceback.format_exception_only(run.failure.error)[0].splitlines()[0]
+    summary = first_line[:_MESSAGE_CHARS_MAX]
+    if run.failure.location:
+        summary = f"{run.failure.location}: {summary}"
     return (
         f"  {title} fails if {' and '.join(causes)}; by default, that is only a note:\n"
-        f"    {place}{': ' if place else ''}{text}\n"
+        f"    {summary}\n"
         f'  To replay it, add to @kvctl.simulate: replay="{run.schedule}"\n'
         f"  To make it fail the test, add: {', '.join(options)}"
     )

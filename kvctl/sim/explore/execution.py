@@ -20,7 +20,10 @@ __tracebackhide__ = True
 
 SKIP_S_MAX = 1e9
 SKIP_COST_S = 0.01
-"""What a skip counts toward the default timeout, so that an endless series of timers still ends."""
+"""How much each skip over idle time counts toward the default timeout.
+
+It is not zero, so that a test with an endless series of timers still ends.
+"""
 
 
 def execute(run: Run, test: Callable[[], object]) -> None:
@@ -59,19 +62,26 @@ def _advance(run: Run, has_ended: Callable[[], bool]) -> None:
 
 
 def _fail_unfinished(run: Run, limit: str | None) -> None:
-    """Report where each thread waits, at the time `limit`, or else in a deadlock."""
-    waiting = [actor for actor in run.actors if not actor.task.done]
-    waiting = [actor for actor in waiting if actor.process.number] or waiting
+    """Fail the run, and record where each thread is waiting.
+
+    `limit` describes the timeout that the run has exceeded, or is None for a deadlock.
+    """
+    unfinished = [actor for actor in run.actors if not actor.task.done]
+    in_functions = [actor for actor in unfinished if actor.process.number]
+    waiting = in_functions or unfinished
     for actor in waiting:
         actor.location = locate(actor.task.stack()) or actor.location
         run.record(actor.task.name, "is waiting", actor.location)
-    actor = next(actor for actor in waiting[::-1] if actor.task is actor.process.tasks[0])
-    error = SimulationError(
-        f"deadlock: {actor.task.name} did not finish, because it waits forever"
-        + (f" at {actor.location}" if actor.location else ""),
-        hint="the timeline shows where each function and thread is waiting",
-    )
-    error = actor.unfinished_error(limit, "timeout_s") if limit else error
+    # The error names the last main thread that is waiting.
+    actor = next(actor for actor in reversed(waiting) if actor.task is actor.process.tasks[0])
+    if limit:
+        error = actor.unfinished_error(limit, "timeout_s")
+    else:
+        place = f" at {actor.location}" if actor.location else ""
+        error = SimulationError(
+            f"deadlock: {actor.task.name} did not finish, because it waits forever{place}",
+            hint="the timeline shows where each function and thread is waiting",
+        )
     run.fail(actor, error, actor.location)
 
 

@@ -55,10 +55,13 @@ class _Encoded(SimpleString):
 
 
 class CorrectedSocket(FakeSocket):
-    """A connection that replies as Redis does, or notes what it lacks to do so."""
+    """A connection that replies as Redis does, or records in `lacking` why it cannot."""
 
     lacking = ""
-    """Why a command could not be executed. A script or a transaction can hide its error."""
+    """Why a command could not be executed.
+
+    An error reply would not be enough, because a script or a transaction can hide it.
+    """
     get_lua: Callable[[], LuaInterpreter]
 
     def _lack(self, feature: str) -> NoReturn:
@@ -75,8 +78,9 @@ class CorrectedSocket(FakeSocket):
             return self._config_get, _CONFIG_GET
         if cmd_name == "command list":
             return self._command_list, _COMMAND_LIST
+        equivalent = "exists" if cmd_name == "touch" else cmd_name
         try:
-            function, signature = super()._name_to_func({"touch": "exists"}.get(cmd_name, cmd_name))
+            function, signature = super()._name_to_func(equivalent)
         except SimpleError:
             function = None
         if cmd_name.startswith(("eval", "script")) and not _HAS_LUA:
@@ -86,7 +90,8 @@ class CorrectedSocket(FakeSocket):
         return function, signature
 
     def _run_command(self, func: Any, sig: Signature, args: list[Any], from_script: bool) -> Any:
-        is_plain_set = sig.name == "set" and len(args) == 2  # fakeredis is right, and faster.
+        # fakeredis executes a SET without options correctly, and faster than the gateway's handler.
+        is_plain_set = sig.name == "set" and len(args) == 2
         if sig.name in _STRING_COMMANDS and not (is_plain_set or self._pubsub):
             with suppress(BlockAbortedError):
                 return self._run_on_strings([sig.name.encode(), *args])
@@ -110,7 +115,8 @@ class CorrectedSocket(FakeSocket):
         reply = snapshot.run(Block([words], self._resp_version), None)
         for key, (value, expires_ms) in snapshot.written.items():
             item = CommandItem(key, self._db, self._db.get(key))
-            item.value, item.expireat = value, None if expires_ms is None else expires_ms / 1000
+            item.value = value
+            item.expireat = None if expires_ms is None else expires_ms / 1000
             item.writeback()
         return _Encoded(reply)
 
@@ -142,7 +148,7 @@ class CorrectedSocket(FakeSocket):
         return count
 
     def xreadgroup(self, keyword: bytes, group: bytes, consumer: bytes, *options: bytes) -> Any:
-        """Reply with NOGROUP for a missing stream, on which consumers create their group."""
+        """Reply with NOGROUP for a missing stream, which tells a consumer to create its group."""
         names = [word.upper() for word in options]
         operands = options[names.index(b"STREAMS") + 1 :] if b"STREAMS" in names else ()
         for key in operands[: len(operands) // 2]:
@@ -159,7 +165,8 @@ class CorrectedSocket(FakeSocket):
         *operands, timeout = arguments
 
         def attempt(is_first: bool) -> Any:
-            if isinstance(moved := self._run_command(move, signature, operands, False), Exception):
+            moved = self._run_command(move, signature, operands, False)
+            if isinstance(moved, Exception):
                 raise moved
             return moved
 
@@ -169,7 +176,9 @@ class CorrectedSocket(FakeSocket):
 
     def _config_get(self, *patterns: bytes) -> dict[bytes, bytes]:
         names = [name for glob in patterns for name in fnmatch.filter(_SETTINGS, glob.lower())]
-        return {name: _SETTINGS[name] for name in names} or self._lack("this setting")
+        if not names:
+            self._lack("this setting")
+        return {name: _SETTINGS[name] for name in names}
 
     def _command_list(self) -> list[bytes]:
         return [entry[0] for entry in self.command_()]
@@ -189,10 +198,12 @@ class CorrectedSocket(FakeSocket):
     def eval(self, source: bytes, count: int, *words: bytes) -> Any:
         if not 0 <= count <= len(words):
             return super().eval(source, count, *words)  # This replies with the error.
-        is_new = self.script_exists(digest_of(source)) == [0]
-        if is_new and isinstance(problem := self.script_load(source), _Encoded):
-            return problem
-        keys, argv, protocol = list(words[:count]), list(words[count:]), self._resp_version
+        if self.script_exists(digest_of(source)) == [0]:
+            loaded = self.script_load(source)
+            if isinstance(loaded, _Encoded):  # The script does not compile.
+                return loaded
+        keys, argv = list(words[:count]), list(words[count:])
+        protocol = self._resp_version
         try:
             return _Encoded(self.get_lua().run(source, keys, argv, protocol, self._call))
         except BlockAbortedError as reason:
@@ -205,7 +216,8 @@ class CorrectedSocket(FakeSocket):
         name, arguments = extract_command(words)
         function, signature = self._name_to_func(name)
         extra = len(arguments) - len(signature.fixed)
-        if extra < 0 or (extra % len(signature.repeat) if signature.repeat else extra):
+        left_over = extra % len(signature.repeat) if signature.repeat else extra
+        if extra < 0 or left_over:
             return error("Wrong number of args calling Redis command from script")
         self._script_resp = protocol
         return encode_reply(self._run_command(function, signature, arguments, True), protocol)

@@ -33,7 +33,10 @@ from kvctl.sim.explore.versions import install_hint, is_tested, private_api
 SCRIPT_LIMITS = ScriptLimits(instructions=10**8, calls=10**8, memory_bytes=1 << 30, is_local=True)
 _OTHER_WRITES = (b"EVAL", b"EVALSHA", b"FCALL", b"EXEC", b"PUBLISH", b"SPUBLISH")
 _IGNORED_SETUP = ([b"CLIENT", b"SETINFO"], [b"CLIENT", b"MAINT_NOTIFICATIONS"])
-"""Clients send these on every connection, and a short test has little else to execute."""
+"""Commands that get an OK without being executed.
+
+Clients send them on every connection, so they would be a large part of the work of a short test.
+"""
 _CLIENT_FIELDS = {"laddr": f"{HOST}:{REDIS_PORT}", "name": "", "flags": "N", "ssub": 0, "multi": -1}
 
 
@@ -153,10 +156,14 @@ class _Session(CorrectedSocket):
     def execute(self, words: list[bytes]) -> Executed:
         if words[0] in (b"AUTH", b"QUIT") or words[:2] in _IGNORED_SETUP:
             return Executed(OK)
-        server, output = self._owner, list[bytes]()
-        server.used, server.changed, self._words, self._output = {}, {}, words, output
+        server = self._owner
+        server.used, server.changed = {}, {}
+        output: list[bytes] = []
+        self._words = words
+        self._output = output
         self._field_uses = []
-        server.commands_processed += self._attempt is None
+        if self._attempt is None:  # The further attempts of a blocked command do not count.
+            server.commands_processed += 1
         if words[0].endswith(b"SUBSCRIBE") and any(w.startswith(b"__key") for w in words):
             raise LackingFeatureError("the simulated server lacks keyspace notifications")
         try:
@@ -168,31 +175,35 @@ class _Session(CorrectedSocket):
         except _Blocked:
             return Executed(None, KeyUse(tuple(server.used)))
         except Exception as error:
-            hint = "" if self.lacking or is_tested("fakeredis") else install_hint("fakeredis")
-            reason = self.lacking or f"fakeredis raised {error!r}"
-            raise LackingFeatureError(reason, hint) from error
+            if self.lacking:
+                raise LackingFeatureError(self.lacking) from error
+            hint = "" if is_tested("fakeredis") else install_hint("fakeredis")
+            raise LackingFeatureError(f"fakeredis raised {error!r}", hint) from error
         finally:
             self._output = None
         if self.lacking:
             raise LackingFeatureError(self.lacking)
         server.may_unblock |= bool(written)
-        is_conditional, self._has_used_nx = self._has_used_nx, False
-        use = KeyUse((*server.used,), written, is_conditional)
+        use = KeyUse(tuple(server.used), written, is_conditional=self._has_used_nx)
+        self._has_used_nx = False
         return Executed(b"".join(output), use, self._field_uses)
 
     def disconnect(self) -> None:
         self._stop_blocking()
         with private_api("fakeredis"):
             self.reset()  # This ends the subscriptions.
-            if self in (sockets := self._owner.fake.sockets):
+            sockets = self._owner.fake.sockets
+            if self in sockets:
                 sockets.remove(self)
 
     def _run_command(self, func: Any, sig: Any, args: list[Any], from_script: bool) -> Any:
         """Note how leases and hash fields are used, even in a script or a transaction."""
-        # In fakeredis 2.42.1, EXEC itself reads the watched keys, in an order that does not replay.
+        # In fakeredis 2.42.1, EXEC itself reads the watched keys, in an order that differs between
+        # a run and its replay. Those reads must therefore not be recorded.
         self._owner.notes_reads = sig.name != "exec"
         options = map(bytes.upper, args[2:]) if sig.name == "set" else ()
-        self._has_used_nx |= sig.name == "setnx" or b"NX" in options
+        if sig.name == "setnx" or b"NX" in options:
+            self._has_used_nx = True
         database = cast("_Database", self._db)
         access = FieldAccess(sig.name, args, database.peek)
         result = super()._run_command(func, sig, args, from_script)
@@ -233,7 +244,9 @@ class _Session(CorrectedSocket):
     def put_response(self, msg: Any) -> None:
         if isinstance(msg, list):
             protocol = self._resp_version
-            msg = (b">" if protocol == 3 else b"*") + encode_reply(msg, protocol)[1:]
+            # RESP3 sends a pub/sub message as a push, which differs from an array in its type byte.
+            type_byte = b">" if protocol == 3 else b"*"
+            msg = type_byte + encode_reply(msg, protocol)[1:]
         if self._output is None:
             self._listener.on_push(msg)
         else:

@@ -80,12 +80,16 @@ class Step(NamedTuple):
     action: Action
     time_s: float
     site: Hashable = None
-    """Equal for the iterations of a retry loop."""
+    """The step's line of code and its request, which every iteration of a retry loop shares."""
     expiries: Callable[[], Sequence[Expiry]] = tuple
+    """Returns the keys that a pause at this step may outlast. By default, there are none."""
     holds_lease: bool = False
     has_read_wall_clock: bool = False
     steps_early: int = 0
-    """At a late function's first step, the steps of others for which it could not wait."""
+    """How many steps of the other functions a late start could not wait for (see `late_start`).
+
+    This is 0 except at the late function's first step.
+    """
 
     @property
     def weights(self) -> Mapping[Kind, float]:
@@ -125,7 +129,8 @@ class Fault(NamedTuple):
 def parse_kinds(names: str | Sequence[str] | None, *, has_redis: bool) -> list[Kind]:
     """Parse the `faults` argument. Raises `InvalidRequestError`."""
     if names is None:
-        return [kind for kind in Kind if kind not in (NODE_FAULTS if has_redis else [Kind.OUTAGE])]
+        excluded = NODE_FAULTS if has_redis else (Kind.OUTAGE,)
+        return [kind for kind in Kind if kind not in excluded]
     names = names.replace(",", " ").split() if isinstance(names, str) else list(names)
     for name in names:
         if name not in list(Kind):

@@ -26,8 +26,9 @@ from kvctl.sim.explore.run import Run, current_actor
 
 __tracebackhide__ = True
 
-_OLDER_GENERATION_PERIODS = (10, 300)
-"""The runs between two collections of the middle generation, and of the oldest."""
+_MIDDLE_GENERATION_PERIOD = 10
+_OLDEST_GENERATION_PERIOD = 300
+"""The number of runs between two collections of that generation."""
 _FINALIZE = weakref.finalize.__call__.__code__
 
 
@@ -37,12 +38,18 @@ def manual_collections() -> Iterator[Callable[[], None]]:
 
     The previous run is unreachable by then, so it is freed cheaply, in the youngest generation.
     """
-    numbers, was_enabled = itertools.count(1), gc.isenabled()
+    was_enabled = gc.isenabled()
+    numbers = itertools.count(1)
 
     def collect() -> None:
         gc.disable()
         number = next(numbers)
-        _collect_interruptibly(sum(number % period == 0 for period in _OLDER_GENERATION_PERIODS))
+        if number % _OLDEST_GENERATION_PERIOD == 0:
+            _collect_interruptibly(generation=2)
+        elif number % _MIDDLE_GENERATION_PERIOD == 0:
+            _collect_interruptibly(generation=1)
+        else:
+            _collect_interruptibly(generation=0)
 
     try:
         yield collect
@@ -53,7 +60,8 @@ def manual_collections() -> Iterator[Callable[[], None]]:
 
 def _collect_interruptibly(generation: int) -> None:
     """Collect garbage, and raise a Ctrl-C that struck a finalizer, which Python would discard."""
-    interrupts, report = [], sys.unraisablehook
+    interrupts = []
+    report = sys.unraisablehook
 
     def intercept(unraisable: sys.UnraisableHookArgs) -> None:
         if isinstance(unraisable.exc_value, KeyboardInterrupt):
@@ -76,19 +84,24 @@ def finalize_garbage(run: Run) -> None:
     for actor in run.actors[1:]:
         actor.task.forget()
         _clear_frames(actor.task.error)
-    if _has_young_finalizer():  # A collection would otherwise age the run for nothing.
+    # A collection moves the run's live objects to an older generation, where they are costlier to
+    # free. Collect only if there is a finalizer to run.
+    if _has_young_finalizer():
         gc.collect(0)
-    if run.failure is None:  # Caches make the garbage differ between a run and its replay.
+    # Drop the finalizers' events from the timeline, unless the run has failed. They can differ
+    # between a run and its replay, because caches change which objects are garbage.
+    if run.failure is None:
         del run.events[length:]
 
 
 def _has_young_finalizer() -> bool:
     """Return whether the application has a finalizer in the youngest generation."""
     young = gc.get_objects(0)
+    if any(map(_has_finalizer, set(map(type, young)))):
+        return True
+    # A suspended generator runs its `finally` blocks when it is collected.
     frames = (item.gi_frame for item in young if type(item) is GeneratorType)
-    return any(map(_has_finalizer, set(map(type, young)))) or any(
-        frame and is_user_code(frame) for frame in frames
-    )
+    return any(frame and is_user_code(frame) for frame in frames)
 
 
 def _has_finalizer(cls: type) -> bool:
@@ -98,7 +111,10 @@ def _has_finalizer(cls: type) -> bool:
 
 
 def _clear_frames(error: BaseException | None) -> None:
-    """Release the local variables of an exception's tracebacks. Generators may still be in use."""
+    """Release the local variables in the tracebacks of an exception and of its context.
+
+    The frames of generators are skipped, because a generator may still be in use.
+    """
     cleared = set()
     while error is not None and id(error) not in cleared:
         for frame, _ in traceback.walk_tb(error.__traceback__):
@@ -133,7 +149,11 @@ class FinalizerGuard:
 
 
 class _Collection(threading.local):
-    """Whether this thread is collecting garbage. Reading `start` or `stop` records that phase."""
+    """Whether this thread is collecting garbage.
+
+    Reading the attribute `start` sets `is_running`, and reading `stop` clears it. The properties
+    are built from C functions, for the reason that `_track_collections` gives.
+    """
 
     is_running = False
     start = property(methodcaller("__setattr__", "is_running", True))
@@ -145,7 +165,9 @@ _collection = _Collection()
 
 @cache
 def _track_collections() -> None:
-    """Notice the finalizers that have no telling name, such as a generator's `finally` block.
+    """Register a callback that records when the garbage collector is running.
+
+    This reveals the finalizers that a function name does not, such as a generator's `finally`.
 
     The callback must run no Python code. The interpreter would handle a pending Ctrl-C there, and
     the collector discards the exceptions of its callbacks. It passes the phase and a dictionary,
@@ -158,5 +180,7 @@ def _is_in_finalizer() -> bool:
     main = threading.main_thread()
     if threading.current_thread() is main and not main.is_alive():
         return True  # The caller is an `atexit` handler.
+    if _collection.is_running:
+        return True
     codes = (frame.f_code for frame, _ in traceback.walk_stack(sys._getframe()))
-    return _collection.is_running or any(c.co_name == "__del__" or c is _FINALIZE for c in codes)
+    return any(code.co_name == "__del__" or code is _FINALIZE for code in codes)

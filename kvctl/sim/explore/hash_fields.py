@@ -26,13 +26,16 @@ class FieldAccess:
             self.fields = [field for key in args for field in self._expiring_fields(key)]
         elif name in _WHOLE_HASH_COMMANDS:
             self.fields = self._expiring_fields(args[0]) if args else []
-        elif name.startswith("h"):  # Options and values are harmless: they name no field.
+        elif name.startswith("h"):
+            # Treat every argument as a field. An option or a value then names a field that does not
+            # exist, which is harmless.
             self.fields = [Field(args[0], word) for word in args[1:]]
         self.is_conditional = name == "hsetnx" or (
             name == "hsetex" and b"FNX" in map(bytes.upper, args[1:])
         )
-        is_write = self.fields and is_write_command(name.encode())
-        self._before = {field: self._state(field) for field in self.fields if is_write}
+        self._before = {}
+        if self.fields and is_write_command(name.encode()):
+            self._before = {field: self._state(field) for field in self.fields}
 
     def written(self, now_s: float) -> dict[Field, float]:
         """Return the TTL of each field that the command has changed, or 0 if it has none."""

@@ -1,8 +1,10 @@
 """The late start of one function, which lets a short function run at any point of a long one.
 
-A late start is not a fault, so it must be brief: tests order their functions with sleeps, and
-expect keys not to have expired. The other functions therefore hurry to the chosen step. If they
-cannot reach it in time, only a pause can delay the late function further.
+The late function waits until the others have taken a chosen number of steps. This is not a fault,
+so the wait must be brief: tests order their functions with sleeps, and expect keys not to have
+expired. The other functions therefore *hurry*, which means that they send their requests without a
+delay, over a faster network. If they still cannot take those steps in time, the late function
+starts anyway, and only a pause can delay it further.
 """
 
 from __future__ import annotations
@@ -16,7 +18,10 @@ START_S_MAX = 0.1
 """The functions of one `sim.run` start within this time."""
 HURRIED_LATENCY_S = (0.0002, 0.0006)
 SLEEP_SHARE = 0.25
-"""The late function starts within this share of another's sleep, which thus still orders them."""
+"""If another function sleeps, the late one starts before this share of the sleep has passed.
+
+A test can therefore still use a sleep to make one function act after another.
+"""
 
 
 class StartGate:
@@ -24,14 +29,17 @@ class StartGate:
 
     def __init__(self, clock: SimulatedClock, hurry: Callable[[], Callable[[], object]]) -> None:
         """`hurry` lowers the network's latency, and returns a function that restores it."""
-        self._clock, self._changed, self._hurry = clock, Signal(clock), hurry
+        self._clock, self._hurry = clock, hurry
+        self._changed = Signal(clock)
         self._relax: Callable[[], object] = lambda: None
-        self._steps_left, self._ends_s = 0, 0.0
+        self._steps_left = 0
+        self._ends_s = 0.0
         self.is_closed = False
 
     def close(self, steps: int) -> None:
         """Make all functions hurry, until `await_start` returns."""
-        self._steps_left, self.is_closed = steps, True
+        self._steps_left = steps
+        self.is_closed = True
         self._ends_s = self._clock.time_s + START_S_MAX - HURRIED_LATENCY_S[1]
         self._relax = self._hurry()
 
@@ -45,7 +53,8 @@ class StartGate:
 
     def await_steps(self, steps: int, timeout_s: float) -> None:
         """Block until the other functions have taken `steps` steps at their usual pace."""
-        self._steps_left, self._ends_s = steps, self._clock.time_s + timeout_s
+        self._steps_left = steps
+        self._ends_s = self._clock.time_s + timeout_s
         self._wait()
         self._steps_left = 0
 
@@ -63,5 +72,8 @@ class StartGate:
             self._changed.notify()
 
     def _wait(self) -> None:
-        while self._steps_left > 0 and (left_s := self._ends_s - self._clock.time_s) > 1e-6:
+        while self._steps_left > 0:
+            left_s = self._ends_s - self._clock.time_s
+            if left_s <= 1e-6:  # The time is up, apart from a rounding error.
+                return
             self._changed.wait(left_s)

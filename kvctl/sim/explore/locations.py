@@ -47,7 +47,10 @@ def is_user_code(frame: FrameType) -> bool:
 
 
 def find_line(frames: Iterable[tuple[FrameType, int]], default: Line = NO_LINE) -> Line:
-    """Return the first line in the user's code, or else `default` or the first in a dependency."""
+    """Return the first line in the user's own code.
+
+    If there is none, return `default` if it is given, and otherwise the first line in a dependency.
+    """
     for frame, line in frames:
         if is_attributable(frame.f_globals.get("__name__", "")):
             if is_user_code(frame):
@@ -61,7 +64,8 @@ def find_caller() -> Line:
     """Return the path and line that the application is executing."""
     frames = traceback.walk_stack(sys._getframe())
     if (loop := asyncio._get_running_loop()) is not None:
-        # A task such as `gather(client.get(key))` runs none of the user's code.
+        # Search only the current task's frames. A task such as `gather(client.get(key))` runs none
+        # of the user's code, so fall back to the line that created the task.
         in_task = takewhile(lambda entry: entry[0].f_code is not _RUN_CALLBACK, frames)
         return find_line(in_task, getattr(asyncio.current_task(loop), "created_at", NO_LINE))
     return find_line(frames)

@@ -123,7 +123,10 @@ class RLock(Lock):
 
 
 class _Items:
-    """The items of a queue, which pose as a lock that is free unless the queue is empty."""
+    """An adapter that makes a queue look like a lock, which is free while the queue has items.
+
+    A `Lock` that wraps this adapter lets `SharedQueue.get` wait for an item in simulated time.
+    """
 
     def __init__(self, items: queue.SimpleQueue[Any]) -> None:
         self.acquire = lambda *_: not items.empty()
@@ -134,7 +137,8 @@ class SharedQueue:
     """The replacement for a `SimpleQueue` from before the search, which other threads may use."""
 
     def __init__(self, real: queue.SimpleQueue[Any]) -> None:
-        self._real, self._has_item = real, Lock(_Items(real))
+        self._real = real
+        self._has_item = Lock(_Items(real))
 
     def __getattr__(self, name: str) -> Any:
         return getattr(object.__getattribute__(self, "_real"), name)
@@ -146,7 +150,8 @@ class SharedQueue:
     put_nowait = put
 
     def get(self, block: bool = True, timeout: float | None = None) -> Any:
-        if block and current_actor.get() and (timeout is None or timeout >= 0):
+        is_valid_timeout = timeout is None or timeout >= 0  # The real queue rejects any other.
+        if block and current_actor.get() and is_valid_timeout:
             self._has_item.acquire(timeout=-1 if timeout is None else timeout)
             return self._real.get_nowait()
         return self._real.get(block, timeout)

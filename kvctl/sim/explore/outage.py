@@ -1,7 +1,8 @@
 """An outage, during which all Redis connections of one function close and its requests fail.
 
-Each new connection is accepted, and closes at its first request, as behind a proxy. A refused
-connection would make redis-py nest one retry loop in another, which no brief outage could outlast.
+During the outage, each new connection is accepted and then closed at its first request, as it would
+be behind a proxy. If it were refused, redis-py would retry the connection inside each retry of the
+command, and no brief outage could outlast those nested loops.
 """
 
 from __future__ import annotations
@@ -33,14 +34,17 @@ class Outage:
         return self._fault is not None
 
     def start(self, fault: Fault, on_end: Callable[[], object]) -> None:
-        """Sever the connections, in place of any active outage."""
+        """Start an outage, which replaces any active one, and sever the open connections."""
         self._fault, self._on_end = fault, on_end
         self._clock.after(fault.seconds, partial(self._end, fault))
         for sever in list(self.connections.values()):
             sever()
 
     def before_request(self, client: Hashable, retries: int) -> None:
-        """Count an attempt of a client, which makes `retries` more, or retries forever if -1."""
+        """Count an attempt to send a request, and end the outage if it has lasted long enough.
+
+        `retries` is the client's limit on the retries of one request, or -1 if it has no limit.
+        """
         if (fault := self._fault) is None:
             return
         self._attempts[client] += 1

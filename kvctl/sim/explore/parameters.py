@@ -22,7 +22,10 @@ def client_parameter(function: Callable[..., object], *, has_redis: bool) -> Par
         return None
     parameter = signature.parameters[name]
     if parameter.kind is Parameter.VAR_POSITIONAL and isinstance(function, partial):
-        is_library_call = has_redis and inspect.ismethod(target)  # such as Celery's `task.delay`
+        # If the partial has positional arguments, add a client to `*args` only for a wrapper, whose
+        # inner function may expect one. In a Redis test, a method never gets one in this way,
+        # because it is probably a library's, such as Celery's `task.delay`.
+        is_library_call = has_redis and inspect.ismethod(target)
         if function.args and (is_library_call or not _is_wrapper(target)):
             return None
     is_unset = parameter.default is Parameter.empty or parameter.default is None

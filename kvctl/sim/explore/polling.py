@@ -12,7 +12,10 @@ from kvctl.sim.tasks import Signal
 __tracebackhide__ = True
 
 EMPTY_POLLS_MAX = 10
-"""Time passes after this many polls in a row, as in a loop around `get_message()`."""
+"""How many consecutive polls with a zero timeout can find nothing before simulated time passes.
+
+Without this limit, a loop around `get_message()` would never let another function run.
+"""
 _FILENO_MIN = 1 << 30
 """No real file has such a descriptor, so a system call rejects it."""
 _create_real = select.poll
@@ -42,7 +45,8 @@ class Poller:
     """A poll object. Once it has had a simulated socket, it no longer waits for real files."""
 
     def __init__(self, actor: Actor, *, is_simulated: bool = False) -> None:
-        self._run, self._is_simulated = actor.run, is_simulated
+        self._run = actor.run
+        self._is_simulated = is_simulated
         self._real = _create_real()
         self._masks: dict[int, int] = {}
         self._empty_polls = 0
@@ -51,7 +55,8 @@ class Poller:
         if (fileno := _fileno(file)) < _FILENO_MIN:
             self._real.register(fileno, mask)
         else:
-            self._masks[fileno], self._is_simulated = mask, True
+            self._masks[fileno] = mask
+            self._is_simulated = True
 
     modify = register
 
@@ -64,11 +69,17 @@ class Poller:
     def poll(self, timeout_ms: float | None = None) -> list[tuple[int, int]]:
         if not self._is_simulated:
             return self._real.poll(timeout_ms)
-        actor, ready = actor_of(self._run), self._ready()
+        actor = actor_of(self._run)
         timeout_s = math.inf if timeout_ms is None or timeout_ms < 0 else timeout_ms / 1000
-        self._empty_polls = 0 if ready or timeout_s else self._empty_polls + 1
-        if ready or not (timeout_s or self._empty_polls > EMPTY_POLLS_MAX):
+        if ready := self._ready():
+            self._empty_polls = 0
             return ready
+        if timeout_s:
+            self._empty_polls = 0
+        else:
+            self._empty_polls += 1
+            if self._empty_polls <= EMPTY_POLLS_MAX:
+                return []
         timeout_s = max(timeout_s, 0.001)
         if timeout_s < math.inf:
             actor.count_wait(timeout_s)

@@ -32,8 +32,12 @@ class Process:
         """Waits that the main thread performs after the function has ended."""
         self.after_exit: list[Callable[[], object]] = []
         """What the operating system does once the main thread has ended, however it did."""
-        self.has_read_pid = self.has_read_shared_pid = False
-        self.exited, self.outage = Signal(clock), Outage(clock)
+        self.has_read_pid = False
+        """Whether this is the first function, and has read its ID while IDs are separate."""
+        self.has_read_shared_pid = False
+        """Whether this function has read the process ID that all functions share by default."""
+        self.exited = Signal(clock)
+        self.outage = Outage(clock)
         self._own: dict[Hashable, Any] = {}
 
     @property

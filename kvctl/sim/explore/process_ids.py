@@ -1,7 +1,8 @@
 """Native thread IDs that are the same on replay, and optionally a process ID for each function.
 
-Separate process IDs are optional, because they name no real process and trip checks for a fork.
-The first function keeps the real ID. The others get IDs above any that a system assigns.
+Separate process IDs are optional, because they name no real process, and because code that compares
+IDs concludes that it has been forked. The first function keeps the real ID. The others get IDs
+above any that a system assigns.
 """
 
 from __future__ import annotations
@@ -35,24 +36,33 @@ def find_function(caller: Actor, pid: int) -> Actor | None:
     """Return the main thread of the function that `pid` names, or None for a real process."""
     actors = caller.run.actors
     if pid == posix.getpid():
-        # Unless the first function has asked for this ID, the caller got it from the test.
-        own = caller.process.number
-        return actors[1 if own and actors[1].process.has_read_pid else own]
+        # The real ID names the first function if that function has read it. Otherwise, the caller
+        # got the ID from the test, and means its own process.
+        if caller.process.number and actors[1].process.has_read_pid:
+            return actors[1]
+        return actors[caller.process.number]
     number = pid - ID_BASE
-    return actors[actors[number].process.number] if 0 <= number < len(actors) else None
+    if not 0 <= number < len(actors):
+        return None
+    return actors[actors[number].process.number]
 
 
 def _getpid(real: Function) -> Any:
-    if (actor := current_actor.get()) is not None:
-        caller, process = sys._getframe(2), actor.process
-        module = caller.f_globals.get("__name__", "")
-        if module.partition(".")[0] not in _REAL_ID_CALLERS and is_application(module):
-            if not actor.run.has_separate_pids:
-                process.has_read_shared_pid |= process.number > 0 and is_user_code(caller)
-            elif process.number > 1:
-                return ID_BASE + process.number
-            else:
-                process.has_read_pid |= process.number == 1 and is_user_code(caller)
+    actor = current_actor.get()
+    if actor is None:
+        return real()
+    caller = sys._getframe(2)
+    module = caller.f_globals.get("__name__", "")
+    if module.partition(".")[0] in _REAL_ID_CALLERS or not is_application(module):
+        return real()
+    process = actor.process
+    if actor.run.has_separate_pids:
+        if process.number > 1:
+            return ID_BASE + process.number
+        if process.number == 1 and is_user_code(caller):
+            process.has_read_pid = True
+    elif process.number > 0 and is_user_code(caller):
+        process.has_read_shared_pid = True
     return real()
 
 
@@ -63,9 +73,10 @@ def _get_native_id(real: Function) -> Any:
 
 def _get_thread_native_id(thread: threading.Thread) -> Any:
     caller = current_actor.get()
-    for actor in caller.run.actors if caller else ():
-        if actor.task.runs_on(thread):
-            return ID_BASE + actor.number
+    if caller is not None:
+        for actor in caller.run.actors:
+            if actor.task.runs_on(thread):
+                return ID_BASE + actor.number
     return _native_id.fget(thread)
 
 

@@ -43,9 +43,15 @@ LATE_START_SHARE = 0.5
 OUTAGE_S = 12
 """This outlasts the default retries of redis-py."""
 OUTAGE_VARIANTS = ((0, Until.ERROR), (0.0001, Until.ERROR), (0, None), (0.0001, None))
-"""The delay and the end of an outage. The delay lets the request through, but not its reply."""
+"""Pairs of `Fault.delay_s` and `Fault.until`, which the outages at one site use in turn.
+
+A delayed outage lets the request through, but not its reply.
+"""
 REPEATED_OUTAGE_WEIGHT = 0.05
-"""The weight of an outage, whose retries are slow, once a request has suffered every variant."""
+"""The weight of an outage at a site that has already had every variant.
+
+It is low because the retries make a run with an outage slow.
+"""
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
 """Multiples of this ratio spread the late starts of a search evenly."""
 
@@ -79,13 +85,15 @@ class RandomSchedule(Schedule):
 
     def __init__(self, plan: SearchPlan, number: int) -> None:
         """Spread a few faults over a run. The first run has none, and measures the test."""
-        super().__init__(seed := plan.seeds.getrandbits(32))
+        seed = plan.seeds.getrandbits(32)
+        super().__init__(seed)
         self.length = 0.0
         """The number of steps so far. Repeated steps count less, so polling draws few faults."""
         self.times_s: list[float] = []
         """The time of each step so far."""
         self._rng = random.Random(f"faults {seed}")
-        self._plan, self._kinds = plan, plan.kinds if number > 1 else ()
+        self._plan = plan
+        self._kinds = plan.kinds if number > 1 else ()
         self._phase = (plan.seed + number) * _GOLDEN_RATIO % 1
         """The share of the other functions' steps that precede a late start."""
         self._count = 0
@@ -95,7 +103,7 @@ class RandomSchedule(Schedule):
         self._visits: Counter[Hashable] = Counter()
         self._first_fault_index: int | None = None
         self._lease_ends_s = 0.0
-        """The time by which a paused function's lease will have expired, until it is used."""
+        """When a paused function's lease expires. `_outwait_paused_holder` uses and resets it."""
         if plan.times_s:
             rng = random.Random(f"focus {seed}")
             index = rng.randrange(len(plan.times_s))
@@ -104,24 +112,30 @@ class RandomSchedule(Schedule):
                 self._first_fault_index = index
 
     def late_start_among(self, first: int, count: int) -> LateStart | None:
-        expected = ((n, self._plan.steps[n]) for n in range(first, first + count))
-        steps = {function: n for function, n in expected if n}
-        if self.late_start is None and (count := len(steps)) > 1:
+        expected = self._plan.steps
+        functions = range(first, first + count)
+        steps = {function: expected[function] for function in functions if expected[function]}
+        if self.late_start is None and len(steps) > 1:
             rng = random.Random(f"late start {self.seed} {first}")
-            (function,) = rng.choices(list(steps), [n**-2 for n in steps.values()])
-            others = sum(steps.values()) - steps[function]
+            # The shorter a function is, the more likely it is to be the late one.
+            (function,) = rng.choices(list(steps), [length**-2 for length in steps.values()])
+            other_steps = sum(steps.values()) - steps[function]
             # Functions of similar length must usually start together, so that their requests race.
-            if rng.random() < LATE_START_SHARE * min(others / steps[function] / (4 * count - 4), 1):
-                self.late_start = LateStart(function, 1 + int(self._phase * others))
+            # The probability peaks once the others are, on average, four times as long as this one.
+            shortness = other_steps / steps[function] / (4 * (len(steps) - 1))
+            if rng.random() < LATE_START_SHARE * min(shortness, 1):
+                self.late_start = LateStart(function, 1 + int(self._phase * other_steps))
         return self.late_start
 
     def fault_at(self, step: Step) -> Fault | None:
         probability = self._visit(step)
         if len(self.faults) >= FAULTS_MAX:
             return None
-        if (fault := self._continue_late_start(step)) is None:
+        fault = self._continue_late_start(step)
+        if fault is None:
             fault = self._outwait_paused_holder(step) or self._strike(step, probability)
-            self._count += fault is not None
+            if fault:
+                self._count += 1
         if fault:
             self.faults.append(fault)
         return fault
@@ -138,7 +152,8 @@ class RandomSchedule(Schedule):
             self.length += share
             probability = self._rate * share
         if self._first_fault_index is not None and not self._count:
-            probability = float(len(self.times_s) >= self._first_fault_index)
+            # This run's first fault strikes at the chosen step, or as soon after it as possible.
+            probability = 1.0 if len(self.times_s) >= self._first_fault_index else 0.0
         self.times_s.append(step.time_s)
         return probability
 
@@ -150,7 +165,7 @@ class RandomSchedule(Schedule):
         return LEASED_WRITE_WEIGHT if step.holds_lease else 1
 
     def _continue_late_start(self, step: Step) -> Fault | None:
-        """Pause a late function until the step for which its brief start could not wait."""
+        """Pause a late function if the others have not yet taken the steps that it waited for."""
         if not step.steps_early or Kind.APP_PAUSE not in self._kinds:
             return None
         seconds = min(ORDINARY_PAUSE_S_MAX, self._plan.pause_s_max)
@@ -184,16 +199,19 @@ class RandomSchedule(Schedule):
         if self._plan.outages[step.site] >= len(OUTAGE_VARIANTS):
             weights = {**weights, Kind.OUTAGE: REPEATED_OUTAGE_WEIGHT}
         (kind,) = self._rng.choices(kinds, [weights[kind] for kind in kinds])
-        return (
-            self._draw_pause(step, expiries) if kind is Kind.APP_PAUSE else self._draw(step, kind)
-        )
+        if kind is Kind.APP_PAUSE:
+            return self._draw_pause(step, expiries)
+        return self._draw(step, kind)
 
     # ------------------------------------------------------------ how long they last
 
     def _pause_into_next_minute_s(self, step: Step) -> float:
         """Return the shortest pause that crosses a minute boundary, or 0 if none would matter."""
-        left_s = -(self.start_ms / 1000 + step.time_s) % 60
-        return next((s for s in PAUSES_S if s > left_s), 0) if step.has_read_wall_clock else 0
+        if not step.has_read_wall_clock:
+            return 0
+        wall_s = self.start_ms / 1000 + step.time_s
+        left_in_minute_s = -wall_s % 60
+        return next((seconds for seconds in PAUSES_S if seconds > left_in_minute_s), 0)
 
     def _draw_pause(self, step: Step, expiries: Sequence[Expiry]) -> Fault:
         if expiries and self._rng.random() < 0.8:
@@ -205,12 +223,13 @@ class RandomSchedule(Schedule):
     def _draw_pause_past_expiry(self, step: Step, wait_s: float, spared_s: float) -> Fault:
         """Pause until shortly after a key expires, or until another function then writes it."""
         longest_s = self._plan.pause_s_max
-        if spared_s > wait_s + 1:
+        if spared_s > wait_s + 1:  # End at most halfway from this expiry to that of the spared key.
             longest_s = min(longest_s, (wait_s + spared_s) / 2)
         if step.holds_lease:
             self._lease_ends_s = step.time_s + wait_s
         if self._rng.random() < 0.5:
-            return _pause(step, min(round(wait_s + self._rng.choice((1, 3, 6))), longest_s))
+            margin_s = self._rng.choice((1, 3, 6))
+            return _pause(step, min(round(wait_s + margin_s), longest_s))
         seconds = min(round(wait_s + min(wait_s, 60) + 1), longest_s)
         return _pause(step, seconds)._replace(until=Until.TAKEOVER)
 
@@ -223,7 +242,9 @@ class RandomSchedule(Schedule):
             return Fault(step.position, Kind.OUTAGE, OUTAGE_S, until=until, delay_s=delay_s)
         # Aim shortly before a later step, which may be the one that publishes.
         later_s = [at_s - step.time_s for at_s in self._plan.times_s if at_s > step.time_s]
-        delay_s = round(min(max(rng.choice([*later_s, 1]) - 0.25, 0.02), 9999), 2)
+        target_s = rng.choice([*later_s, 1])
+        delay_s = max(target_s - 0.25, 0.02)
+        delay_s = round(min(delay_s, 9999), 2)  # The text of a replay allows only four digits.
         return Fault(step.position, Kind.OUTAGE, rng.choice((1, OUTAGE_S)), delay_s=delay_s)
 
     def _draw(self, step: Step, kind: Kind) -> Fault:
@@ -236,13 +257,15 @@ class RandomSchedule(Schedule):
             return Fault(position, kind)
         half = len(self._plan.nodes) // 2
         count = 1 if kind is Kind.NODE_CRASH else rng.choice((half, rng.randint(1, half)))
-        seconds = rng.choice((0.1, 1, 4, 10) if position[1] else (6, 10))
+        is_initial = position[1] == 0  # Such a fault must last until the nodes have detected it.
+        seconds = rng.choice((6, 10) if is_initial else (0.1, 1, 4, 10))
         return Fault(position, kind, seconds, tuple(sorted(rng.sample(self._plan.nodes, count))))
 
 
 def _pause(step: Step, seconds: float) -> Fault:
-    """Return a pause whose length survives the text of a replay."""
-    return Fault(step.position, Kind.APP_PAUSE, max(math.floor(seconds * 1000 + 0.01), 1) / 1000)
+    """Return a pause of whole milliseconds, so that the text of a replay has its exact length."""
+    milliseconds = math.floor(seconds * 1000 + 0.01)  # The 0.01 absorbs floating-point error.
+    return Fault(step.position, Kind.APP_PAUSE, max(milliseconds, 1) / 1000)
 
 
 def _favoring_pauses(weights: Mapping[Kind, float]) -> Mapping[Kind, float]:

@@ -39,14 +39,14 @@ def _parse(data: bytes) -> Commands:
 
 
 _parse_cached = lru_cache(256)(_parse)
-"""Every run repeats most requests."""
+"""A cached `_parse`, because every run repeats most requests. Callers must copy its result."""
 
 
 def parse_request(actor: Actor, data: bytes) -> Commands:
     """Return the commands of a whole request."""
     try:
         parse = _parse_cached if len(data) <= _CACHED_BYTES_MAX else _parse
-        return list(map(list, parse(data)))
+        return [list(words) for words in parse(data)]
     except FrameError as error:
         actor.abort(_unsupported(error, "send a smaller request, in the Redis protocol"))
 
@@ -112,7 +112,9 @@ class RedisConnection:
     def close(self) -> None:
         """Disconnect the session, after the requests that are on their way."""
         if self._outage.connections.pop(self, None) is None:
-            return  # A new action would keep the run alive if redis-py's finalizer calls this.
+            # The connection is already closed. redis-py's finalizer may call this method after the
+            # run, and scheduling another action would then keep the run from being freed.
+            return
         at_s = max(self._last_request_s, self._run.clock.time_s + self._run.latency_s[0])
         self._run.clock.at(at_s, self._session.disconnect)
 
@@ -199,8 +201,9 @@ class RedisConnection:
         event.written = tuple(written)
         is_refused = not written and self._action(unit.commands) is Action.WRITE
         use = KeyUse(event.keys, written, results[-1].use.is_conditional, is_refused)
-        is_lost = unit.loss or self._is_severed
-        if written or is_refused or not is_lost:  # The retry of a lost read is still its first use.
+        is_lost = bool(unit.loss) or self._is_severed
+        # Ignore a read whose reply is lost, because the function first sees the key in its retry.
+        if written or is_refused or not is_lost:
             function = unit.actor.process.number
             self._run.expiries.record(function, use)
             for field_use in results[-1].field_uses:

@@ -38,7 +38,10 @@ __tracebackhide__ = True
 
 _ADDRESS = (HOST, REDIS_PORT)
 _MAINTENANCE_SETUP = "_add_maint_notifications_to_handshake"
-"""Neither server sends such notifications, and handshakes take half the time of a short test."""
+"""The method of redis-py that requests maintenance notifications, which the simulator skips.
+
+Neither server sends such notifications, and handshakes take half the time of a short test.
+"""
 _OUTAGE = re.compile(r"(^|caused error: \(?['\"]?)(UNAVAILABLE|INDETERMINATE) ")
 
 
@@ -65,7 +68,8 @@ class SimulatedRedis(ExitStack):
 
     def _patch(self, name: str) -> None:
         blocking, awaitable = import_module(name), import_module(f"{name}.asyncio")
-        connect = partial(self._connect, getattr(blocking, f"{name.title()}Error"))
+        base_error = getattr(blocking, f"{name.title()}Error")  # `RedisError` or `ValkeyError`
+        connect = partial(self._connect, base_error)
         for owner in (
             blocking.Connection,
             blocking.SSLConnection,
@@ -112,7 +116,11 @@ class SimulatedRedis(ExitStack):
             del self._server
 
     def _connect(self, refusal: type[Exception], actor: Actor, connection: Any) -> _Socket:
-        """`refusal` is not a `ConnectionError`, which a connection would retry for seconds."""
+        """Return a simulated socket, and guard the connection against finalizers.
+
+        `refusal` is the error that a finalizer gets if it tries to reconnect after the run. It must
+        not be a `ConnectionError`, because the connection would retry that for seconds.
+        """
         FinalizerGuard.install(connection, "_connect", refusal)
         _skip_driver_info(actor, connection)
         return _Socket(self._server, connection.socket_timeout)
@@ -155,12 +163,14 @@ def _use_own_pool(
     *arguments: Any,
     **options: Any,
 ) -> Any:
-    process, loop = actor.process, asyncio._get_running_loop() if is_async else None
+    """Call a method on the function's own copy of a pool, which is created on first use."""
+    process = actor.process
+    loop = asyncio._get_running_loop() if is_async else None
 
     def create() -> Any:
         FinalizerGuard.install(pool, "get_connection", refusal)
         own = copy.copy(pool)
-        del own.get_connection
+        del own.get_connection  # The copied guard would call the original pool.
         for name, value in vars(pool).items():
             if isinstance(value, asyncio.Lock | asyncio.Condition | set):
                 setattr(own, name, type(value)())
@@ -223,7 +233,8 @@ def _send(
     command: Any,
     check_health: bool = True,
 ) -> None:
-    if not is_handshake(parse_request(actor, data := _join(command))):
+    data = _join(command)
+    if not is_handshake(parse_request(actor, data)):
         actor.think()
         _count_attempt(library, actor, connection)
     send(connection, [data], check_health)
@@ -237,7 +248,8 @@ async def _send_async(
     command: Any,
     check_health: bool = True,
 ) -> None:
-    if not is_handshake(parse_request(actor, data := _join(command))):
+    data = _join(command)
+    if not is_handshake(parse_request(actor, data)):
         await think(actor)
         _count_attempt(library, actor, connection)
     await send(connection, [data], check_health)

@@ -194,7 +194,7 @@ class Actor:
     is_hurried: bool = False
     """Whether to make the next request without a delay."""
     steps_early: int = 0
-    """The steps of other functions for which a late start could not wait."""
+    """How many steps of the other functions this one's late start could not wait for."""
     entropy: dict[str, random.Random] = field(default_factory=dict)
     """The source of `os.urandom` for each function that calls it."""
 
@@ -242,8 +242,10 @@ class Actor:
 
     def count_wait(self, seconds: float) -> None:
         """Count a request, a sleep or a timed wait toward `steps_max`."""
-        self.waits += not self.run.pauses
-        if self.waits > (steps_max := self.run.limits.steps_max):
+        if not self.run.pauses:
+            self.waits += 1
+        steps_max = self.run.limits.steps_max
+        if self.waits > steps_max:
             self.location = locate_caller() or self.location
             self.abort(self.unfinished_error(f"{steps_max} requests and sleeps", "steps_max"))
         if self.process.number:

@@ -120,10 +120,12 @@ def _parse_fault(word: str, nodes: Sequence[str]) -> Fault | None:
         int(match["steps"] or 0),
         float(match["delay"] or 0),
     )
-    is_valid = (
-        bool(fault.nodes) == (fault.kind in NODE_FAULTS)
-        and set(fault.nodes) <= set(nodes)
-        and (fault.kind is Kind.APP_PAUSE or not (fault.steps or fault.until is Until.TAKEOVER))
-        and (fault.kind is Kind.OUTAGE or not (fault.delay_s or fault.until is Until.ERROR))
-    )
-    return fault if is_valid else None
+    if bool(fault.nodes) != (fault.kind in NODE_FAULTS) or not set(fault.nodes) <= set(nodes):
+        return None
+    has_pause_option = fault.steps or fault.until is Until.TAKEOVER
+    if has_pause_option and fault.kind is not Kind.APP_PAUSE:
+        return None
+    has_outage_option = fault.delay_s or fault.until is Until.ERROR
+    if has_outage_option and fault.kind is not Kind.OUTAGE:
+        return None
+    return fault

@@ -134,6 +134,7 @@ def simulate(
     pinned = None if replay is None else parse_schedule(replay, config.names)
     has_node_faults = _has_node_faults(kinds, pinned)
     excuses_outages = faults is None and not (pinned and has_outage(pinned))
+    relied_on_s = None if pause_s_max else math.inf  # See `Expiries`.
 
     def search_on(test: Callable[[Simulation], object], name: str, gateway_reason: str) -> None:
         server = partial(simulated_redis, gateway_reason, has_node_faults=has_node_faults)
@@ -143,7 +144,7 @@ def simulate(
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
             cluster = None if redis and not gateway_reason else config
-            policy = separate_pids, excuses_outages, None if pause_s_max else math.inf
+            policy = separate_pids, excuses_outages, relied_on_s
             searcher = Search(test, cluster, limits, *hooks, serve_redis, *policy)
             with searcher.publishing_notes(name, is_wanted=notes):
                 searcher.explore(kinds, pause_s_max or math.inf, pinned, **budget)
@@ -180,7 +181,9 @@ def _patched(
 
 
 def _has_node_faults(kinds: Iterable[str], pinned: Schedule | None) -> bool:
-    possible = {*kinds, *(fault.kind for fault in (pinned.faults if pinned else ()))}
+    possible = set(kinds)
+    if pinned:
+        possible.update(fault.kind for fault in pinned.faults)
     return not possible.isdisjoint(NODE_FAULTS)
 
 
@@ -222,12 +225,12 @@ class Search:
     has_separate_pids: bool
     excuses_outages: bool
     relied_on_s: float | None
-    """The first expiry that the test is known not to allow for, or None to spare no key."""
+    """The earliest expiry of a key that the test is known to rely on, as in `Expiries`."""
     _notes: dict[tuple[object, bool], str] = field(default_factory=dict, init=False)
     """The excused failures, by their symptom and whether they need an expiry."""
     _warm_ups: WarmUps = field(default_factory=WarmUps, init=False)
     _cold_failure: BaseException | None = field(default=None, init=False)
-    """A failure during a warm-up. It does not replay, so any other failure is preferred."""
+    """A failure during a warm-up. It cannot be replayed, so any other failure is preferred."""
     _last_passed: Schedule | None = field(default=None, init=False)
     _returned: set[str] = field(default_factory=set, init=False)
     _errors: dict[str, BaseException] = field(default_factory=dict, init=False)
@@ -296,35 +299,50 @@ class Search:
         elif first.failure:
             self._cold_failure = _report(first, f"Run {number} of {runs}", in_full=False)
         plan.learn(schedule, number)
-        for actor in run.actors if number == 1 else ():
-            plan.steps[actor.process.number] += actor.steps
-        functions = (a.task for a in run.actors[1:] if a.number == a.process.number)
-        for task in (task for task in functions if not task.crashed):
-            if task.error is None:
-                self._returned.add(task.name)
-            elif not schedule.faults:
-                self._errors[task.name] = task.error
+        if number == 1:
+            for actor in run.actors:
+                plan.steps[actor.process.number] += actor.steps
+        self._record_outcomes(run)
         return True
 
+    def _record_outcomes(self, run: Run) -> None:
+        """Record which functions returned or raised an error, for `_check_coverage`."""
+        for actor in run.actors[1:]:
+            task = actor.task
+            is_main_thread = actor.number == actor.process.number
+            if not is_main_thread or task.crashed:
+                continue
+            if task.error is None:
+                self._returned.add(task.name)
+            elif not run.schedule.faults:
+                self._errors[task.name] = task.error
+
     def _has_skipped_cleanup(self) -> bool:
-        """Return whether a failed run has left state behind that fails a schedule that passed."""
+        """Return whether a failed run has left state behind that would break the later runs.
+
+        To find out, repeat the last run that passed.
+        """
         passed = self._last_passed
-        return bool(passed and self._execute(passed.with_faults(passed.faults)).failure)
+        if passed is None:
+            return False
+        return self._execute(passed.with_faults(passed.faults)).failure is not None
 
     def _judge(self, run: Run, plan: SearchPlan, number: str) -> None:
         """Shrink a failed run, and raise its exception unless the failure is only a note."""
         if self._may_excuse_outage(run):
             faults = [fault for fault in run.schedule.faults if fault.kind is not Kind.OUTAGE]
-            if (without := self._execute(run.schedule.with_faults(faults))).failure:
-                run = without
+            without_outages = self._execute(run.schedule.with_faults(faults))
+            if without_outages.failure:
+                run = without_outages
             elif (_symptom(run), False) in self._notes:
-                return
+                return  # This failure already has a note, so it need not be shrunk again.
         run = self._shrink(run)
         has_expiry = self._spare_relied_on_key(run)
         if has_expiry or self._may_excuse_outage(run):
             self._note(run, plan, number, has_expiry=has_expiry)
             return
-        self._notes.pop((_symptom(run), False), None)  # It did not need the outage after all.
+        # Withdraw any earlier note about this failure, which turns out not to need an outage.
+        self._notes.pop((_symptom(run), False), None)
         needs_separate_pids = self._passes_with_separate_pids(run)
         self.mark_output(number)
         self._check_replay(run)
@@ -342,7 +360,8 @@ class Search:
         self._notes.setdefault((_symptom(run), has_expiry), note)
 
     def _passes_with_separate_pids(self, run: Run) -> bool:
-        if len({actor.process for actor in run.actors if actor.process.has_read_shared_pid}) < 2:
+        readers = {actor.process for actor in run.actors if actor.process.has_read_shared_pid}
+        if len(readers) < 2:
             return False
         schedule = run.schedule.with_faults(run.schedule.faults)
         return self._execute(schedule, separate_pids=True).failure is None
@@ -439,12 +458,17 @@ class Search:
         if smallest is not run:
             return self._shrink(smallest)
         for schedule in run.schedule.simplifications():
-            if _symptom(simpler := self._execute(schedule)) == _symptom(run):
+            simpler = self._execute(schedule)
+            if _symptom(simpler) == _symptom(run):
                 return self._shrink(simpler)
         return run
 
     def _spare_relied_on_key(self, run: Run) -> bool:
-        """Return whether a run failed only because the test relies on a key, and spare it if so."""
+        """Return whether a run failed only because the test assumes that a key does not expire.
+
+        That is the case if the control run (see `Control`) fails too. The pauses of later runs then
+        spare the key.
+        """
         controls = run.expiries.controls
         if self.relied_on_s is None or not controls or run.expiries.has_outlasted_explicit_lease:
             return False

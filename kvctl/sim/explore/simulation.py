@@ -90,8 +90,9 @@ class Simulation:
         with take_step(caller, Action.START):
             self._converge()
             inject_initial_fault(run)
-            late_start = run.schedule.late_start_among(len(run.actors), len(functions))
-            if late_start and late_start.function - len(run.actors) in range(len(functions)):
+            first = len(run.actors)
+            late_start = run.schedule.late_start_among(first, len(functions))
+            if late_start and first <= late_start.function < first + len(functions):
                 run.start_gate.close(late_start.steps)
             processes = []
             for name, function in zip(_names(functions), functions, strict=True):

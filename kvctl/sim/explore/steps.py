@@ -25,9 +25,10 @@ def take_step(
     wait_s: float = 0,
     keys: Collection[bytes] = (),
 ) -> Iterator[Kind | None]:
-    """Surround a request or a sleep with its fault. Yield the kind, for a request to apply.
+    """Run the enclosed request or sleep as a step, and inject any fault that is scheduled for it.
 
-    `key` is equal for the retries of a request, and `keys` includes the keys that it uses.
+    Yield the kind of that fault, because the caller must itself lose a request or a reply. `key`
+    identifies a request, and is the same for its retries. `keys` includes the keys that it uses.
     """
     actor.task.raise_if_crashed()
     run, function = actor.run, actor.process.number
@@ -44,11 +45,11 @@ def take_step(
             position,
             action,
             run.clock.time_s,
-            (actor.location, key),
-            partial(run.expiries.targets, function, keys),
-            actor.holds_lease,
-            run.has_read_wall_clock,
-            actor.steps_early if actor.steps == 1 else 0,
+            site=(actor.location, key),
+            expiries=partial(run.expiries.targets, function, keys),
+            holds_lease=actor.holds_lease,
+            has_read_wall_clock=run.has_read_wall_clock,
+            steps_early=actor.steps_early if actor.steps == 1 else 0,
         )
         fault = run.schedule.fault_at(step)
     if fault:
@@ -92,7 +93,8 @@ def _record_fault(actor: Actor, text: str) -> Event:
 
 
 def _pause(actor: Actor, fault: Fault) -> None:
-    run, process, started_s = actor.run, actor.process, actor.run.clock.time_s
+    run, process = actor.run, actor.process
+    started_s = run.clock.time_s
     event = _record_fault(actor, _describe_pause(process.name, fault.seconds))
     if fault.seconds > ORDINARY_PAUSE_S_MAX:
         run.expiries.record_long_pause(process.number, fault)

@@ -40,8 +40,11 @@ def describe_result(result: object) -> str:
             short_repr(version.value if version.elements is None else set(version.elements))
             for version in result.siblings
         ]
-        text = f"siblings {', '.join(values)}" if len(values) > 1 else "".join(values)
-        text, nodes = text or "not found", result.replied
+        if len(values) > 1:
+            text = f"siblings {', '.join(values)}"
+        else:
+            text = values[0] if values else "not found"
+        nodes = result.replied
     elif isinstance(result, PutResult):
         text, nodes = "ok", result.acked
     else:

@@ -9,8 +9,11 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 
 ROWS_MAX = 16
-CHECKS_MAX, CHECKED_WRITES_MAX, CHECKED_READS_MAX, FAULTED_WRITES_MAX = 8, 16, 6, 8
-"""The requests that a shortened timeline keeps, even if it then exceeds `ROWS_MAX`."""
+# A shortened timeline keeps up to this many requests of each kind, even beyond `ROWS_MAX`.
+CHECKS_MAX = 8
+CHECKED_WRITES_MAX = 16
+CHECKED_READS_MAX = 6
+FAULTED_WRITES_MAX = 8
 FAULT, TEST = "FAULT", "test"
 
 
@@ -76,8 +79,9 @@ def _select(rows: Sequence[Event]) -> set[int]:
     ranked = sorted(range(len(rows)), key=lambda index: min(abs(index - at) for at in anchors))
     checks = _rarest_first(rows, _final_checks(rows))
     checked, faulted = _checked_keys(rows, checks), _faulted_keys(rows)
-    suspects = {key for at in checks[:1] for key in rows[at].keys or ()}
     writes = [at for at in ranked if not checked.isdisjoint(rows[at].written)]
+    # The check with the most unusual result probably failed, so the writes to its keys come first.
+    suspects = set(rows[checks[0]].keys or ()) if checks else set()
     writes.sort(key=lambda at: suspects.isdisjoint(rows[at].written))
     reads = [
         at for at in ranked if not (rows[at].written or checked.isdisjoint(rows[at].keys or ()))
@@ -102,8 +106,9 @@ def _final_checks(rows: Sequence[Event]) -> list[int]:
     if failed == TEST:  # Its earlier requests only set up the data.
         return list(takewhile(lambda at: rows[at].actor == TEST, requests))
     own = [at for at in requests if rows[at].actor == failed]
+    # Take the last two requests, or more if they come from the same line, as they do in a loop.
     in_last_loop = list(takewhile(lambda at: rows[at].location == rows[own[0]].location, own))
-    return max(in_last_loop, own[:2], key=len)
+    return in_last_loop if len(in_last_loop) > 2 else own[:2]
 
 
 def _rarest_first(rows: Sequence[Event], indexes: Sequence[int]) -> list[int]:
@@ -116,7 +121,11 @@ def _rarest_first(rows: Sequence[Event], indexes: Sequence[int]) -> list[int]:
 
 def _checked_keys(rows: Sequence[Event], checks: Sequence[int]) -> set[bytes]:
     """Return the keys of the final checks, or else of the last request of each thread."""
-    last = [rows[at] for at in checks] or {row.actor: row for row in rows if row.keys}.values()
+    if checks:
+        last = [rows[at] for at in checks]
+    else:
+        last_by_actor = {row.actor: row for row in rows if row.keys}
+        last = list(last_by_actor.values())
     return {key for row in last for key in row.keys or ()}
 
 

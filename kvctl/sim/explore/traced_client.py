@@ -42,7 +42,8 @@ def trace_request(
                 at_end.callback(links.faults.pop, link, None)
         event = run.record(actor.task.name, text, actor.location)
         event.result, started_s = "no reply yet", run.clock.time_s
-        event.keys, event.written = keys, keys if writes else ()
+        event.keys = keys
+        event.written = keys if writes else ()
         try:
             yield event
         except (StoreError, TypeError, CancelledError) as error:

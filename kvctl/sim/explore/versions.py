@@ -1,6 +1,7 @@
 """The libraries whose private names the simulator uses, and the error for a name that has changed.
 
-A version is not refused for being untested. It fails only when a private name does.
+An untested version is accepted. The simulator reports an error only if a private name that it uses
+is missing there, or has another signature.
 """
 
 from __future__ import annotations
