@@ -1,11 +1,12 @@
 """Deletion of the keys that benchmarks wrote, without touching a user's keys under `bench/`.
 
-A name alone is not evidence, because `bench/2025/10/17` has the form `bench/RUN/CLIENT/INDEX`. The
-value must also be one that the benchmark of this or an earlier release writes to that key.
+A key's name does not prove that a benchmark wrote it, because a user's `bench/2025/10/17` also has
+the form `bench/RUN/CLIENT/INDEX`. The value must also be one that the benchmark of this or an
+earlier release writes to that key.
 
 A counter has no room for a checksum. It belongs to a benchmark if its run ID is long enough to be
 random, and the same client has counters 0 and 1. A run creates those two first, and a cleanup
-deletes them last, so that it can be repeated after a failure.
+deletes them last, so that a cleanup that fails halfway can be repeated.
 """
 
 from __future__ import annotations
@@ -48,7 +49,8 @@ def _delete(client: KeyValueClient | StoreClient, keys: Sequence[bytes]) -> None
 
 
 def _benchmark_keys(records: Iterable[KeyRecord]) -> list[bytes]:
-    keys, counters = [], set()
+    keys = []
+    counters = set()
     for record in records:
         name = _KEY.fullmatch(record.key)
         if name is None:
@@ -56,9 +58,10 @@ def _benchmark_keys(records: Iterable[KeyRecord]) -> list[bytes]:
         if isinstance(record, GetResult) and record.type not in ("value", "counter"):
             continue
         values = [value for value in record.values or () if value is not None]
+        has_random_run = int(name["run"], 16) >= _RANDOM_RUN_MIN
         if values and all(_is_benchmark_value(name, value) for value in values):
             keys.append(record.key)
-        elif int(name["run"], 16) >= _RANDOM_RUN_MIN and not name["blind"] and _is_counter(record):
+        elif has_random_run and not name["blind"] and _is_counter(record):
             counters.add(record.key)
     return keys + [key for key in counters if _first_keys(key) <= counters]
 
@@ -73,7 +76,10 @@ def _is_counter(record: KeyRecord) -> bool:
     """Return True for a counter, or for an integer in a linearizable key, which `incr` writes."""
     if not isinstance(record, GetResult):
         return False
-    return record.type == "counter" or bool(record.revision and (record.value or b"").isdigit())
+    if record.type == "counter":
+        return True
+    is_linearizable = bool(record.revision)
+    return is_linearizable and (record.value or b"").isdigit()
 
 
 def _is_benchmark_value(name: re.Match[bytes], value: bytes) -> bool:
@@ -82,6 +88,8 @@ def _is_benchmark_value(name: re.Match[bytes], value: bytes) -> bool:
         return False
     if checksum == (bytes(4) if name["blind"] else key_checksum(name[0])):
         return True
-    # Releases up to 0.2.0 also covered the run ID and the value, but not the key of a blind put.
-    run, key = int(name["run"], 16).to_bytes(8, "big"), b"" if name["blind"] else name[0]
+    # In releases up to 0.2.0, the checksum covered the run ID, the key and the rest of the value.
+    # For a blind put, it left out the key.
+    run = int(name["run"], 16).to_bytes(8, "big")
+    key = b"" if name["blind"] else name[0]
     return checksum == zlib.crc32(run + key + sequence + padding).to_bytes(4, "big")

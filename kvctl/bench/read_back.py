@@ -81,7 +81,7 @@ class ReadBack:
         self.reason = INTERRUPTED
         """Why keys are unchecked."""
         self._responders: dict[bytes, Collection[str]] = {}
-        """The nodes that responded to each read of the latest pass that lacked the write."""
+        """For each key that lacked its write in the latest pass, the nodes that responded."""
         self._error = ""
         self._progress_s = 0.0
 
@@ -106,10 +106,13 @@ class ReadBack:
 
         def quorum_of(key: bytes) -> int:
             responding = sum(node in before.responding for node in topology.owners_of(key))
-            return max(responding, topology.quorum.r)  # A smaller quorum may legally be stale.
+            # Never read fewer than R replicas, because such a read is allowed to be stale.
+            return max(responding, topology.quorum.r)
 
         self._read(quorum_of)
-        after = _inspect(client) if self._responders and not before.obstacle else before
+        # Before declaring a key lost, check that the cluster has not changed during the reads.
+        may_be_lost = bool(self._responders) and not before.obstacle
+        after = _inspect(client) if may_be_lost else before
         obstacle = after.obstacle
         if after.topology is not None and after.topology.epoch != topology.epoch:
             obstacle = "the topology changed"
@@ -133,11 +136,14 @@ class ReadBack:
         self.lost.append(key)
 
     def _read(self, quorum_of: Callable[[bytes], int | None]) -> None:
-        """Read the unchecked keys once, each with the given read quorum, or with None, the default.
+        """Read each unchecked key once. `quorum_of` returns its R, or None for the default.
 
-        The pass ends early if no read succeeds for a long time, because each may need a timeout.
+        The pass ends early if no read succeeds for a long time, because every remaining read might
+        have to wait for its timeout.
         """
-        self._responders, self._error, self._progress_s = {}, "", self._clock()
+        self._responders = {}
+        self._error = ""
+        self._progress_s = self._clock()
         with self._client.batch(self._in_flight, on_done=self._on_get) as batch:
             for key in takewhile(self._is_progressing, list(self.unchecked)):
                 if (r := quorum_of(key)) is None:

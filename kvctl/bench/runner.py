@@ -115,7 +115,7 @@ def run_bench(
 def _resolve_options(
     options: WorkloadOptions, usual_in_flight: int, clients: int
 ) -> WorkloadOptions:
-    """Return the options of each client, which share the rate and the default in-flight limit."""
+    """Return one client's options. The clients share the rate and the default in-flight limit."""
     share = usual_in_flight // clients
     return replace(
         options,

@@ -13,11 +13,17 @@ import time
 from collections.abc import Callable, Iterator
 
 CATCH_UP_S_MAX = 1.0
-"""How long a client keeps sending, from the first time that it is able to after the end."""
+"""How long a client that has fallen behind keeps sending after the end of the measurement.
+
+The time counts from its first chance to send after the end, so a stall does not use it up.
+"""
 
 
 class Schedule:
-    """Evenly spaced times. Number 0 is the first of the measurement, after those of the warm-up."""
+    """The evenly spaced times at which requests are due.
+
+    The measurement's requests are numbered from 0, and those of the warm-up have negative numbers.
+    """
 
     def __init__(self, rate: float, from_s: float, seconds: float, *, phase: float) -> None:
         """`phase`, from 0 to 1, shifts the times by a share of their interval."""
@@ -31,12 +37,16 @@ class Schedule:
         return max(0, self._next_number(min(time_s, self._until_s)))
 
     def times(self, clock: Callable[[], float], wait: Callable[[float], None]) -> Iterator[float]:
-        """Yield each time once it has come. `wait` handles responses for up to some seconds."""
-        gives_up_s = math.inf
-        for number in range(min(self._next_number(clock()), 0), 0):
+        """Yield the time at which each request is due, as soon as that time has come.
+
+        `wait(seconds)` must handle responses for up to that many seconds.
+        """
+        warm_up_numbers = range(self._next_number(clock()), 0)
+        for number in warm_up_numbers:
             if clock() >= self._from_s:
                 break  # A backlog from the warm-up would delay the measured requests.
             yield _await(self._time_s(number), clock, wait)
+        gives_up_s = math.inf
         for number in range(self.due_before(self._until_s)):
             now_s = clock()
             if now_s >= gives_up_s:

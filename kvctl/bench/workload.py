@@ -113,7 +113,10 @@ class Measurement(msgspec.Struct):
     """The results of one client, in the form that a worker sends to its parent."""
 
     ops: int = 0
-    """The number of verified responses in the measured interval, or to the requests due in it."""
+    """The number of verified responses within the measured interval.
+
+    With a rate, it counts the responses to the requests that were due in that interval.
+    """
     errors: int = 0
     """The number of failed requests and wrong responses, including those during warm-up."""
     seconds: float = 0.0
@@ -304,7 +307,8 @@ class WorkloadClient:
 
     def _read_back(self) -> None:
         """Look for the last write of every key, which the workload may never have read."""
-        measured, stale = self._measured, dict[bytes, str]()
+        measured = self._measured
+        stale: dict[bytes, str] = {}
 
         def lacks_write(pending: TimedRequest) -> bool:
             owned, reply = self._by_key[pending.key], cast("GetDone", pending.reply)
@@ -399,7 +403,8 @@ class WorkloadClient:
     def _on_get(self, pending: TimedRequest) -> None:
         owned = self._by_key[pending.key]
         owned.busy = False
-        if isinstance(reply := pending.reply, GetDone):
+        reply = pending.reply
+        if isinstance(reply, GetDone):
             problem = self._verify_content(owned, reply, pending)
             self._count(pending, problem or self._verify_freshness(owned, reply))
         else:
