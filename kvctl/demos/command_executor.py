@@ -138,7 +138,8 @@ def run_in_subprocess(
 def _communicate(
     argv: Sequence[str], cluster: str, is_canceled: Callable[[], bool], stdin: bytes
 ) -> CommandResult:
-    was_canceled, env = is_canceled(), os.environ | {CLUSTER_VARIABLE: cluster}
+    was_canceled = is_canceled()
+    env = os.environ | {CLUSTER_VARIABLE: cluster}
     # The input is a file, because `communicate` stops writing to a pipe after its first timeout.
     with TemporaryFile() as file:
         file.write(stdin)

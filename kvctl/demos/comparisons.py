@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 _INTEGER = re.compile(r"[+-]?[0-9]{1,4000}")
-"""`int` rejects much longer text."""
+"""The length is limited because `int` raises an error for more than 4,300 digits."""
 _DECIMAL = re.compile(r"[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]+)?")
 _NUMBER = "a number"
 _TYPE_NAMES: dict[type, str] = {
@@ -70,6 +70,7 @@ def _equals_in_any_order(actual: Any, expected: list[Any]) -> bool:
     unpaired = sorted(actual, key=_strings_first)
     for item in sorted(expected, key=_strings_first):
         for index, candidate in enumerate(unpaired):
+            # Python considers True equal to 1, but a boolean must be paired with a boolean.
             if isinstance(candidate, bool) == isinstance(item, bool) and _equals(candidate, item):
                 del unpaired[index]
                 break
@@ -83,9 +84,13 @@ def _strings_first(value: Any) -> tuple[bool, bytes]:
 
 
 def _contains(actual: Any, item: Any) -> bool:
-    """Look for an element of a list, or in a string for the item's text or JSON encoding."""
+    """Return whether a list has `item` as an element, or a string has it as a substring.
+
+    In a string, an item that is not a string itself is searched for by its JSON encoding.
+    """
     if isinstance(actual, str):
-        return (item if isinstance(item, str) else msgspec.json.encode(item).decode()) in actual
+        text = item if isinstance(item, str) else msgspec.json.encode(item).decode()
+        return text in actual
     return isinstance(actual, list) and any(_equals(element, item) for element in actual)
 
 

@@ -118,8 +118,12 @@ def _command_subject(view: str, command: str, arguments: Sequence[str]) -> Subje
     subject = Subject(VIEW_PAGES[view], view)
     if command == "where" and arguments and not arguments[0].startswith("-"):
         return subject._replace(key=arguments[0])
-    kind = dict(pairwise(arguments)).get("--kind", "") if command == "events" else ""
-    return subject if "," in kind else subject._replace(filter=kind)
+    if command == "events":
+        next_word = dict(pairwise(arguments))
+        kind = next_word.get("--kind", "")
+        if "," not in kind:
+            return subject._replace(filter=kind)
+    return subject
 
 
 def run_with_app(

@@ -32,9 +32,9 @@ COMMAND_VIEWS = {
 
 
 def parse_view(text: str) -> tuple[str, str]:
-    """Return the view and the node, or "", in a step's `dashboard` field, such as `vnodes n5`.
+    """Split a step's `dashboard` field, such as `vnodes n5`, into the view and the node.
 
-    Raise `ConfigError` if the field is invalid.
+    The node is "" if the field names none. Raise `ConfigError` if the field is invalid.
     """
     view, *nodes = text.split() or [""]
     if view not in VIEW_PAGES:
@@ -45,4 +45,4 @@ def parse_view(text: str) -> tuple[str, str]:
             f"`dashboard` names {len(nodes)} nodes",
             hint="name one view and at most one node, such as `vnodes n5`",
         )
-    return view, "".join(nodes)
+    return view, nodes[0] if nodes else ""

@@ -68,6 +68,7 @@ def create_lab_run(scenario: Scenario) -> Run:
 
 
 def _layout(config: ClusterConfig) -> object:
+    """Return the parts of a configuration that the lab's settings may be unable to express."""
     nodes = [(node.name, node.dc, node.zone, node.capacity) for node in config.nodes]
     return nodes, config.replicas, config.level
 

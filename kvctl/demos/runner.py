@@ -42,7 +42,10 @@ INCONCLUSIVE_CODES = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, Exi
 """
 READING_COMMANDS = ("get", "scan", "dump", "conflicts")
 FAULT_COMMANDS = ("partition", "isolate", "link", "clock", "disk", "kill", "stop", "pause")
-"""Commands that must not be interrupted, because cleanup needs the fault in place, and its ID."""
+"""Commands that inject a fault, and must not be interrupted.
+
+Cleanup can undo a fault only if it has been fully injected, and if its ID has been saved.
+"""
 _UNDO_COMMANDS = (
     ("start",),
     ("resume",),
@@ -166,13 +169,13 @@ class ScenarioRunner:
 
         All steps run before any is reported, so neither a signal nor a closed terminal stops them.
         """
+        executed = []
         with defer_signals():
-            executed = [
-                (arguments, stdin, step, self._execute(arguments, stdin))
-                for step, arguments, stdin in self._cleanup_steps()
-            ]
+            for step, arguments, stdin in self._cleanup_steps():
+                result = self._execute(arguments, stdin)
+                executed.append((step, arguments, stdin, result))
         problems = []
-        for arguments, stdin, step, result in executed:
+        for step, arguments, stdin, result in executed:
             line = shell_join("kvctl", *arguments)
             self._reporter.on_command(line, 0.0)
             if stdin:
@@ -196,7 +199,8 @@ class ScenarioRunner:
                 stdin = self._render_input(step)
             except KeyError:
                 continue
-            if (shell_join("kvctl", *arguments), stdin) not in self._done or _is_undo(arguments):
+            has_passed = (shell_join("kvctl", *arguments), stdin) in self._done
+            if not has_passed or _is_undo(arguments):
                 yield step, arguments, stdin
 
     def _render_input(self, step: Step) -> bytes:

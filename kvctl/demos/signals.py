@@ -12,16 +12,16 @@ from contextlib import contextmanager
 def defer_signals() -> Iterator[None]:
     """Delay SIGINT, SIGTERM and SIGHUP until the block ends, and then deliver the first of them.
 
-    Unlike a blocked or ignored signal, a handler is not inherited by a node that the block starts.
-    Other threads need no protection, because only the main thread runs handlers.
+    This installs handlers instead of blocking or ignoring the signals, because a node that the
+    block starts would inherit those settings. It does nothing outside the main thread, because
+    only that thread runs handlers.
     """
     received: list[int] = []
-    before = {
-        number: signal.signal(number, lambda number, _: received.append(number))
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-        if threading.current_thread() is threading.main_thread()
-        and signal.getsignal(number) is not signal.SIG_IGN
-    }
+    before = {}
+    if threading.current_thread() is threading.main_thread():
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if signal.getsignal(number) is not signal.SIG_IGN:
+                before[number] = signal.signal(number, lambda number, _: received.append(number))
     try:
         yield
     finally:

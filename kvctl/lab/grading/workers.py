@@ -101,7 +101,8 @@ def _work(
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     signal.signal(signal.SIGALRM, signal.SIG_DFL)
     signal.setitimer(signal.ITIMER_REAL, wall_s)
-    grader, parent = Grader(puzzle, submission), multiprocessing.parent_process()
+    grader = Grader(puzzle, submission)
+    parent = multiprocessing.parent_process()
     cpu_end_s, memory_end = time.process_time() + cpu_s, _peak_memory() + MEMORY_BYTES_MAX
 
     def report(grade: LabGrade) -> NoReturn:

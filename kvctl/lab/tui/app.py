@@ -130,14 +130,15 @@ class LabApp(KvctlApp):
     def action_create_conflict(self) -> None:
         """Write a key twice without reading it, and deliver the messages."""
         key = f"{KEY_PREFIX}{len(self.lab.history) + 1}"
-        puts = (
-            f"put {key} {value} --blind" + (f" --via {via}" if via else "")
-            for value, via in zip(
-                ("eggs", "bread"), choose_coordinators(self.view, key), strict=True
-            )
-        )
-        if all(map(self.steps.try_take, (*puts, "settle"))):
-            self.status.show(f"wrote {key} twice, concurrently", hint="press 3 to see the siblings")
+        coordinators = choose_coordinators(self.view, key)
+        lines = []
+        for value, coordinator in zip(("eggs", "bread"), coordinators, strict=True):
+            via = f" --via {coordinator}" if coordinator else ""
+            lines.append(f"put {key} {value} --blind{via}")
+        for line in (*lines, "settle"):
+            if not self.steps.try_take(line):
+                return
+        self.status.show(f"wrote {key} twice, concurrently", hint="press 3 to see the siblings")
 
     def action_traffic(self) -> None:
         self.status.show(

@@ -59,7 +59,9 @@ def build_view(run: Run) -> ClusterView:
     view = reduce(ClusterView(), cluster_observation(cluster))
     for observation in node_observations(cluster):
         view = reduce(view, observation)
-    if view.mismatched_roots:  # Time stands still, so a write in flight is a difference too.
+    if view.mismatched_roots:
+        # Time stands still in the lab, so the detector cannot wait to confirm a difference. A write
+        # that is still in flight therefore counts as one.
         detector = DivergenceDetector(cluster.ring.partitions, confirm_after_ms=0)
         nodes_up = serving_nodes(view)
         view = reduce(view, detector.check(LabAdminClient(cluster), nodes_up, (), cluster.wall_ms))

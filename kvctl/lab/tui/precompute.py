@@ -51,7 +51,8 @@ class UndoPrecomputer:
     async def run(self) -> None:
         """Prepare undo states and collect garbage whenever the user is idle, until canceled."""
         while True:
-            started_s, sleep_s = time.monotonic(), REDRAW_DELAY_S
+            started_s = time.monotonic()
+            sleep_s = REDRAW_DELAY_S
             idle_s = started_s - self._stepped_s
             if idle_s > self._pause_s and self._run.prepare_undo():
                 gc.freeze()

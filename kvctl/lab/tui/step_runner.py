@@ -150,10 +150,12 @@ class StepRunner:
         value: str | None = choice
         if rule == "--pick":
             scan = self._app.view.siblings
-            conflicts = (item for item in (scan.keys if scan else ()) if item.key == key)
-            versions = {
-                format_dot(item.dot): item for found in conflicts for item in found.versions
-            }
+            conflicts = scan.keys if scan else ()
+            versions = {}
+            for conflict in conflicts:
+                if conflict.key == key:
+                    for version in conflict.versions:
+                        versions[format_dot(version.dot)] = version
             if choice not in versions or not versions[choice].is_complete_text:
                 return ""
             value = versions[choice].value
