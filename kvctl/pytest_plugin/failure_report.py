@@ -62,12 +62,17 @@ def _section_text(lines: Iterator[str]) -> str:
 
 
 def _requests(cluster: Cluster, since_s: float) -> Iterator[str]:
-    """Yield the requests of open and closed clients by start time, numbering several clients."""
+    """Yield the latest requests of open and closed clients, in the order in which they started.
+
+    If several clients have sent requests, each line starts with the client's number.
+    """
     histories: list[list[tuple[int, Pending]]] = []
     for client in cluster._clients:
         remembered = getattr(client, "remembered", ())  # Only the built-in engine has these.
-        if recent := [pending for pending in remembered if pending.started_at >= since_s]:
-            histories.append([(len(histories) + 1, pending) for pending in recent])
+        recent = [pending for pending in remembered if pending.started_at >= since_s]
+        if recent:
+            number = len(histories) + 1
+            histories.append([(number, pending) for pending in recent])
     merged = heapq.merge(*histories, key=lambda entry: entry[1].started_at)
     for number, pending in deque(merged, maxlen=REQUESTS_MAX):
         label = f"client {number}: " if len(histories) > 1 else ""

@@ -32,6 +32,21 @@ def _parse_count(text: str) -> int:
     return int(text)
 
 
+def _one_of(*choices: str) -> Callable[[str], str]:
+    """Return a parser that accepts only the given words."""
+
+    def parse(text: str) -> str:
+        if text not in choices:
+            raise ValueError(text)
+        return text
+
+    return parse
+
+
+def _parse_lines(text: str) -> list[str]:
+    return [line.strip() for line in text.split("\n") if line.strip()]
+
+
 def _check_engine(name: str) -> None:
     from kvctl.engine.registry import ENGINES  # noqa: PLC0415 - only if the option is set
 
@@ -47,7 +62,9 @@ def _check_size(nodes: int) -> None:
 
 
 def _check_prefixes(prefixes: list[str]) -> None:
-    nodes, quorum = (kvctl.NodeSpec(name="n1"),), kvctl.QuorumConfig(n=1, r=1, w=1)
+    """Validate linearizable prefixes, as part of the smallest possible configuration."""
+    nodes = (kvctl.NodeSpec(name="n1"),)
+    quorum = kvctl.QuorumConfig(n=1, r=1, w=1)
     kvctl.ClusterConfig(nodes, quorum=quorum, linearizable=tuple(set(prefixes))).validate()
 
 
@@ -64,7 +81,8 @@ def _check_settings(lines: list[str]) -> None:
 
 
 def _split_settings(lines: list[str]) -> dict[str, Any]:
-    return {name.strip(): value for name, _, value in (line.partition("=") for line in lines)}
+    assignments = (line.partition("=") for line in lines)
+    return {name.strip(): value for name, _, value in assignments}
 
 
 class _Kind(NamedTuple):
@@ -87,20 +105,15 @@ _INTEGER = _Kind("an integer", int)
 _COUNT = _Kind("a positive integer", _parse_count)
 _SIZE = _COUNT._replace(check=_check_size)
 _ENGINE = _Kind("builtin or cassandra", str, check=_check_engine)
-_MODE = _Kind("sloppy or strict", {"sloppy": "sloppy", "strict": "strict"}.__getitem__)
+_MODE = _Kind("sloppy or strict", _one_of("sloppy", "strict"))
 _VERSION = _TEXT._replace(check=_check_version)
 _DURATION = _Kind("a duration", _parse_duration)
 _FLAG = _Kind("true or false", lambda text: _BOOLEANS[text.lower()], "bool")
-_TRANSACTIONS = _Kind("reject or batch", {"reject": "reject", "batch": "batch"}.__getitem__)
+_TRANSACTIONS = _Kind("reject or batch", _one_of("reject", "batch"))
 _PREFIXES = _Kind(
     "a list of key prefixes", lambda text: shlex.split(text) or [""], "args", _check_prefixes
 )
-_LINES = _Kind(
-    "a list of settings",
-    lambda text: [*filter(None, map(str.strip, text.split("\n")))],
-    "linelist",
-    _check_settings,
-)
+_LINES = _Kind("a list of settings", _parse_lines, "linelist", _check_settings)
 
 _OPTIONS: dict[str, tuple[_Kind, str, str]] = {
     "engine": (_ENGINE, "ENGINE", "Engine of all test clusters: builtin (default) or cassandra."),
@@ -240,8 +253,10 @@ def _toml_table(config: pytest.Config) -> dict[str, Any]:
     if path.name not in ("pytest.toml", ".pytest.toml"):
         table = document.get("tool", {}).get("pytest", {})
         standard = table.get("ini_options", table)
-        # pytest ignores `[pytest]` in this file, but releases up to 0.8.0 read it.
-        if any(key.startswith("kvctl_") for key in standard) or not isinstance(settings, dict):
+        # pytest ignores a top-level `[pytest]` table in this file, but kvctl up to 0.8.0 read it.
+        # That table therefore still applies, unless the standard one has a kvctl setting.
+        has_kvctl_setting = any(key.startswith("kvctl_") for key in standard)
+        if has_kvctl_setting or not isinstance(settings, dict):
             settings = standard
         settings = settings.get("ini_options", settings)
     overridden = {item.partition("=")[0] for item in config.getoption("override_ini") or ()}
@@ -261,7 +276,8 @@ def _convert(key: str, kind: _Kind, raw: object) -> Any:
         return None
     problem = pytest.UsageError(f"{key} must be {kind.expected}, not {raw!r}")
     is_parsed = kind.is_list and isinstance(raw, list) and all(type(item) is str for item in raw)
-    if not (is_parsed or isinstance(raw, str if kind.is_list else str | int | float)):
+    parsable_types = (str,) if kind.is_list else (str, int, float)
+    if not is_parsed and not isinstance(raw, parsable_types):
         raise problem
     try:
         value = raw if is_parsed else kind.parse(str(raw))

@@ -13,7 +13,10 @@ EARLIER_LINES_MAX = 10
 
 
 class SimulationReport:
-    """A plugin that passes notes through test reports, which also cross pytest-xdist's workers."""
+    """A plugin that shows the notes in pytest's summary.
+
+    The notes are attached to test reports, so that pytest-xdist passes them on from its workers.
+    """
 
     def __init__(self) -> None:
         self._pending: list[str] = []
@@ -23,7 +26,8 @@ class SimulationReport:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self) -> Generator[None, object, object]:
         """Collect the notes of one test."""
-        with collected_notes() as self._pending:
+        with collected_notes() as notes:
+            self._pending = notes
             return (yield)
 
     @pytest.hookimpl(wrapper=True)
@@ -57,7 +61,9 @@ class SimulationReport:
 
 def _last_run(text: str) -> str:
     """Omit the output of the runs that precede the reported one."""
-    count = text.count("\n", 0, max(text.find(OUTPUT_HEADING), 0))
+    if OUTPUT_HEADING not in text:
+        return text
+    count = text.count("\n", 0, text.index(OUTPUT_HEADING))
     if count <= EARLIER_LINES_MAX:
         return text
     rest = text.split("\n", count)[-1]
