@@ -97,14 +97,14 @@ class Note(msgspec.Struct, frozen=True, omit_defaults=True):
         check = self.check or Check()
         if check.missing:
             return "missing"
-        is_suspect = self.may_be_last_copy and not check.is_complete
-        return "redundant" if check.is_clean and not is_suspect else "unknown"
+        may_have_lost_unsaved_data = self.may_be_last_copy and not check.is_complete
+        return "redundant" if check.is_clean and not may_have_lost_unsaved_data else "unknown"
 
     @property
     def is_loss(self) -> bool:
         """Whether there is evidence that the cluster lacks data that no rebuild will bring back."""
-        is_suspect = self.may_be_last_copy and not self.awaits_rebuild
-        return self.state == "missing" or (is_suspect and self.state == "unknown")
+        is_beyond_rebuild = self.may_be_last_copy and not self.awaits_rebuild
+        return self.state == "missing" or (is_beyond_rebuild and self.state == "unknown")
 
     @property
     def is_problem(self) -> bool:
@@ -150,7 +150,8 @@ class Entry(NamedTuple):
         if self.has_store():
             return None
         files = (self.path / SAVED_FILE, self.path / LOST_FOUND_RECORDS)
-        return next((path for path in files if os.path.exists(path)), None)  # noqa: PTH110 - no error
+        # Unlike `Path.exists`, this does not raise an error if the entry is unreadable.
+        return next((path for path in files if os.path.exists(path)), None)  # noqa: PTH110
 
 
 class LostFound:

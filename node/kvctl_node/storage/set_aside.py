@@ -129,7 +129,8 @@ class Recovery:
     def _settle(self, is_recovered: bool, range_lost_ms: int) -> None:
         entries = self._lost_found.entries()
         # A peer that failed to recover its own loss serves its ranges again, but proves nothing.
-        is_recovered &= not any(note.is_loss and note.node != self._node for _, note in entries)
+        if any(note.is_loss and note.node != self._node for _, note in entries):
+            is_recovered = False
         waiting = {
             path: note for path, note in entries if note.node == self._node and note.awaits_rebuild
         }
@@ -139,10 +140,13 @@ class Recovery:
 
     def on_abandoned(self, table: SSTable) -> None:
         """Create the entry that receives a corrupt SSTable when it is replaced."""
-        self.pending.insert(0, partial(self._add_table_entry, table))  # before `_settle`
+        # The entry goes first, so that a `_settle` that is pending in this turn finds it.
+        self.pending.insert(0, partial(self._add_table_entry, table))
 
     def _add_table_entry(self, table: SSTable) -> None:
-        table.lost_found_entry = table.lost_found_entry or self._lost_found.add_loss(
+        if table.lost_found_entry is not None:
+            return
+        table.lost_found_entry = self._lost_found.add_loss(
             self._node,
             f"{table.unreadable_records} of the {table.description.row_count} records in SSTable "
             f"{table.path.name} were unreadable",

@@ -308,8 +308,9 @@ class StaleDiskCheck:
     def _preserve(self, dropped: Sequence[_Candidate], reaped_ms: Mapping[bytes, int]) -> None:
         """Save records to `lost+found`, in the turn that drops them.
 
-        A verdict that no reap explains rests on the clock GC watermark. If a release before 0.8.0
-        set that watermark, it can condemn a write that no other replica has.
+        If tombstone GC cannot explain why a record is obsolete, the verdict rests on the clock GC
+        watermark alone. A watermark that was set by a release before 0.8.0 can make a write that no
+        other replica has look obsolete, so such a record is saved as a possible last copy.
         """
         entries: dict[str, list[StoredEntry]] = {}
         for partition, key, record, stored in dropped:
