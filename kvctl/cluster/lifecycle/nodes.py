@@ -22,9 +22,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from kvctl.cluster.lifecycle.data_safety import check_permissions, prepare_start, warn_of_recovery
-from kvctl.cluster.lifecycle.last_copies import has_last_copies
 from kvctl.cluster.lifecycle.upgrade import check_disk_space, upgrade_data
-from kvctl.cluster.lost_found.erasures import has_entries, record_erasure
 from kvctl.cluster.membership.restore_votes import unblock_stale_disks
 from kvctl.cluster.processes.orphans import stop_displaced
 from kvctl.cluster.processes.readiness import wait_until_ready
@@ -208,12 +206,8 @@ def wipe_nodes(
     to_restart = [
         name for name in names if name in running or state.run.node(name).wanted == RUNNING
     ]
-    # The check for last copies can read every file, and its result matters only to lost+found.
-    erases_last_copies = has_entries(state) and has_last_copies(state, names)
     if to_restart:
         stop_nodes(state, to_restart, desired_state=RUNNING)
-    if erases_last_copies:
-        record_erasure(state)
     for name in names:
         record_identity(state, name)
         _delete_data(state, name)

@@ -6,7 +6,6 @@
 * `replacement`: builds the write that restores a key.
 * `counter_totals`: compares a skipped counter's totals.
 * `restored_keys`: remembers which linearizable keys were restored.
-* `erasures`: remembers when a command last erased data that may have had no other copy.
 * `recover`: applies those decisions, for both `kvctl recover` and `kvctl doctor --fix`.
 * `expiry`: selects and deletes the entries that are no longer needed.
 * `diagnoses`: what `kvctl doctor` reports about each entry.

@@ -16,7 +16,6 @@ from kvctl.client.operations import GetOptions
 from kvctl.client.request import PendingGet
 from kvctl.client.results import stored_object
 from kvctl.cluster.lost_found.decisions import Evidence, decide, observe, obstacle
-from kvctl.cluster.lost_found.erasures import read_erasure_ms
 from kvctl.cluster.lost_found.merging import Saved, combine
 from kvctl.cluster.lost_found.replacement import has_new_sibling, replacement
 from kvctl.cluster.lost_found.restored_keys import add_restored_key, read_restored_keys
@@ -85,9 +84,11 @@ class Recovery:
         self._entries = self._lost_found.entries()
         config = state.config
         snapshots = state.query_running().values()
-        self._now_ms = int(time.time() * 1000)
+        # A wipe or a force-removal adds no entry, so only the nodes know if it has lost a range.
+        self._range_lost_ms = max((node.range_lost_ms for node in snapshots), default=0)
         losses_ms = [note.at_ms for _, note in self._entries if note.may_be_last_copy]
-        self._lost_ms = max([read_erasure_ms(self._lost_found, self._now_ms), *losses_ms])
+        self._lost_ms = max([self._range_lost_ms, *losses_ms])
+        self._now_ms = int(time.time() * 1000)
         reapable_ms = self._now_ms - config.repair.reap_grace_ms + config.timing.clock_skew_ms
         self._reaped_ms = max([reapable_ms, *(node.reap_watermark_ms for node in snapshots)])
         has_silent_node = len(snapshots) < len(config.names)
@@ -124,7 +125,7 @@ class Recovery:
             saved_bytes=size_bytes,
         )
         proven = 0 if check.is_clean else _count_proven(counts, entry.note.check or Check())
-        if _precedes_loss(entry, self._entries):
+        if entry.note.at_ms < self._range_lost_ms or _precedes_loss(entry, self._entries):
             # An absent key may have been lost in that later incident instead of being deleted.
             proven = max(proven, check.missing + check.skipped)
         self.checks[entry.path] = replace(check, proven=proven)

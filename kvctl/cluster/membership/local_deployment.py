@@ -16,7 +16,6 @@ import msgspec
 
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle.nodes import start_nodes, stop_nodes
-from kvctl.cluster.lost_found.erasures import has_entries, record_erasure
 from kvctl.cluster.membership.deployment import POLL_INTERVAL_S, Deployment, LockedDeployment
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
@@ -35,7 +34,6 @@ from kvctl.processes.ports import find_ports
 from kvctl.text.node_names import natural_order
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.node_layout import KEPT_BY_WIPE
-from kvctl_node.config.write_quorums import WriteQuorums
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.runtime.curve_keys import create_keys
 from kvctl_node.storage.disk import durable_file
@@ -183,9 +181,6 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
     moved aside. The node's encryption key is kept, because clients associate it with the name.
     """
     stop_nodes(state, (name,))
-    force_removed = {other for other in state.config.names if state.run.node(other).given_up}
-    if WriteQuorums.from_config(state.config).smallest_among(force_removed) and has_entries(state):
-        record_erasure(state)
     specs = tuple(spec for spec in state.config.nodes if spec.name != name)
     state.save(msgspec.structs.replace(state.config, nodes=specs))
     path = state.directory.node(name)

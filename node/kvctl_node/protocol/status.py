@@ -273,6 +273,9 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     """Number of records that the stale-disk check dropped because peers had reaped their keys."""
     reap_watermark_ms: int = 0
     """The Unix time in milliseconds of the newest tombstone that may have been reaped, or 0."""
+    range_lost_ms: int = 0
+    """The Unix time in milliseconds at which a token range was last rebuilt after all of its
+    replicas had lost data, or 0 if this node knows of no such range."""
 
     uptime_s: float = 0.0
     cpu_s: float = 0.0

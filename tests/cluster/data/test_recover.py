@@ -255,7 +255,12 @@ def test_a_later_loss_is_recovered_from_an_earlier_entry(sh: Shell) -> None:
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
-    "erase", ["wipe --all", "stop n1 n2; node rm n1 n2 --lost --force"], ids=["wipe", "remove"]
+    "erase",
+    [
+        pytest.param("wipe --all", id="wipe"),
+        pytest.param("stop n1 n2; node rm n1 n2 --lost --force", id="remove"),
+        pytest.param("stop n1; wipe n2; node rm n1 --lost --force", id="wipe-then-remove"),
+    ],
 )
 def test_erasing_last_copies_is_not_mistaken_for_a_delete(
     sh: Shell, monkeypatch: pytest.MonkeyPatch, erase: str
@@ -271,20 +276,25 @@ def test_erasing_last_copies_is_not_mistaken_for_a_delete(
     sh.age_entries()
     pass_a_day(monkeypatch)
     remaining = sh.values()
-    sh("doctor --fix")
+    assert sh.run("doctor", "--fix").code == ExitCode.NO
     assert len(LostFound(sh.cluster).entries()) == 1
     restorable = sh.recover()
     assert set(restorable.values()) == {"unverified"}
-    sh("recover --include-unverified")
+    sh("recover --include-unverified; doctor")
     assert sh.values() == remaining | dict.fromkeys(restorable, "v")
 
 
 @pytest.mark.ci
-def test_a_harmless_wipe_does_not_cast_doubt_on_a_delete(sh: Shell) -> None:
+@pytest.mark.parametrize(
+    "change",
+    ["wipe n2", "node add; node add; stop n2 n3; node rm n2 n3 --lost --force"],
+    ids=["wipe", "remove"],
+)
+def test_a_harmless_erasure_casts_no_doubt_on_a_delete(sh: Shell, change: str) -> None:
     Path("gc.toml").write_text(QUICK_GC)
     sh("up --config gc.toml; put gone v -w 3; put kept v -w 3; flush")
     sh.lose_databases("n1")
     sh("doctor --fix; del gone")
     wait_until(lambda: sh.reaped_tombstones() >= 1)
-    sh("wait converged; wipe n2; wait converged")
+    sh(f"wait converged; {change}; wait converged")
     assert sh.recover() == {}

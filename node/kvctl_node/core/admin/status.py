@@ -97,6 +97,7 @@ def build_snapshot(
         stale_requests=stale_requests,
         clock_correction_ms=membership.clock.correction_ms,
         clock_disputed=membership.clock.is_disputed,
+        range_lost_ms=replica.authority.losses.latest_ms,
         accepts_writes=storage.accepts_writes(),
         storage=stats,
     )

@@ -36,6 +36,11 @@ class RangeLosses:
         self.now_ms = 0
         """The cluster time at the last tick."""
 
+    @property
+    def latest_ms(self) -> int:
+        """The time of the latest loss in any partition, or 0 if none is known."""
+        return max(self._lost_ms.values(), default=0)
+
     def of(self, partitions: Iterable[int]) -> dict[int, int]:
         """Return the time of the latest loss for each of these partitions that has had one."""
         lost_ms = self._lost_ms
