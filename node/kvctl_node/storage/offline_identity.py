@@ -39,7 +39,10 @@ def read_offline_identity(home: Path) -> OfflineIdentity | None:
 def read_metadata(home: Path) -> dict[str, bytes]:
     """Return all metadata of a stopped node. Raises `sqlite3.Error` or `OSError`."""
     with open_read_only(home) as database:
-        return dict(database.execute("SELECT name, value FROM metadata"))
+        try:
+            return dict(database.execute("SELECT name, value FROM metadata"))
+        except UnicodeDecodeError as error:  # SQLite's error message quotes the corrupt bytes.
+            raise sqlite3.DatabaseError("the database schema is corrupt") from error
 
 
 @contextmanager
