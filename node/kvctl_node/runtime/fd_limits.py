@@ -8,7 +8,6 @@ hard limit is too low, the process fails at startup and reports the number that 
 from __future__ import annotations
 
 import os
-from itertools import islice
 from typing import NamedTuple
 
 from kvctl_node.config import ClusterConfig
@@ -94,8 +93,12 @@ def ensure_spare_fds(count: int, subject: str) -> None:
     if not 0 <= limit <= _PRACTICALLY_UNLIMITED:
         return
     # Descriptors are used in order, so a search from the top is short unless few are free.
-    unused = (descriptor for descriptor in reversed(range(limit)) if not _is_open(descriptor))
-    free = len(list(islice(unused, count)))
+    free = 0
+    for descriptor in reversed(range(limit)):
+        if free >= count:
+            break
+        if not _is_open(descriptor):
+            free += 1
     ensure_fd_limit(limit - free + count, subject)
 
 
