@@ -15,7 +15,9 @@ import pytest
 from msgspec.structs import replace
 
 import kvctl
+from kvctl.client.results import stored_object
 from kvctl.errors import ExitCode
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.storage.lost_found import CHECK_FILE, LostFound, write_note
 from tests.cli.cli_run import Command
 from tests.support.waiting import attempts, wait_until
@@ -65,9 +67,11 @@ class Shell:
         for path in self.cluster.glob(f"lost+found/*/{CHECK_FILE}"):
             path.unlink()
 
-    def reaped_tombstones(self) -> int:
-        events = self.run("events", "--kind", "tombstone_reaped", "-o", "jsonl").lines
-        return sum(event["count"] for event in events)
+    def is_reaped(self, key: str) -> bool:
+        """Return True if no replica has a record of the key, not even a tombstone."""
+        with kvctl.connect() as client, client.batch() as batch:
+            read = batch.get(key, lists=True, r="all", mode="strict")
+        return stored_object(read.result()).context == EMPTY_CONTEXT
 
     def values(self) -> dict[str, object]:
         lines = self.run("dump").lines
@@ -131,8 +135,7 @@ def test_keys_that_were_deleted_and_written_again_stay(sh: Shell) -> None:
     sh("put k old -w 3; put lock alice -w 3; put gone old -w 3; stop n3")
     shutil.copytree(sh.cluster / "nodes/n3", "n3")
     sh("start n3; wait converged; del k; del lock; del gone")
-
-    wait_until(lambda: sh.reaped_tombstones() >= 3)
+    wait_until(lambda: sh.is_reaped("k") and sh.is_reaped("gone"))
     with kvctl.connect() as client:
         assert client.status("n1").reap_watermark_ms
     sh("put k new; put lock bob; stop n3")
@@ -295,6 +298,6 @@ def test_a_harmless_erasure_casts_no_doubt_on_a_delete(sh: Shell, change: str) -
     sh("up --config gc.toml; put gone v -w 3; put kept v -w 3; flush")
     sh.lose_databases("n1")
     sh("doctor --fix; del gone")
-    wait_until(lambda: sh.reaped_tombstones() >= 1)
+    wait_until(lambda: sh.is_reaped("gone"))
     sh(f"wait converged; {change}; wait converged")
     assert sh.recover() == {}
