@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.client.clock import monotonic
+from kvctl.client.connection import Connection
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.client_messages import Failed
@@ -72,6 +74,25 @@ def test_a_stopping_node_gets_no_more_requests_until_it_has_restarted(cluster) -
     wait_until(lambda: client.put("k", "v").coordinator == first.name, "it is used again")
 
 
+@pytest.fixture
+def clock_starts_at_rejection(monkeypatch) -> None:
+    """Hold the clients' clock until one of them has learned that a node is stopping."""
+    held_s = monotonic()
+    is_running = False
+    mark_stopping = Connection.mark_stopping
+
+    def start_clock(connection, *arguments):
+        nonlocal is_running
+        is_running = True
+        mark_stopping(connection, *arguments)
+
+    monkeypatch.setattr(Connection, "mark_stopping", start_clock)
+    monkeypatch.setattr(
+        "kvctl.client.zmq_transport.monotonic", lambda: monotonic() if is_running else held_s
+    )
+
+
+@pytest.mark.usefixtures("clock_starts_at_rejection")
 def test_a_write_waits_for_its_only_node_to_restart(cluster) -> None:
     client, node = cluster.client(timeout_s=30), cluster.nodes["n1"]
     node.script(reject_as_stopping)
