@@ -21,11 +21,17 @@ from operator import xor
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.observation import DivergenceReport, PairDifference
-from kvctl.analysis.merkle_diff import Pair, TreeLevel, TreePosition, split_hashes
+from kvctl.analysis.merkle_diff import Pair, TreeLevel, TreePosition
 from kvctl.analysis.merkle_lookup import AdminQueries, fetch_keys, fetch_level
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.protocol.admin_messages import MERKLE_HASHES, PARENTS_MAX, HashesRequest, KeyRow
+from kvctl_node.protocol.admin_messages import (
+    MERKLE_HASHES,
+    PARENTS_MAX,
+    HashesRequest,
+    KeyRow,
+    split_hashes,
+)
 from kvctl_node.protocol.link_fault import Link
 from kvctl_node.replication.replica.merkle_tree import hash_leaf
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS

@@ -15,10 +15,9 @@ from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from kvctl_node.protocol.admin_messages import HashesAnswer, KeyRow
+from kvctl_node.protocol.admin_messages import HASH_DIGITS, HashesAnswer, KeyRow, split_hashes
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS, LEAVES_PER_PARTITION
 
-HASH_DIGITS = 32
 EMPTY_HASH = "0" * HASH_DIGITS
 """The hash of an empty range or leaf, whose hash is the XOR of its keys' hashes."""
 
@@ -199,15 +198,6 @@ def compare_children(responses: Sequence[HashesAnswer]) -> tuple[SubtreeDiff, ..
     return tuple(
         SubtreeDiff(number, (first[number], second[number])) for number in first if number in second
     )
-
-
-def split_hashes(response: HashesAnswer) -> dict[int, str]:
-    """Return the hash of each child, in hexadecimal."""
-    digits = response.hashes
-    return {
-        child: digits[offset : offset + HASH_DIGITS]
-        for child, offset in zip(response.children, range(0, len(digits), HASH_DIGITS), strict=True)
-    }
 
 
 def compare_keys(listings: Sequence[Sequence[KeyRow]]) -> tuple[KeyDiff, ...]:

@@ -14,7 +14,6 @@ from operator import xor
 from typing import Protocol, TypeVar
 
 from kvctl.analysis.merkle_diff import (
-    HASH_DIGITS,
     LevelDiff,
     Pair,
     SubtreeDiff,
@@ -27,6 +26,7 @@ from kvctl.analysis.merkle_diff import (
     trace_path,
 )
 from kvctl_node.protocol.admin_messages import (
+    HASH_DIGITS,
     MERKLE_HASHES,
     MERKLE_KEYS,
     MERKLE_ROOTS,

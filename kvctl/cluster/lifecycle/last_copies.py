@@ -21,9 +21,14 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY, read_exit_record
 from kvctl_node.config.write_quorums import WriteQuorums
-from kvctl_node.protocol.admin_messages import MERKLE_HASHES, PARENTS_MAX, HashesRequest
+from kvctl_node.protocol.admin_messages import (
+    MERKLE_HASHES,
+    PARENTS_MAX,
+    HashesRequest,
+    split_hashes,
+)
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
-from kvctl_node.replication.replica.merkle_tree import HASH_BYTES, hash_leaf
+from kvctl_node.replication.replica.merkle_tree import hash_leaf
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS
 from kvctl_node.storage.damaged_store import DamagedStore
 from kvctl_node.storage.offline_check import has_all_records
@@ -126,15 +131,9 @@ class _Stores:
                 response = nodes.query({name: request}, MERKLE_HASHES, may_refuse=True).get(name)
                 if response is None or not response.ready:
                     return None
-                hashes.update(zip(response.children, _split_hashes(response.hashes), strict=True))
+                hashes.update(split_hashes(response).items())
         # The hash of a range without records is zero.
         return {(partition, hashed) for partition, hashed in hashes if int(hashed, 16) != 0}
-
-
-def _split_hashes(concatenated: str) -> list[str]:
-    """Split a string of hashes in hexadecimal."""
-    digits = 2 * HASH_BYTES
-    return [concatenated[start : start + digits] for start in range(0, len(concatenated), digits)]
 
 
 def _read_hashes(directory: Path) -> RangeHashes:

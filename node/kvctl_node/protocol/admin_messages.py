@@ -229,6 +229,10 @@ class HashesRequest(msgspec.Struct, frozen=True, kw_only=True):
     parents: tuple[int, ...] = ()
 
 
+HASH_DIGITS = 32
+"""The length of a Merkle hash in hexadecimal."""
+
+
 class HashesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """The children of the requested Merkle tree nodes, and their hashes."""
 
@@ -237,6 +241,15 @@ class HashesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     children: tuple[int, ...] = ()
     hashes: str = ""
     """The concatenated hashes of `children`, 32 hex digits each."""
+
+
+def split_hashes(response: HashesAnswer) -> dict[int, str]:
+    """Return the hash of each child, in hexadecimal."""
+    digits = response.hashes
+    return {
+        child: digits[offset : offset + HASH_DIGITS]
+        for child, offset in zip(response.children, range(0, len(digits), HASH_DIGITS), strict=True)
+    }
 
 
 class KeysRequest(msgspec.Struct, frozen=True, kw_only=True):
