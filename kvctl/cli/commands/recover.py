@@ -21,7 +21,7 @@ from kvctl.schemas.storage import LostFoundEntry, RecoverDocument, RecoveredKey
 from kvctl.terminal.output import Columns, Table, escape_line
 from kvctl.terminal.progress import Progress
 from kvctl.text.plural import pluralize
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.storage.disk.access import translate_os_error
 from kvctl_node.storage.lost_found import LostFound
 
@@ -201,8 +201,11 @@ def _summarize(
     if failed := [row.error for row in document.keys if row.error]:
         hint = "" if errors else "start all nodes, run `kvctl wait converged`, and try again"
         problems.append((f"could not recover {pluralize(len(failed), 'key')}: {failed[0]}", hint))
-    hint = "make the entry readable, or move it out of lost+found, and try again"
-    problems += [(f"cannot check all of {path}: {error}", hint) for path, error in errors.items()]
+    for path, error in errors.items():
+        hint = "make the entry readable, or move it out of lost+found, and try again"
+        if isinstance(error, UnavailableError):
+            hint = error.hint
+        problems.append((f"cannot check all of {path}: {error}", hint))
     for message, hint in problems:
         run.out.warn(message, hint=hint)
     return ExitCode.NO if problems else ExitCode.DONE

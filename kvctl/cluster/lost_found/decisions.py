@@ -32,6 +32,7 @@ from kvctl_node.causality.crdt import RESTORED
 from kvctl_node.causality.dvvset import StoredObject, ValueType
 from kvctl_node.causality.register import ACTOR
 from kvctl_node.replication.replica.gc_marks import newest_stamp_ms
+from kvctl_node.storage.lost_found import Note
 
 
 class Evidence(NamedTuple):
@@ -45,6 +46,8 @@ class Evidence(NamedTuple):
     """For each entry, the time at which each of its linearizable keys was last restored."""
     has_unreadable_entry: bool = False
     may_have_hints: bool = False
+    range_lost_ms: int = 0
+    """The latest time at which a node found that all replicas of a token range had lost data."""
 
 
 class Content(Flag):
@@ -158,7 +161,7 @@ def observe(
     """Return the facts about a key whose version in the cluster is `current`."""
     return Facts(
         content=_content(saved, current),
-        relation=_relation(saved, current),
+        relation=_relation(saved, current, evidence),
         is_recent=all(_is_recent(copy, evidence) for copy in saved.copies),
         was_present=_was_checked(saved, evidence) or _was_restored(saved, evidence),
         has_consent=has_consent,
@@ -199,8 +202,8 @@ def _removes_version(saved: Saved, current: StoredObject) -> bool:
     return any(saved.stored.context.covers(*sibling.dot) for sibling in current.siblings)
 
 
-def _relation(saved: Saved, current: StoredObject) -> Relation:
-    if all(_has_seen(current, copy) for copy in saved.copies):
+def _relation(saved: Saved, current: StoredObject, evidence: Evidence) -> Relation:
+    if all(_has_seen(current, copy, evidence) for copy in saved.copies):
         return SEEN
     if current.context == EMPTY_CONTEXT:
         return ABSENT
@@ -209,13 +212,15 @@ def _relation(saved: Saved, current: StoredObject) -> Relation:
     return OLDER if includes(saved.stored.context, current.context) else CONCURRENT
 
 
-def _has_seen(current: StoredObject, copy: Copy) -> bool:
+def _has_seen(current: StoredObject, copy: Copy, evidence: Evidence) -> bool:
     """Return True if the cluster holds the copy's versions, or has superseded them."""
     is_linearizable = current.context.highest_counter(ACTOR) > 0
     if is_linearizable:
-        # A write after the loss has a higher revision, although it has not seen the copy.
+        # A write after a loss can have a higher revision, although it has not seen the copy. Nodes
+        # report only their latest loss, so only a write from before the entry is known to be safe.
         note = copy.entry.note
-        lost_ms = note.at_ms if note.may_be_last_copy else math.inf
+        may_be_lost = note.may_be_last_copy or note.at_ms < evidence.range_lost_ms
+        lost_ms = note.at_ms if may_be_lost else math.inf
         is_before_loss = newest_stamp_ms(current.context) <= lost_ms
         return is_before_loss and includes(current.context, copy.stored.context)
     held = {part.dot: part.value for part in current.siblings}
@@ -247,8 +252,18 @@ def _is_recent(copy: Copy, evidence: Evidence) -> bool:
 
 def _was_checked(saved: Saved, evidence: Evidence) -> bool:
     """Return True if a check after the latest loss found all records of the key's entries."""
-    checks = (copy.entry.note.check for copy in saved.copies)
-    return all(check and check.is_clean and check.at_ms > evidence.lost_ms for check in checks)
+    return all(_has_valid_check(copy.entry.note, evidence) for copy in saved.copies)
+
+
+def _has_valid_check(note: Note, evidence: Evidence) -> bool:
+    check = note.check
+    if check is None or not check.is_clean or check.at_ms <= evidence.lost_ms:
+        return False
+    # Release 0.10.0 took keys that a wipe or a force-removal had erased for deleted ones. If the
+    # entry may be a last copy, its own incident explains the range loss, and 0.10.0 knew of that.
+    is_from_0_10_0 = check.proven is None
+    has_later_loss = note.at_ms < evidence.range_lost_ms and not note.may_be_last_copy
+    return not (is_from_0_10_0 and has_later_loss)
 
 
 def _was_restored(saved: Saved, evidence: Evidence) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -27,7 +27,8 @@ from kvctl.transfer.token_sort import bounded_groups
 from kvctl.transfer.typed_records import with_new_dots
 from kvctl_node.causality.context_token import encode_token, token_to_text
 from kvctl_node.causality.dvvset import StoredObject, encode_context
-from kvctl_node.errors import ConditionFailedError, StoreError
+from kvctl_node.errors import ConditionFailedError, StoreError, UnavailableError
+from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.storage.load_format import encode_line
 from kvctl_node.storage.lost_found import Check, Entry, LostFound, saved_bytes, write_check
 
@@ -84,8 +85,7 @@ class Recovery:
         self._entries = self._lost_found.entries()
         config = state.config
         snapshots = state.query_running().values()
-        # A wipe or a force-removal adds no entry, so only the nodes know if it has lost a range.
-        self._range_lost_ms = max((node.range_lost_ms for node in snapshots), default=0)
+        self._range_lost_ms = _latest_range_loss_ms(snapshots)
         losses_ms = [note.at_ms for _, note in self._entries if note.may_be_last_copy]
         self._lost_ms = max([self._range_lost_ms, *losses_ms])
         self._now_ms = int(time.time() * 1000)
@@ -111,8 +111,22 @@ class Recovery:
                     on_result(result)
                     for path in result.entries:
                         counts[path][result.finding] += 1
+            self._check_for_new_loss([path for path in counts if counts[path]])
             for entry in self._entries:
                 self._record(entry, counts[entry.path], sizes[entry.path])
+
+    def _check_for_new_loss(self, compared: Sequence[Path]) -> None:
+        """Mark the compared entries as unchecked if a node has recorded a loss in the meantime.
+
+        The keys of the lost range may have been taken for deleted ones.
+        """
+        if _latest_range_loss_ms(self._state.query_running().values()) > self._range_lost_ms:
+            error = UnavailableError(
+                "a node reported a lost token range during the comparison",
+                hint="run `kvctl wait converged`, and try again",
+            )
+            for path in compared:
+                self.errors.setdefault(path, error)
 
     def _record(self, entry: Entry, counts: Counter[str | None], size_bytes: int) -> None:
         check = Check(
@@ -162,6 +176,7 @@ class Recovery:
             restored_ms=self._restored_ms,
             has_unreadable_entry=any(isinstance(error, OSError) for error in self.errors.values()),
             may_have_hints=self._may_have_hints,
+            range_lost_ms=self._range_lost_ms,
         )
         facts = observe(saved, current, evidence, has_consent=self._include_unverified)
         outcome = decide(facts).outcome
@@ -238,6 +253,11 @@ def _count_proven(counts: Counter[str | None], previous: Check) -> int:
     """Return `Check.proven`. A missing record does not become harmless by growing old."""
     proven_before = previous.missing if previous.proven is None else previous.proven
     return max(counts["missing"] + counts["conflict"], proven_before - counts["restored"])
+
+
+def _latest_range_loss_ms(snapshots: Iterable[NodeSnapshot]) -> int:
+    """Return when a range was last lost. A wipe or a force-removal adds no entry to show this."""
+    return max((node.range_lost_ms for node in snapshots), default=0)
 
 
 def _precedes_loss(entry: Entry, entries: Sequence[Entry]) -> bool:

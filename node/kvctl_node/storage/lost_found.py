@@ -56,7 +56,7 @@ class Check(msgspec.Struct, frozen=True):
     unchecked: int = 0
     """The number of records whose replicas could not all be reached."""
     error: str = ""
-    """Why the entry could not be read in full."""
+    """Why the entry could not be checked in full."""
     is_complete: bool = False
     """Whether the entry's records are all that the node lost in this incident."""
     at_ms: int = 0

@@ -16,9 +16,11 @@ from msgspec.structs import replace
 
 import kvctl
 from kvctl.client.results import stored_object
+from kvctl.cluster.lost_found.saved_copies import read_copies
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import ExitCode
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
-from kvctl_node.storage.lost_found import CHECK_FILE, LostFound, write_note
+from kvctl_node.storage.lost_found import CHECK_FILE, LostFound, saved_bytes, write_note
 from tests.cli.cli_run import Command
 from tests.support.waiting import attempts, wait_until
 
@@ -285,6 +287,70 @@ def test_erasing_last_copies_is_not_mistaken_for_a_delete(
     assert set(restorable.values()) == {"unverified"}
     sh("recover --include-unverified; doctor")
     assert sh.values() == remaining | dict.fromkeys(restorable, "v")
+
+
+def check_an_entry_and_wipe(sh: Shell, writes: str) -> Path:
+    """Return an entry that was found redundant, and has held the only copies since a wipe."""
+    sh(f"up -n 3 --linearizable lock; {writes}; wait converged; flush")
+    sh.lose_databases("n1")
+    sh("doctor --fix; wipe --all; wait converged")
+    [entry] = LostFound(sh.cluster).entries()
+    return entry.path
+
+
+@pytest.mark.ci
+def test_a_revision_that_is_reached_again_after_a_wipe_supersedes_nothing(
+    sh: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    entry = check_an_entry_and_wipe(sh, "incr lock 100")
+    sh("incr lock; incr lock")
+    monkeypatch.setattr("kvctl.cluster.lost_found.expiry.AGE_MAX_DAYS", 0)
+    code = sh.run("doctor", "--fix").code
+    assert entry.exists()
+    assert code == ExitCode.NO
+    assert sh.recover() == {"lock": "conflict"}
+    assert sh.values() == {"lock": "2"}
+
+
+@pytest.mark.ci
+def test_a_check_that_0_10_0_made_after_a_wipe_is_not_trusted(
+    sh: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    entry = check_an_entry_and_wipe(sh, "put k v -w 3")
+    check = {"at_ms": int(time.time() * 1000) + 1000, "saved_bytes": saved_bytes(entry)}
+    (entry / CHECK_FILE).write_text(json.dumps(check))
+    sh.age_entries()
+    pass_a_day(monkeypatch)
+    code = sh.run("doctor", "--fix").code
+    assert entry.exists()
+    assert code == ExitCode.NO
+    assert sh.recover() == {"k": "unverified"}
+
+
+@pytest.mark.ci
+def test_a_loss_that_is_recorded_during_a_check_keeps_the_entry(
+    sh: Shell, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Nodes record a loss only when their rebuild ends, which can be just before the reads."""
+    query_running = LockedState.query_running
+
+    def query_during_rebuild(state: LockedState, names=None):
+        snapshots = query_running(state, names)
+        return {name: replace(node, range_lost_ms=0) for name, node in snapshots.items()}
+
+    def read_after_rebuild(*arguments):
+        monkeypatch.setattr(LockedState, "query_running", query_running)
+        return read_copies(*arguments)
+
+    entry = check_an_entry_and_wipe(sh, "put k v -w 3")
+    sh.age_entries()
+    pass_a_day(monkeypatch)
+    monkeypatch.setattr(LockedState, "query_running", query_during_rebuild)
+    monkeypatch.setattr("kvctl.cluster.lost_found.recover.read_copies", read_after_rebuild)
+    code = sh.run("doctor", "--fix").code
+    assert entry.exists()
+    assert code == ExitCode.NO
+    assert sh.recover() == {"k": "unverified"}
 
 
 @pytest.mark.ci

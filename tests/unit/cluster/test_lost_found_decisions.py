@@ -186,6 +186,14 @@ def test_a_lock_needs_a_higher_revision_and_a_later_time(current, outcome: str |
     assert decide(combine(copies), current, 0) == outcome
 
 
+@pytest.mark.parametrize(("range_lost_ms", "outcome"), [(0, None), (60, None), (80, "conflict")])
+def test_a_higher_revision_proves_nothing_after_a_later_range_loss(range_lost_ms, outcome) -> None:
+    rebuilt = Entry(Path("entry"), Note("n1", "", may_be_last_copy=False, at_ms=70))
+    saved = combine([Copy(0, b"k", lock(5, 50, b"a"), rebuilt)])
+    evidence = Evidence(0, lost_ms=85, restored_ms={}, range_lost_ms=range_lost_ms)
+    assert decisions.decide(observe(saved, lock(6, 90, b"b"), evidence)).outcome == outcome
+
+
 def test_locks_from_both_sides_of_a_wipe_are_not_ordered() -> None:
     copies = [copy_of(lock(5, 50, b"a")), copy_of(lock(1, 90, b"b"))]
     assert decide(combine(copies), EMPTY_OBJECT, 0) == "conflict"
