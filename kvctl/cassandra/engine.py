@@ -15,7 +15,7 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.stores.fault_schedule import FaultKind
 from kvctl.stores.registry import open_target, require_cassandra_driver
-from kvctl.stores.url import StoreUrl, parse_url, without_password
+from kvctl.stores.url import StoreUrl, parse_url, printable_url
 from kvctl.text.node_names import summarize_list
 
 if TYPE_CHECKING:
@@ -121,7 +121,7 @@ class CassandraEngine(Engine):
 
     @property
     def name(self) -> str:
-        return without_password(self._options.cluster or "")
+        return printable_url(self._options.cluster or "")
 
     @property
     def url(self) -> StoreUrl:

@@ -41,15 +41,14 @@ def report_exception(
     """Print any exception to stderr as an error message, and return the matching exit code.
 
     `cluster` is the value of `-c`, which is added to the commands that the hint suggests. If the
-    error quotes a Cassandra URL from the command's `arguments`, its password is removed.
+    error quotes a store URL from the command's `arguments`, its password is removed.
     """
     if debug:
         import traceback  # noqa: PLC0415 - keeps startup fast
 
         print_error_lines("".join(traceback.format_exception(error)))
     kind, message, hint = _describe_error(error, debug=debug)
-    for url in (word for word in arguments if word.startswith("cassandra://")):
-        message, hint = (text.replace(url, redact_url(url)) for text in (message, hint))
+    message, hint = _redact_arguments(message, arguments), _redact_arguments(hint, arguments)
     hint = hint_with_cluster(hint, cluster)
     code = int(exit_code_of(error))
     if json:
@@ -104,9 +103,23 @@ def redact_url(text: str) -> str:
     """Return a URL without its password, and any other text unchanged."""
     if "://" not in text:
         return text
-    from kvctl.stores.url import without_password  # noqa: PLC0415 - keeps startup fast
+    from kvctl.stores import url  # noqa: PLC0415 - keeps startup fast
 
-    return without_password(text)
+    return url.printable_url(text) if url.is_store_url(text) else url.without_password(text)
+
+
+def _redact_arguments(text: str, arguments: Sequence[str]) -> str:
+    """Redact each store URL in `arguments` wherever `text` quotes it."""
+    for word in arguments:
+        if "://" not in word:
+            continue
+        from kvctl.stores.url import is_store_url  # noqa: PLC0415 - keeps startup fast
+
+        url = word.partition("=")[2] if word.startswith("--") else word
+        if is_store_url(url):
+            for spelling in (url, repr(url)[1:-1], url.replace("'", "'\"'\"'")):
+                text = text.replace(spelling, redact_url(url))
+    return text
 
 
 def print_error_document(code: int, kind: str, message: str, hint: str, **extra: Any) -> None:

@@ -36,6 +36,7 @@ from kvctl.paths import home_directory
 from kvctl.stores.native import KvctlTarget
 from kvctl.stores.registry import open_target
 from kvctl.stores.target import RequestOptions, Target, TargetSource
+from kvctl.stores.url import parse_url
 from kvctl_node.errors import StoreError
 
 log = logging.getLogger(__name__)
@@ -93,6 +94,8 @@ def run_check(
     model = get_workload(plan.workload).model
     required = frozenset(parse_guarantee(name) for name in plan.demand)
     always = frozenset({Guarantee.LINEARIZABILITY} if plan.linearizable else ())
+    if plan.target:
+        parse_url(plan.target)  # Never save an invalid URL, in which a password could be anywhere.
     directory = None if out is None else RunDirectory(out)
     if directory is not None:
         directory.create(plan)

@@ -7,7 +7,10 @@
 An IPv6 address is written in brackets: `cassandra://[::1]:9042`.
 
 The password is removed before a URL is printed or saved. If the URL has no password, it is read
-from the store's environment variable, such as `REDISCLI_AUTH`.
+from the store's environment variable, such as `REDISCLI_AUTH`. In an invalid URL, a password could
+be anywhere, so only the parts that are recognizable as a scheme and an address are printed.
+
+The login ends at the last `@`, so a password needs no escaping, but an `@` in the query does.
 """
 
 from __future__ import annotations
@@ -33,6 +36,8 @@ class _Scheme(NamedTuple):
     """The port for servers that omit it, or "" if a port is required."""
     forbids_password: bool = False
     """Whether to reject a password in the URL, because other users can read command lines."""
+    parameters: tuple[str, ...] = ()
+    """The names that the query may have. Their values are printed, so none may be a secret."""
 
 
 _SCHEMES = {
@@ -44,6 +49,12 @@ LOGIN_HINT = (
     "use redis://:PASSWORD@HOST:PORT or etcd://USER:PASSWORD@HOST:PORT, or set "
     f"{_SCHEMES['redis'].password_variable} or {_SCHEMES['etcd'].password_variable}"
 )
+_FORMAT_HINT = (
+    "use redis://HOST:PORT, etcd://HOST:PORT or cassandra://HOST; separate multiple servers with "
+    "commas, and put an IPv6 address in brackets"
+)
+_SERVER = r"([\w.-]+|\[[\w:.]*\])(:\d{1,5})?"
+_PRINTABLE_ADDRESS = rf"({_SERVER}(, ?{_SERVER})*)?(/[\w-]*)?"
 
 
 class StoreUrl(NamedTuple):
@@ -60,51 +71,116 @@ class StoreUrl(NamedTuple):
     """Whether the servers are known to be nodes that kvctl runs."""
     direct_host: str = ""
     """If set, the address at which to reach local Cassandra nodes without their fault proxy."""
+    parameters: tuple[tuple[str, str], ...] = ()
+    """The names and values in the query."""
+
+    def parameter(self, name: str) -> str | None:
+        """Return the value of a query parameter, or None if the URL does not have it."""
+        return dict(self.parameters).get(name)
 
 
 def parse_url(text: str) -> StoreUrl:
     """Parse a store URL. Raise `InvalidRequestError` if it is invalid."""
-    name, _, rest = text.partition("://")
-    login, _, addresses = rest.rpartition("@")
-    user, _, password = login.partition(":")
-    servers = [part.strip() for part in addresses.split(",") if part.strip("/ ")]
-    database = ""
-    if servers:
-        servers[-1], _, database = servers[-1].partition("/")
-    servers = [server.rstrip("/") for server in servers]
-    scheme = _SCHEMES.get(name)
-    if scheme is not None and scheme.default_port and servers:
-        port = servers[-1].rpartition(":")[2] if _has_port(servers[-1]) else scheme.default_port
-        servers = [server if _has_port(server) else f"{server}:{port}" for server in servers]
-    if (
-        scheme is None
-        or not servers
-        or (database and not re.fullmatch(scheme.database, database, re.ASCII))
-        or not all(map(_is_valid_address, servers))
-    ):
-        raise InvalidRequestError(
-            f"invalid store URL {without_password(text)!r}",
-            hint="use redis://HOST:PORT, etcd://HOST:PORT or cassandra://HOST; separate multiple "
-            "servers with commas, and put an IPv6 address in brackets",
-        )
-    if password and scheme.forbids_password:
+    url = _parse(text)
+    scheme = _SCHEMES[url.scheme]
+    if url.password and scheme.forbids_password:
         raise InvalidRequestError(
             "the URL must not contain a password because other users can read the command line",
             hint=f"set {scheme.password_variable}, or use a credentials file "
-            f"(see `kvctl help {name}`)",
+            f"(see `kvctl help {url.scheme}`)",
         )
+    return url._replace(password=url.password or os.environ.get(scheme.password_variable, ""))
+
+
+def _parse(text: str) -> StoreUrl:
+    """Check the syntax of a URL, and return its parts."""
+    name, _, rest = text.partition("://")
+    if name not in _SCHEMES:
+        raise invalid_url(text, "unknown scheme")
+    scheme = _SCHEMES[name]
+    login, _, location = rest.rpartition("@")
+    user, _, password = login.partition(":")
+    addresses, _, query = location.partition("?")
+    servers, database = _split_addresses(addresses, scheme.default_port)
+    has_servers = bool(servers) and all(map(_is_valid_address, servers))
+    if re.search(r"\?\w+=", user if has_servers else login):
+        raise invalid_url(text, "the query contains '@'", "write it as %40")
+    if not has_servers:
+        raise invalid_url(text, "a host or port is missing or invalid")
+    if database and not re.fullmatch(scheme.database, database, re.ASCII):
+        raise invalid_url(text, "the path is not a valid database or keyspace")
+    parameters = _parse_query(text, query, scheme)
     return StoreUrl(
-        name,
-        tuple(servers),
-        unquote(user),
-        unquote(password) or os.environ.get(scheme.password_variable, ""),
-        database,
+        name, servers, unquote(user), unquote(password), database, parameters=parameters
     )
 
 
+def _split_addresses(addresses: str, default_port: str) -> tuple[tuple[str, ...], str]:
+    """Split `SERVER[,SERVER...][/DATABASE]` into the servers and the database."""
+    servers = [part.strip() for part in addresses.split(",") if part.strip("/ ")]
+    if not servers:
+        return (), ""
+    servers[-1], _, database = servers[-1].partition("/")
+    servers = [server.rstrip("/") for server in servers]
+    if default_port:
+        port = servers[-1].rpartition(":")[2] if _has_port(servers[-1]) else default_port
+        servers = [server if _has_port(server) else f"{server}:{port}" for server in servers]
+    return tuple(servers), database
+
+
+def _parse_query(text: str, query: str, scheme: _Scheme) -> tuple[tuple[str, str], ...]:
+    parameters: dict[str, str] = {}
+    for pair in filter(None, query.split("&")):
+        name, _, value = pair.partition("=")
+        if name == "password":
+            hint = f"set {scheme.password_variable} instead"
+            raise invalid_url(text, "the query must not contain a password", hint)
+        if name not in scheme.parameters:
+            known = ", ".join(scheme.parameters)
+            hint = f"use only these parameters: {known}" if known else "remove the query"
+            raise invalid_url(text, "unknown query parameter", hint)
+        if not value or name in parameters:
+            raise invalid_url(text, f"'{name}' needs exactly one value", f"use {name}=VALUE once")
+        parameters[name] = unquote(value)
+    return tuple(parameters.items())
+
+
+def invalid_url(text: str, reason: str, hint: str = _FORMAT_HINT) -> InvalidRequestError:
+    """Return the error for a rejected URL, which quotes neither its login nor its query."""
+    return InvalidRequestError(f"invalid store URL {_address_only(text)!r}: {reason}", hint)
+
+
+def _address_only(text: str) -> str:
+    """Return a possibly invalid URL with `...` for each part that could contain a password."""
+    scheme = match[0] if (match := re.match(r"[\w+]+://", text)) else ""
+    login, _, location = text.removeprefix(scheme).rpartition("@")
+    address, _, query = location.partition("?")
+    # After `?` or `=`, the `@` may be inside a password, whose end then looks like a host.
+    if re.search("[?=]", login) or not re.fullmatch(_PRINTABLE_ADDRESS, address):
+        return f"{scheme}..."
+    return f"{scheme}{'...@' if login else ''}{address}{'?...' if query else ''}"
+
+
 def without_password(text: str) -> str:
-    """Return the URL with any password removed. The URL does not have to be valid."""
+    """Return a valid URL without its password, in a form that still names the same store."""
     return re.sub(r"(//[^:/]*):.*@", r"\1@", text, flags=re.DOTALL).replace("//@", "//")
+
+
+def is_store_url(text: str) -> bool:
+    """Return whether `text` has the scheme of a store, even if the rest of it is invalid."""
+    name, separator, _ = text.partition("://")
+    return bool(separator) and name.lower() in _SCHEMES
+
+
+def printable_url(text: str) -> str:
+    """Return a URL, which may be invalid, without anything that could be a password."""
+    try:
+        url = _parse(text)
+    except InvalidRequestError:
+        return _address_only(text)
+    if url.scheme == "redis" and url.user and not parse_url(text).password:
+        return _address_only(text)  # To redis-cli, a login without a colon is a password.
+    return without_password(text)
 
 
 def split_server(server: str) -> tuple[str, int]:
@@ -128,4 +204,4 @@ def _is_valid_address(server: str) -> bool:
             IPv6Address(_without_brackets(host))
         except ValueError:
             return False
-    return bool(host) and is_integer(port) and 0 < int(port) < 65536
+    return bool(host) and "=" not in host and is_integer(port) and 0 < int(port) < 65536

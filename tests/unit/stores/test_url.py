@@ -11,6 +11,7 @@ from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import Plan
 from kvctl.stores.url import StoreUrl, parse_url, split_server, without_password
 from kvctl_node.errors import InvalidRequestError
+from tests.cli.cli_run import Command
 
 SERVERS = ("127.0.0.1:1",)
 
@@ -34,6 +35,7 @@ SERVERS = ("127.0.0.1:1",)
             StoreUrl("redis", SERVERS, "", "p/@:"),
             "redis://127.0.0.1:1",
         ),
+        ("redis://:p?a=b@a:1", StoreUrl("redis", ("a:1",), "", "p?a=b"), "redis://a:1"),
         ("etcd://a:1/, b:2/", StoreUrl("etcd", ("a:1", "b:2")), "etcd://a:1/, b:2/"),
         (
             "etcd://root:pw@a:1,b:2",
@@ -81,6 +83,45 @@ def test_invalid_url_is_reported_without_its_password(text: str) -> None:
     assert "secret" not in caught.value.message
 
 
+@pytest.mark.parametrize(
+    "url",
+    [
+        "rediss://secret@a",
+        "valkey://secret@a:1",
+        "secret@a:1",
+        "redis://user:secret",
+        "redis://a:1?password=secret",
+        "redis://a:1/0?secret",
+        "redis://a:1?password=secret@secret",
+        "a:1,password=secret,ssl=True",
+        "cassandra://a?password=secret",
+        "cassandra://a;password=secret",
+        "cassandra://a?password=secret@secret",
+    ],
+)
+def test_neither_the_login_nor_the_query_of_a_rejected_url_is_printed(url: str) -> None:
+    with pytest.raises(InvalidRequestError) as caught:
+        parse_url(url)
+    assert "secret" not in caught.value.message + caught.value.hint
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "load redis://:secret@127.0.0.1:1",
+        "dump a redis://secret@127.0.0.1:1",
+        "dump a etcd://u:secret\\'@127.0.0.1:1",
+        "dump --timeout=redis://127.0.0.1:1?password=secret",
+        "get a -c cassandra://127.0.0.1:1?password=secret",
+        "heal -c cassandra://127.0.0.1:1?password=secret",
+    ],
+)
+def test_a_usage_error_does_not_print_a_password(command: str, monkeypatch) -> None:
+    result = Command(monkeypatch)(*command.split())
+    assert result.code != 0
+    assert "secret" not in result.stderr
+
+
 def test_ipv6_address_is_unbracketed_to_connect_and_quoted_for_the_shell() -> None:
     assert split_server("[::1]:9042") == ("::1", 9042)
     plan = Plan(workload="set", seed=1, target="cassandra://[::1]")
@@ -94,3 +135,10 @@ def test_plan_is_saved_without_the_password(tmp_path: Path) -> None:
     [saved] = tmp_path.iterdir()
     assert json.loads(saved.read_text())["target"] == "redis://a:1/0"
     assert "--target redis://a:1/0 " in plan.command
+
+
+def test_plan_with_an_invalid_url_is_not_saved(tmp_path: Path, monkeypatch) -> None:
+    url = "redis://127.0.0.1:1?password=secret"
+    result = Command(monkeypatch)("check", "--target", url, "--out", str(tmp_path / "run"))
+    assert (result.code, "secret" in result.stderr) == (2, False)
+    assert not (tmp_path / "run").exists()
