@@ -4,6 +4,7 @@
 * `directory`: the files of one cluster, which only their owner can read.
 * `format_marker`: the file that locks out earlier releases and identifies a copied directory.
 * `lock`: lets only one command at a time modify a cluster.
+* `descriptors`: checks whether a process has a file open. It loads psutil, so import it on demand.
 
 Every client command uses this package to find its cluster, so it must import quickly. It depends on
 the standard library, the configuration and the errors, but not on process, registry or socket code.

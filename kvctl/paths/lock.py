@@ -191,6 +191,8 @@ def _find_suspended_holder(path: Path, recorded: LockHolder | None) -> LockHolde
     """Return the holder if it is suspended, even if that happened before it wrote its record."""
     import psutil  # noqa: PLC0415 - only after a timeout
 
+    from kvctl.paths.descriptors import open_descriptors  # noqa: PLC0415 - it loads psutil
+
     candidates = [recorded.pid] if recorded else psutil.pids()
     for pid in candidates:
         with suppress(psutil.Error):  # The process has exited, or belongs to another user.
@@ -199,7 +201,7 @@ def _find_suspended_holder(path: Path, recorded: LockHolder | None) -> LockHolde
                 continue
             if recorded:
                 return recorded
-            if os.path.realpath(path) in (file.path for file in process.open_files()):
+            if open_descriptors(pid, path):
                 command = quoted_command(*process.cmdline())[:_COMMAND_CHARS_MAX]
                 return LockHolder(pid, command, 0)
     return None

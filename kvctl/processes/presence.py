@@ -16,6 +16,7 @@ from pathlib import Path
 import psutil
 
 from kvctl.errors import RunningElsewhereError
+from kvctl.paths.descriptors import open_descriptors
 from kvctl.paths.lock import is_held
 from kvctl.processes.discovery import command_lines
 from kvctl.processes.polling import poll
@@ -63,7 +64,7 @@ def has_open(pid: int, path: Path, *, if_denied: bool = False) -> bool:
     The result is `if_denied` for a process of another user.
     """
     try:
-        return any(Path(file.path) == path.resolve() for file in psutil.Process(pid).open_files())
+        return bool(open_descriptors(pid, path))
     except psutil.AccessDenied:
         return if_denied
     except psutil.Error:

@@ -193,7 +193,8 @@ def test_the_sidecar_of_another_user_is_not_elsewhere(
     assert sidecars_elsewhere(shop) == ["gateway"]
     sidecar = ["python", "-m", DEFERRED_MODULE, "--directory", str(shop.path), "--nonce", "1"]
     monkeypatch.setattr("kvctl.processes.discovery.command_lines", lambda _: [(1, sidecar)])
-    monkeypatch.setattr(psutil.Process, "open_files", Mock(side_effect=psutil.AccessDenied))
+    denied = Mock(side_effect=psutil.AccessDenied)
+    monkeypatch.setattr("kvctl.processes.presence.open_descriptors", denied)
     assert sidecars_elsewhere(shop) == []
 
 

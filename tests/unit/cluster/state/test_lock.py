@@ -12,11 +12,11 @@ from collections.abc import Callable
 from pathlib import Path
 from unittest.mock import Mock
 
-import psutil
 import pytest
 
 from kvctl.cluster.state.process_registry import Registry
 from kvctl.errors import ClusterNotFoundError, HomeError, LockedError, exit_code_of
+from kvctl.paths.descriptors import open_descriptors
 from kvctl.paths.lock import StallDetector, hold_lock, is_held, read_holder
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.storage.disk.directory_lock import lock_directory
@@ -51,7 +51,7 @@ def test_lock_is_released_and_cleared_after_an_error(tmp_path: Path) -> None:
 def test_lock_is_released_although_a_forked_child_shares_its_descriptor(tmp_path: Path) -> None:
     path = tmp_path / "lock"
     with hold_lock(path, wait_s=0):
-        [held] = [file.fd for file in psutil.Process().open_files() if file.path == str(path)]
+        [held] = open_descriptors(os.getpid(), path)
         inherited = os.dup(held)
     try:
         assert not is_held(path)
@@ -143,7 +143,7 @@ def test_file_system_without_locks_is_reported_as_the_cause(
     monkeypatch.setattr(fcntl, "flock", unsupported_flock)
     with pytest.raises(error, match=r"cannot lock .*: No locks available"):
         use(path)
-    assert not [file for file in psutil.Process().open_files() if file.path == str(path)]
+    assert not open_descriptors(os.getpid(), path)
 
 
 def test_a_starting_node_outwaits_a_command_that_tests_its_lock(
