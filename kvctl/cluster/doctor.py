@@ -15,6 +15,7 @@ It follows two rules:
 
 from __future__ import annotations
 
+import os
 import shutil
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -79,6 +80,7 @@ from kvctl.processes.discovery import (
     ProcessState,
     find_background_processes,
     find_nodes,
+    is_own_process,
     process_state,
     running_nodes,
     terminate_processes,
@@ -89,6 +91,7 @@ from kvctl.processes.supervisor import RESUME, RUNNING
 from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
 from kvctl_node.config.node_layout import NODES_FOLDER, read_exit_record
+from kvctl_node.config.permissions import is_missing, permission_hint
 from kvctl_node.errors import ConfigError, StoreError
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.protocol.status import NodeSnapshot
@@ -107,10 +110,11 @@ def diagnose_home(home: Path, *, lock_wait_s: float, fix: bool) -> list[DoctorFi
     `lock_wait_s` is how long to wait for a cluster that another command is modifying.
     """
     found = find_nodes()
-    if not home.exists():
+    if is_missing(home):
         return collect_findings(_orphan_diagnoses(home, found), fix)
+    directories = cluster_directories(home)  # This fails first if the home is inaccessible.
     findings = collect_findings(_home_diagnoses(home), fix)
-    for directory in cluster_directories(home):
+    for directory in directories:
         findings += diagnose_cluster(directory, lock_wait_s, fix)
     findings += collect_findings(_orphan_diagnoses(home, found), fix)
     return findings
@@ -136,7 +140,7 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
         )
         return
     for name in registered:
-        if not (home / "clusters" / name).exists():
+        if is_missing(home / "clusters" / name):
             yield Diagnosis(
                 "stale_registry",
                 name,
@@ -147,15 +151,20 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
 
 
 def _orphan_diagnoses(home: Path, found: list[NodeProcess]) -> Iterator[Diagnosis]:
-    """Report nodes whose cluster was deleted. Only those in this home can be fixed."""
+    """Report nodes whose cluster was deleted. Only those in this home can be fixed.
+
+    The nodes that other users run in other homes are left out.
+    """
     for inventory in all_inventories():
         yield from inventory.diagnose_orphans(home)
     for node in found:
+        pid = node.identity.pid
+        is_in_home = node.directory.parent.parent.resolve() == home.resolve()
+        if not is_in_home and not is_own_process(pid):
+            continue
         # Another command may have stopped the node and deleted its cluster since it was listed.
         if not is_orphan(node) or process_state(node.identity) is ProcessState.GONE:
             continue
-        pid = node.identity.pid
-        is_in_home = node.directory.parent.parent.resolve() == home.resolve()
         yield Diagnosis(
             "orphan_process",
             str(pid),
@@ -174,6 +183,9 @@ def diagnose_cluster(
     """Return the findings for one cluster, as `diagnose_home` does for all."""
     if not directory.exists() and directory.foreign_entries():
         return collect_findings([foreign_diagnosis(directory)], fix)  # create no lock file here
+    if not os.access(directory.path, os.X_OK) and not is_missing(directory.path):
+        message, advice = f"permission denied: {directory.path}", permission_hint([directory.path])
+        return collect_findings([Diagnosis("inaccessible", directory.name, message, advice)], fix)
     interrupted = None if is_held(directory.lock_path) else read_holder(directory.lock_path)
     try:
         with hold_lock(directory.lock_path, wait_s=lock_wait_s):

@@ -52,13 +52,13 @@ class Home:
         for directory in cluster_directories(self.path):
             if not directory.exists():
                 continue
-            if inventory := inventory_of(directory):
-                summaries.append(inventory.summarize(directory.path))
-                continue
             run = registered.get(directory.name, ClusterRun())
             names: tuple[str, ...] = ()
             problem = ""
             try:
+                if inventory := inventory_of(directory):
+                    summaries.append(inventory.summarize(directory.path))
+                    continue
                 config = directory.load()
                 names, run = config.names, run.for_cluster(config.cluster_id)
             except CopiedClusterError as error:

@@ -27,7 +27,7 @@ from kvctl_node.config.node_layout import (
     STDERR_FILE,
     node_home,
 )
-from kvctl_node.config.permissions import hint_if_denied
+from kvctl_node.config.permissions import hint_if_denied, is_missing
 from kvctl_node.errors import ConfigError
 from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.migrations import FORMAT_VERSION
@@ -88,8 +88,8 @@ class ClusterDirectory:
         return self.node(name) / STDERR_FILE
 
     def exists(self) -> bool:
-        """Return True if the cluster has been fully created."""
-        return self.config_path.is_file()
+        """Return True if the cluster has been fully created, or its directory is inaccessible."""
+        return not is_missing(self.config_path)
 
     def databases(self) -> list[Path]:
         """Return the paths of the nodes' database files."""
@@ -142,7 +142,10 @@ class ClusterDirectory:
         except (FileNotFoundError, NotADirectoryError):
             return DEFAULT_ENGINE if self.exists() else None
         except OSError as error:
-            raise HomeError(f"cannot read {self.engine_path}: {error.strerror}") from error
+            raise HomeError(
+                f"cannot read {self.engine_path}: {error.strerror}",
+                hint_if_denied(error, self.engine_path),
+            ) from error
 
     def current_origin(self) -> MadeAt:
         """Return the directory's current inode, ctime and path. Raises `HomeError`."""

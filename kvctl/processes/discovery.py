@@ -243,6 +243,14 @@ def _working_directory(pid: int) -> Path | None:
         return None  # the process has exited, or belongs to another user
 
 
+def is_own_process(pid: int) -> bool:
+    """Return True if the process exists and runs as this user."""
+    try:
+        return psutil.Process(pid).uids().effective == os.geteuid()
+    except psutil.Error:
+        return False
+
+
 def describe_process(process: psutil.Process) -> str:
     """Describe a process for use in a message.
 

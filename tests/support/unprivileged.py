@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -41,3 +42,15 @@ def file_permissions_enforced() -> Iterator[None]:
         sets[0] = effective
         libc.capset(header, sets)
         libc.prctl(_PR_SET_SECUREBITS, ctypes.c_ulong(bits))
+
+
+@contextmanager
+def inaccessible(directory: Path) -> Iterator[None]:
+    """Deny all access to a directory, as if it were another user's."""
+    mode = directory.stat().st_mode
+    directory.chmod(0)
+    try:
+        with file_permissions_enforced():
+            yield
+    finally:
+        directory.chmod(mode)

@@ -25,6 +25,7 @@ from kvctl.cassandra.local.timer_failures import timer_failures
 from kvctl.engine.inventory import Diagnosis
 from kvctl.engine.reports import ClusterSummary
 from kvctl.processes.discovery import kill_processes
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.link_fault import LinkFault
 
@@ -102,7 +103,7 @@ def _diagnose_background_tasks(cluster: LocalCluster) -> Iterator[Diagnosis]:
 def diagnose_orphans(home: Path) -> Iterator[Diagnosis]:
     """Yield the processes whose cluster directory in this home has been deleted."""
     for found in find_processes():
-        if found.directory.parent.parent == home.resolve() and not found.directory.exists():
+        if found.directory.parent.parent == home.resolve() and is_missing(found.directory):
             pid = found.identity.pid
             role = f"Cassandra node {found.role}" if found.is_node else "a helper process"
             yield Diagnosis(

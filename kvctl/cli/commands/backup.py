@@ -26,6 +26,7 @@ from kvctl.transfer.backup import (
     write_backup,
 )
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.client_messages import SCAN_INCOMPLETE
 
@@ -150,14 +151,14 @@ def _check_backup_path(run: Invocation, directory: Path) -> None:
         hint = f"run `{restore_command}` to restore the backup that contains this file"
     elif re.fullmatch(_ARCHIVE_NAME, directory.name):
         hint = f"extract the archive, then restore the directory that contains {MANIFEST_FILE}"
-    if not directory.exists():
+    if is_missing(directory):
         if "-" in run.raw_values("directory"):
             raise InvalidRequestError("a backup cannot be read from standard input", hint=hint)
         raise InvalidRequestError(
             f"{directory} does not exist", hint="specify a directory that `kvctl backup` created"
         )
     check_directory_path(directory, hint)
-    if (directory / MANIFEST_FILE).exists():
+    if not is_missing(directory / MANIFEST_FILE):
         return
     if inner := sorted(path.parent for path in directory.glob(f"*/{MANIFEST_FILE}")):
         command = run.suggest("restore", str(inner[0]))

@@ -54,6 +54,7 @@ from kvctl_node.config.data_centers import majority
 from kvctl_node.config.dc_defaults import overlap_warnings
 from kvctl_node.config.loader import ConfigFile
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError, StoreError
 
@@ -93,7 +94,7 @@ def check(
     Examples:
       kvctl config check sample_configs/three.toml
     """
-    if file != STDIN_PATH and (file.is_dir() or not file.exists()):
+    if file != STDIN_PATH and (file.is_dir() or is_missing(file)):
         raise InvalidRequestError(f"file not found: {file}")
     try:
         config = _with_default_nodes(read_config_file(file, run.out.warn))

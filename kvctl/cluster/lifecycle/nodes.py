@@ -35,6 +35,7 @@ from kvctl.processes.ports import check_ports
 from kvctl.processes.supervisor import RUNNING, STOPPED, reject_paused, set_paused, terminate_nodes
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import KEPT_BY_WIPE
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.runtime.fd_limits import check_hard_limit, node_fd_budget
 from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.offline_identity import read_offline_identity
@@ -237,7 +238,7 @@ def _delete_data(state: LockedState, name: str) -> None:
     corrupt disk rather than a new one.
     """
     path = state.directory.node(name)
-    if not path.exists():
+    if is_missing(path):
         return
     discarded = path.with_name(f".{name}.wiped-{secrets.token_hex(4)}")
     try:

@@ -44,6 +44,7 @@ from kvctl.processes.ports import find_ports
 from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import STDERR_FILE
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.runtime.curve_keys import create_keys
 from kvctl_node.storage.disk import durable_file
 from kvctl_node.storage.lost_found import LostFound
@@ -145,7 +146,7 @@ def _empty_directory(state: LockedState, name: str, keep: Iterable[str] = (STDER
     """Delete a node's files, except by default the one that its process still has open."""
     path = state.directory.node(name)
     try:
-        for entry in list(path.iterdir()) if path.exists() else ():
+        for entry in () if is_missing(path) else list(path.iterdir()):
             if entry.is_dir():
                 shutil.rmtree(entry)
             elif entry.name not in keep:

@@ -49,6 +49,7 @@ from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.dc_defaults import overlap_warnings
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import ConfigError, StoreError
 from kvctl_node.runtime.transport.unix_sockets import remove_stale_sockets, requested_transport
 
@@ -187,7 +188,7 @@ def _lock_directory(directory: ClusterDirectory, caller: Caller, stack: ExitStac
     again.
     """
     while True:
-        had_no_directory = not directory.path.exists()
+        had_no_directory = is_missing(directory.path)
         make_private_directory(directory.path)
         try:
             stack.enter_context(caller.lock(directory.lock_path))
@@ -222,7 +223,7 @@ def take_down(
     because it must always be possible to get rid of a cluster.
     """
     directory.reject_foreign()
-    if not directory.path.exists():
+    if is_missing(directory.path):
         leftover, forced = stop_leftover_processes(directory, grace_s=grace_s)
         if leftover:
             return DownDocument(directory.name, leftover, forced, purged=False)

@@ -34,6 +34,7 @@ from kvctl.processes.ports import find_ports
 from kvctl.text.node_names import natural_order
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.node_layout import KEPT_BY_WIPE
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.runtime.curve_keys import create_keys
 from kvctl_node.storage.disk import durable_file
@@ -142,7 +143,7 @@ def _set_aside_leftover(state: LockedState, name: str) -> None:
     running = [node for node in state.host_nodes if was_started_in(node, cluster_path)]
     terminate_processes([node.identity for node in running if node.name == name])
     try:
-        files = [entry.name for entry in path.iterdir()] if path.exists() else []
+        files = [] if is_missing(path) else [entry.name for entry in path.iterdir()]
         if files:
             has_data = not all(file.startswith(KEPT_BY_WIPE) for file in files)
             reason = "its directory was left over from an earlier node with the same name"
@@ -185,7 +186,7 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
     state.save(msgspec.structs.replace(state.config, nodes=specs))
     path = state.directory.node(name)
     try:
-        if path.exists():
+        if not is_missing(path):
             aside = _unused_path(state.directory.path / REMOVED_FOLDER, name)
             durable_file.rename(path, aside)
             if is_empty:

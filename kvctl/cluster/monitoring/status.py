@@ -46,6 +46,7 @@ from kvctl.processes.discovery import (
 from kvctl.processes.presence import ELSEWHERE
 from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.ring.ownership import replica_shares
 from kvctl_node.storage.lost_found import LostFound
@@ -187,7 +188,7 @@ def _node_health(
     if state is ProcessState.GONE:
         if run.node(name).wanted != RUNNING:
             return STOPPED, ""
-        if not directory.node(name).is_dir():
+        if is_missing(directory.node(name)):
             return DEAD, f"data directory is missing; run `kvctl start {name}` to create a new one"
         exit_record = read_exit_reason(directory, name, run.node(name).nonce)
         reason = (

@@ -32,6 +32,7 @@ from kvctl.processes.discovery import (
 )
 from kvctl.text.escaping import shell_join, shell_quote
 from kvctl.text.node_names import summarize_list
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import StoreError
 
 _EXIT_TIMEOUT_S = 5.0
@@ -144,6 +145,6 @@ def stop_displaced(state: LockedState, names: Iterable[str]) -> None:
         and not was_started_in(node, here)
     }
     for name, identity in state.processes(selected).items():
-        if not state.directory.node(name).is_dir():
+        if is_missing(state.directory.node(name)):
             displaced.add(identity)
     terminate_processes(list(displaced))

@@ -41,7 +41,7 @@ from kvctl.processes.discovery import ProcessIdentity
 from kvctl.processes.supervisor import STOPPED, ScheduledAction
 from kvctl_node import VERSION
 from kvctl_node.config.parsing import DECODE_ERRORS
-from kvctl_node.config.permissions import hint_if_denied
+from kvctl_node.config.permissions import hint_if_denied, is_missing
 
 REGISTRY_NAME = "registry.sqlite"
 _TABLE = "run_state"
@@ -164,7 +164,7 @@ class Registry:
 
     def read_all(self) -> dict[str, ClusterRun]:
         """Return the run state of every cluster by name. Raises `RegistryError`."""
-        if not self.path.exists():
+        if is_missing(self.path):
             return {}
         with self._open() as table:
             return {str(name): run for name, run in table.items()}
@@ -186,7 +186,7 @@ class Registry:
 
     def delete(self, cluster: str) -> None:
         """Delete a cluster's run state. Raises `RegistryError`."""
-        if not self.path.exists():
+        if is_missing(self.path):
             return
         with self._open() as table:
             table.pop(cluster, None)

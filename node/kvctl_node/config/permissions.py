@@ -1,4 +1,4 @@
-"""The remedy for a permission error on one of kvctl's own files."""
+"""Permission errors on kvctl's own files: their remedy, and how to tell them from absence."""
 
 from __future__ import annotations
 
@@ -6,6 +6,19 @@ import os
 import shlex
 from collections.abc import Sequence
 from pathlib import Path
+
+
+def is_missing(path: Path) -> bool:
+    """Return True only if the path is known not to exist.
+
+    If a parent directory cannot be entered, `Path.exists` raises an error before Python 3.14, and
+    returns False from then on. This function leaves the error to the code that opens the path.
+    """
+    try:
+        path.stat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError | NotADirectoryError)
+    return False
 
 
 def permission_hint(paths: Sequence[Path]) -> str:

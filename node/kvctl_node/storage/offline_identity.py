@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from kvctl_node.config.node_layout import DATABASE_FILE
+from kvctl_node.config.permissions import is_missing
 
 
 class OfflineIdentity(msgspec.Struct, frozen=True):
@@ -26,7 +27,7 @@ class OfflineIdentity(msgspec.Struct, frozen=True):
 
 def read_offline_identity(home: Path) -> OfflineIdentity | None:
     """Return a stopped node's identity: zeros if none was stored, or None if it is unreadable."""
-    if not (home / DATABASE_FILE).exists():
+    if is_missing(home / DATABASE_FILE):
         return OfflineIdentity()
     try:
         metadata = read_metadata(home)

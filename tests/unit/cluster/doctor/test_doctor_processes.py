@@ -10,8 +10,10 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from unittest.mock import Mock
 
 import msgspec
+import psutil
 import pytest
 
 from kvctl.api import Cluster
@@ -32,6 +34,7 @@ from kvctl.processes.discovery import (
     start_time_s,
 )
 from kvctl.processes.supervisor import ScheduledAction
+from tests.support.unprivileged import inaccessible
 from tests.support.waiting import DEADLINE_S
 from tests.unit.cluster.doctor.findings import CONFIG, assert_fixable, examine
 
@@ -185,6 +188,23 @@ def test_process_of_another_home_is_only_reported(home: Path, spawn: Spawn, tmp_
     findings = Home(home).doctor(fix=True)
     [finding] = [candidate for candidate in findings if candidate.subject == str(process.pid)]
     assert (finding.kind, finding.fixable) == ("orphan_process", False)
+    assert process.poll() is None
+
+
+def test_process_of_another_user_is_not_reported(
+    home: Path, spawn: Spawn, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    process = spawn(cluster_directory("gone", tmp_path / "elsewhere"))
+    monkeypatch.setattr(psutil.Process, "uids", lambda _: Mock(effective=os.geteuid() + 1))
+    assert str(process.pid) not in [finding.subject for finding in Home(home).doctor()]
+
+
+def test_process_of_an_inaccessible_cluster_is_left_running(
+    home: Path, shop: ClusterDirectory, spawn: Spawn
+) -> None:
+    process = spawn(shop, CONFIG.cluster_id)
+    with inaccessible(shop.path):
+        assert [finding.kind for finding in examine(home, fix=True)] == ["inaccessible"]
     assert process.poll() is None
 
 
