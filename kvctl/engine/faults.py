@@ -115,6 +115,10 @@ class Injected(str):
         assert self._heal is not None
         self._heal(self.fault.id)
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Copy and pickle without the reference to the cluster."""
+        return Injected, (self.fault, self.told, self.later)
+
 
 class Healed(tuple[LinkFault, ...]):
     """A tuple of the faults that were healed, each with its `hits` summed over all nodes."""
@@ -126,6 +130,9 @@ class Healed(tuple[LinkFault, ...]):
         instance = super().__new__(cls, faults)
         instance.later = later
         return instance
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return Healed, (self.faults, self.later)
 
     @property
     def faults(self) -> tuple[LinkFault, ...]:
