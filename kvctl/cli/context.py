@@ -217,6 +217,7 @@ class Invocation:
         *,
         r: Quorum | None = None,
         w: Quorum | None = None,
+        note_failovers: bool = True,
     ) -> KeyValueClient:
         """Return a client for the cluster, to be used as a context manager.
 
@@ -226,6 +227,8 @@ class Invocation:
         at.reject_explicit_quorums(r, w)
         client = self.engine.connect(timeout_s=self.request_timeout_s, dc=at.dc, level=at.level)
         _check_replicas(client, r, w)
+        if note_failovers:
+            self._note_failovers(client)
         return client
 
     def connect_builtin(
@@ -235,7 +238,20 @@ class Invocation:
         at.reject_explicit_quorums(r, None)
         client = self.builtin().connect(timeout_s=self.request_timeout_s, dc=at.dc, level=at.level)
         _check_replicas(client, r, None)
+        self._note_failovers(client)
         return client
+
+    def _note_failovers(self, client: KeyValueClient) -> None:
+        """Print a note the first time that another data center provides a local quorum."""
+        from kvctl.client.client import watch_failovers  # noqa: PLC0415 - help needs no client
+
+        def note(local_dc: str, remote_dc: str) -> None:
+            self.out.note(
+                f"failed over from data center {local_dc} to {remote_dc}: a read in either can "
+                "miss writes that were acknowledged in the other"
+            )
+
+        watch_failovers(client, note)
 
     def builtin(self) -> BuiltinEngine:
         """Return the engine, or raise `UnsupportedError` if it is not the built-in one."""

@@ -163,7 +163,7 @@ class DcOptions(Struct, frozen=True):
     dc: Annotated[
         str | None,
         "DC",
-        "Data center to send requests to, as long as it is reachable.",
+        "Data center to send requests to, as long as it can serve them.",
         complete_dcs,
     ] = None
 

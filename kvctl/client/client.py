@@ -300,6 +300,12 @@ class BaseClient:
     number_next = set_next_request_id
 
 
+def watch_failovers(client: KeyValueClient, on_failover: Callable[[str, str], None]) -> None:
+    """Set `Router.on_failover`. The clients of other engines never leave their data center."""
+    if isinstance(client, BaseClient):
+        client._loop.router.on_failover = on_failover
+
+
 class Client(BaseClient, KeyValueClient):
     """A blocking client for one cluster. Create one with `connect`.
 

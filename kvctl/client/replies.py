@@ -82,6 +82,11 @@ class ReplyHandler(Dispatcher):
             connection.mark_responsive()
         if type(reply) in pending.answer:
             pending.reply = reply
+            if remote_nodes := self.router.remote_nodes:
+                # A put may have been forwarded, and a scan page does not name its coordinator.
+                coordinator = getattr(reply, "coordinator", connection.name)
+                if coordinator in remote_nodes:
+                    self.router.record_failover(pending, coordinator)
             if type(reply) is GetDone and (
                 len(reply.content) > SMALL_BYTES or self._reads.estimate
             ):

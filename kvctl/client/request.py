@@ -155,6 +155,8 @@ class Pending(msgspec.Struct, eq=False):
     """R or W before it was lowered for the current node, or 0 if it was not lowered."""
     awaits_restart: bool = False
     """Whether this write found no available node while an eligible one was stopping."""
+    failover_dc: str | None = None
+    """The remote data center that provided this request's local quorum, if any."""
 
     @property
     def overwrites(self) -> bool:
@@ -361,7 +363,9 @@ class PendingPut(Pending):
         """
         reply = self.wait_for_reply()
         assert isinstance(reply, PutDone)
-        return PutResult(self.key, reply, cluster_id=self.driver.cluster_id)
+        return PutResult(
+            self.key, reply, cluster_id=self.driver.cluster_id, failover_dc=self.failover_dc
+        )
 
 
 class PendingIncrement(PendingPut):
@@ -378,7 +382,9 @@ class PendingIncrement(PendingPut):
         """
         reply = self.wait_for_reply()
         assert isinstance(reply, PutDone)
-        return IncrementResult(self.key, reply, cluster_id=self.driver.cluster_id)
+        return IncrementResult(
+            self.key, reply, cluster_id=self.driver.cluster_id, failover_dc=self.failover_dc
+        )
 
 
 class PendingSetUpdate(PendingPut):
@@ -395,7 +401,9 @@ class PendingSetUpdate(PendingPut):
         """
         reply = self.wait_for_reply()
         assert isinstance(reply, PutDone)
-        return SetResult(self.key, reply, cluster_id=self.driver.cluster_id)
+        return SetResult(
+            self.key, reply, cluster_id=self.driver.cluster_id, failover_dc=self.failover_dc
+        )
 
 
 class PendingGet(Pending):
@@ -420,6 +428,7 @@ class PendingGet(Pending):
             degraded=reply.degraded,
             explanation=reply.explanation,
             is_linearizable=self.is_linearizable,
+            failover_dc=self.failover_dc,
         )
 
 
@@ -444,6 +453,12 @@ class Page(NamedTuple):
     """In a partial scan, the nodes that did not respond to the coordinator."""
 
 
+class FailoverPage(Page):
+    """A page from a remote data center. It unpacks into the same five values as any other."""
+
+    failover_dc: str | None = None
+
+
 class PendingPage(Pending):
     """A submitted scan request, whose result is a `Page`."""
 
@@ -462,4 +477,8 @@ class PendingPage(Pending):
         if following == (request.partition, request.key):
             raise ProtocolError("a node returned a scan page that did not advance the cursor")
         gaps = reply.without_quorum, reply.responded, reply.unreachable
-        return Page(reply.entries, following if following[0] >= 0 else None, *gaps)
+        page = Page(reply.entries, following if following[0] >= 0 else None, *gaps)
+        if self.failover_dc is not None:
+            page = FailoverPage(*page)
+            page.failover_dc = self.failover_dc
+        return page

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Sequence
-from typing import Any, ClassVar, Literal, NamedTuple, NoReturn
+from typing import Any, ClassVar, Literal, NamedTuple, NoReturn, Self
 
 from kvctl.errors import ConflictError
 from kvctl.text.command_hints import kvctl_command
@@ -105,15 +105,24 @@ class Version(NamedTuple):
 
 
 class _ExpiringVersion(Version):
-    """A version with an expiry."""
-
-    _expires_ms: int
-
-
-class _TypedVersion(Version):
-    """A counter, or a counter or set from a keys-only scan."""
+    """A version that can have an expiry, which it keeps outside the tuple."""
 
     _expires_ms: int | None
+
+    def _replace(self, /, **changes: Any) -> Self:
+        """Return a copy with new values for some fields, and with the same expiry and type."""
+        version = super()._replace(**changes)
+        vars(version).update(vars(self))
+        if isinstance(version, _TypedVersion) and version[0] != self[0]:
+            version._parts = version._mixed_expiry = ()  # They add up to the old value.
+        return version
+
+    __replace__ = _replace  # for `copy.replace`
+
+
+class _TypedVersion(_ExpiringVersion):
+    """A counter, or a counter or set from a keys-only scan."""
+
     _type: DataType
     _parts: tuple[tuple[tuple[str, int], bytes], ...]
     _mixed_expiry: Sequence[Sibling] = ()
@@ -213,6 +222,10 @@ class GetResult:
     """
 
     _has_values: ClassVar[bool] = True
+    failover_dc: str | None = None
+    """The data center that served a read at level `local` or `each` in place of the client's own,
+    or None. Such a read can miss writes that were acknowledged in the client's data center.
+    """
 
     def __init__(
         self,
@@ -225,6 +238,7 @@ class GetResult:
         degraded: bool = False,
         explanation: dict[str, Any] | None = None,
         is_linearizable: bool = False,
+        failover_dc: str | None = None,
     ) -> None:
         """Wrap a node's reply. `content` is an encoded object, or b"" if no replica has the key."""
         self.key = key
@@ -239,6 +253,7 @@ class GetResult:
         """Each replica's response, if the read was made with `explain=True`. Usually None
         otherwise.
         """
+        self.failover_dc = failover_dc
         self._content = content
         self._is_linearizable = is_linearizable
         self._cluster_id = cluster_id
@@ -398,6 +413,8 @@ class GetResult:
         }
         if (revision := self.revision) is not None:
             document["revision"] = revision
+        if self.failover_dc is not None:
+            document["failover_dc"] = self.failover_dc
         if self.explanation is not None:
             document["explanation"] = self.explanation
         return document
@@ -491,8 +508,14 @@ class PutResult:
     """
     was_absent: bool = False
     """Whether this is a delete of a key that is known to have had no value."""
+    failover_dc: str | None = None
+    """The data center that acknowledged a write at level `local` in place of the client's own, or
+    None. Reads in the client's data center can miss such a write until it has been replicated.
+    """
 
-    def __init__(self, key: bytes, reply: PutDone, *, cluster_id: str) -> None:
+    def __init__(
+        self, key: bytes, reply: PutDone, *, cluster_id: str, failover_dc: str | None = None
+    ) -> None:
         if reply.revision:
             self.revision = reply.revision
         self.key = key
@@ -513,6 +536,7 @@ class PutResult:
         Empty if the reply omits this information.
         """
         self.was_absent = reply.was_absent
+        self.failover_dc = failover_dc
         self._context = reply.context
         self._cluster_id = cluster_id
 
@@ -547,6 +571,7 @@ class PutResult:
             "hinted": dict(self.hinted),
             "degraded": self.degraded,
             **({} if self.revision is None else {"revision": self.revision}),
+            **({} if self.failover_dc is None else {"failover_dc": self.failover_dc}),
         }
 
     def __repr__(self) -> str:
@@ -556,8 +581,10 @@ class PutResult:
 class IncrementResult(PutResult):
     """The result of `Client.increment`."""
 
-    def __init__(self, key: bytes, reply: PutDone, *, cluster_id: str) -> None:
-        super().__init__(key, reply, cluster_id=cluster_id)
+    def __init__(
+        self, key: bytes, reply: PutDone, *, cluster_id: str, failover_dc: str | None = None
+    ) -> None:
+        super().__init__(key, reply, cluster_id=cluster_id, failover_dc=failover_dc)
         self.total = int(reply.result)
         """The total after the increment. Unless the key is linearizable, it can miss concurrent
         increments, so two clients can receive the same total.
@@ -574,8 +601,10 @@ class IncrementResult(PutResult):
 class SetResult(PutResult):
     """The result of `Client.set_add` or `set_remove`."""
 
-    def __init__(self, key: bytes, reply: PutDone, *, cluster_id: str) -> None:
-        super().__init__(key, reply, cluster_id=cluster_id)
+    def __init__(
+        self, key: bytes, reply: PutDone, *, cluster_id: str, failover_dc: str | None = None
+    ) -> None:
+        super().__init__(key, reply, cluster_id=cluster_id, failover_dc=failover_dc)
         self.changed = int(reply.result)
         """Number of elements actually added or removed, as far as the coordinator knows."""
 

@@ -1,9 +1,9 @@
 """Coordinator selection. Any node can coordinate a request, but a replica of the key is faster.
 
-A poor choice costs latency, never correctness. A short-lived client has no topology and picks a
-random member. A long-lived client routes a write to the key's first healthy replica, and a read to
-the least busy one. Consecutive reads are batched into one frame where possible, because per-frame
-overhead dominates the cost of a read.
+Within a data center, a poor choice costs latency, never correctness. A short-lived client has no
+topology and picks a random member. A long-lived client routes a write to the key's first healthy
+replica, and a read to the least busy one. Consecutive reads are batched into one frame where
+possible, because per-frame overhead dominates the cost of a read.
 
 A slow node (paused, or busy with a flush) accumulates requests until it holds nearly all of them.
 Requests therefore move from a congested replica to the least busy one. Overwrites do not move: two
@@ -11,9 +11,10 @@ overwrites of a key through one node leave one value, but through two nodes they
 siblings.
 
 With several data centers, the client prefers its own, and uses a remote node only if no local one
-is available. The exception is a `local` put that got no response, which is retried only in the data
-center of that attempt. Other data centers cannot tell whether the put was applied or has since been
-superseded, so a retry there could become a sibling of its own successor.
+can serve the request. The exception is a `local` put that got no response, which is retried only in
+the data center of that attempt. Other data centers cannot tell whether the put was applied or has
+since been superseded, so a retry there could become a sibling of its own successor. A local quorum
+is that of the coordinator's data center, so a failover weakens it, and `record_failover` says so.
 
 A request for a linearizable key goes to the key's first reachable primary replica, however busy or
 remote that node is, and even if the client has to connect to it first. All clients then use the
@@ -26,7 +27,7 @@ other cases, and prefers connected nodes, then unconnected nodes, then nodes tha
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from operator import attrgetter
 from random import Random
 from typing import TYPE_CHECKING
@@ -38,7 +39,7 @@ from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import ConsistencyLevel, unknown_dc_error
 from kvctl_node.errors import OpenFilesError, StoreError
-from kvctl_node.protocol.client_messages import ClientPut
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan
 
 if TYPE_CHECKING:
     from kvctl.client.topology import ClusterMap
@@ -75,13 +76,21 @@ class Router:
         """The replica that the last get was queued for."""
         self._partition_of: Callable[[bytes], int] | None = None
         self._healthy_replicas: list[tuple[Connection, ...] | None] = []
-        self.node_dcs = {spec.name: spec.dc for spec in config.nodes}
-        """Data center of each node. New nodes are added before the topology that includes them is
-        set.
-        """
+        self._node_dcs: dict[str, str] = {}
+        self.remote_nodes: set[str] = set()
+        """The nodes that are known to be outside the client's data center."""
+        self.add_node_dcs({spec.name: spec.dc for spec in config.nodes})
         default_w = [0] if config.level == "local" else []
         self._local_w_values = frozenset([int(ConsistencyLevel.LOCAL), *default_w] if dcs else ())
         """Wire values of W that make a put wait only for its coordinator's data center."""
+        default_r = [] if config.level == "quorum" else [0]
+        self._local_r_values = frozenset(
+            [int(ConsistencyLevel.LOCAL), int(ConsistencyLevel.EACH), *default_r]
+        )
+        """Wire values of R that make a read wait only for its coordinator's data center."""
+        self.on_failover: Callable[[str, str], None] | None = None
+        """Called with the client's data center and another one, on the first failover to it."""
+        self._failover_dcs: set[str] = set()
         self.to_connect: dict[Connection, None] = {}
         """Unconnected replicas that requests had to bypass, and that the loop should connect to.
         Unlike a set, a dictionary has a reproducible order.
@@ -98,9 +107,28 @@ class Router:
         if self.topology is not None:
             self._healthy_replicas = [None] * len(self.topology.ring.owners)
 
+    def add_node_dcs(self, node_dcs: Mapping[str, str]) -> None:
+        """Record the data centers of nodes, before the topology that includes them is set."""
+        self._node_dcs.update(node_dcs)
+        self.remote_nodes = {name for name, dc in self._node_dcs.items() if dc != self._local_dc}
+
     def is_remote(self, name: str) -> bool:
         """Return whether a node is known to be outside the client's data center."""
-        return self.node_dcs.get(name, self._local_dc) != self._local_dc
+        return name in self.remote_nodes
+
+    def record_failover(self, pending: Pending, coordinator: str) -> None:
+        """Mark a request that a remote node coordinated, if it asked for a local quorum."""
+        request = pending.request
+        if isinstance(request, ClientGet | ClientScan):
+            is_local = request.r in self._local_r_values
+        else:
+            is_local = isinstance(request, ClientPut) and request.w in self._local_w_values
+        if not is_local or pending.via is not None or pending.is_linearizable:
+            return
+        pending.failover_dc = dc = self._node_dcs[coordinator]
+        if self.on_failover is not None and dc not in self._failover_dcs:
+            self._failover_dcs.add(dc)
+            self.on_failover(self._local_dc, dc)
 
     def choose_fast(self, pending: Pending, rotation: int, queue_max: int = 0) -> Connection | None:
         """Return a healthy replica of the key, or None if none is known. HOT PATH.
@@ -234,11 +262,12 @@ class Router:
             silent_node and isinstance(request, ClientPut) and request.w in self._local_w_values
         ):
             return True
-        return self.node_dcs.get(connection.name) == self.node_dcs.get(silent_node)
+        return self._node_dcs.get(connection.name) == self._node_dcs.get(silent_node)
 
     def _find_healthy_replicas(self, partition: int) -> tuple[Connection, ...]:
         assert self.topology is not None
         healthy: list[Connection] = []
+        has_local_replica = False
         for name in self.topology.ring.owners_of(partition):
             connection = self.connections.get(name)
             if connection is None:
@@ -247,7 +276,10 @@ class Router:
                 healthy.append(connection)
             elif connection.state is ConnectionState.IDLE:
                 self.to_connect[connection] = None
-        healthy = [replica for replica in healthy if not self.is_remote(replica.name)] or healthy
+            has_failed = connection.silent or connection.state is ConnectionState.BROKEN
+            has_local_replica |= not (has_failed or self.is_remote(name))
+        if has_local_replica:  # Even one that is not connected yet is no reason to fail over.
+            healthy = [replica for replica in healthy if not self.is_remote(replica.name)]
         self._healthy_replicas[partition] = replicas = tuple(healthy)
         return replicas
 

@@ -25,7 +25,7 @@ from typing import NamedTuple, TypeVar, cast
 from kvctl.client.batch import Batch
 from kvctl.client.observing import observe_keys
 from kvctl.client.operations import wrong_type_error
-from kvctl.client.request import Page, PendingGet, ScanCursor
+from kvctl.client.request import FailoverPage, Page, PendingGet, ScanCursor
 from kvctl.client.results import GetResult, KeyOnlyResult
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.node_names import summarize_list
@@ -124,6 +124,9 @@ class ScanState:
         kind = KeyOnlyResult if keys_only else GetResult
         cluster_id = self._config.cluster_id
         results = [kind(key, content, cluster_id=cluster_id) for key, content in page.entries]
+        if isinstance(page, FailoverPage):
+            for result in results:
+                result.failover_dc = page.failover_dc
         return [result for result in results if result.found]
 
     def _keys_to_reread(self, page: Page) -> list[bytes]:

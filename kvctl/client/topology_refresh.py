@@ -167,4 +167,4 @@ class TopologyRefresher:
         for name in [name for name in connections if name not in endpoints]:
             if connections[name].channel is None:
                 self._loop.router.to_connect.pop(connections.pop(name), None)
-        self._loop.router.node_dcs.update(dcs)
+        self._loop.router.add_node_dcs(dcs)

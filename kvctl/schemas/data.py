@@ -122,6 +122,9 @@ class GetDocument(Document, kw_only=True):
     """Nodes whose responses were merged into the result."""
     degraded: bool
     """Whether at least one primary replica was unavailable for the read."""
+    failover_dc: str | UnsetType = UNSET
+    """The data center that served a read at level `local` or `each` in place of the client's own.
+    Absent otherwise."""
     revision: int | UnsetType = UNSET
     """The revision of a linearizable key, which is 0 if it is not found. Absent on other keys."""
     explanation: ExplanationDocument | UnsetType = UNSET
@@ -176,6 +179,9 @@ class PutDocument(Document, kw_only=True):
     hint for."""
     degraded: bool
     """Whether at least one primary replica was unavailable for the write."""
+    failover_dc: str | UnsetType = UNSET
+    """The data center that acknowledged a write at level `local` in place of the client's own.
+    Absent otherwise."""
     found: bool | UnsetType = UNSET
     """False if `kvctl del` was given a key that had no value. Omitted otherwise."""
     revision: int | UnsetType = UNSET

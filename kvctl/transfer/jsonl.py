@@ -112,7 +112,15 @@ _fields_decoder = msgspec.json.Decoder(Fields)
 _string_decoder = msgspec.json.Decoder(str)
 _typed_decoder = msgspec.json.Decoder(_TypedContent)
 _elements_decoder = msgspec.json.Decoder(list[msgspec.Raw])
-_PRINTED_ONLY = {"found", "context", "coordinator", "replied", "degraded", "explanation"}
+_PRINTED_ONLY = {
+    "found",
+    "context",
+    "coordinator",
+    "replied",
+    "degraded",
+    "failover_dc",
+    "explanation",
+}
 """Fields in the output of `get` and `scan` that describe the read and not the record."""
 _TYPED_ONLY = {"type", "total", "elements", "by_expiry", "revision"}
 """Fields that are unknown only in a record with a plain `value`."""

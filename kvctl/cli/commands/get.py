@@ -67,7 +67,8 @@ def get(
       kvctl get user:1 -r all --repair none --explain   look without repairing
     """
     worst = ExitCode.DONE
-    with run.connect(at, r=r) as client:
+    # JSON output has `failover_dc`, and a note would precede the error document of a missing key.
+    with run.connect(at, r=r, note_failovers=not run.out.is_json) as client:
         for key in keys:
             read = partial(
                 client.get, key, r=r, mode=mode, level=at.level, repair=repair, via=via,

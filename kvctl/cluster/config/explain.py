@@ -56,8 +56,8 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
         "Reads and writes wait for a majority of the replicas in the client's data center "
         f"({per_dc}); R and W are ignored. An acknowledged write is stored only in that data "
         "center until it has been replicated to the others.",
-        "A read sees writes made in its own data center immediately, and writes from other data "
-        f"centers once they have replicated.{caveat}",
+        "Unless a client fails over to another data center, a read sees writes made in its own "
+        f"immediately, and writes from the others once they have replicated.{caveat}",
         "An outage in one data center does not affect the others. If disconnected data centers "
         "write to the same key, the values become siblings.",
     )

@@ -15,7 +15,7 @@ from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl.client import KeyValueClient, PutResult, Version
+    from kvctl.client import GetResult, KeyValueClient, PutResult, Version
     from kvctl.engine.base import Engine
 
 _SHELL_ONLY = ("explain", "level")
@@ -94,7 +94,12 @@ def _describe_write(result: PutResult) -> str:
     message = f"acknowledged by {', '.join(result.acked)}"
     if result.revision:
         message += f" at revision {result.revision}"
+    message += _describe_failover(result)
     return f"{message}; {', '.join(hints)}" if hints else message
+
+
+def _describe_failover(result: GetResult | PutResult) -> str:
+    return f" (failed over to data center {result.failover_dc})" if result.failover_dc else ""
 
 
 def read_key(line: CommandLine, key: str) -> Action:
@@ -109,7 +114,8 @@ def read_key(line: CommandLine, key: str) -> Action:
             text = _format_version(versions[0]) if versions else "not found"
         size = f" ({len(text)} characters)" if len(text) > BRIEF_WIDTH else ""
         revision = f" (revision {result.revision})" if result.revision else ""
-        return ActionResult(f"{abbreviate(key)}: {abbreviate(text)}{size}{revision}")
+        failover = _describe_failover(result)
+        return ActionResult(f"{abbreviate(key)}: {abbreviate(text)}{size}{revision}{failover}")
 
     return _request_action(line.words([key]), request)._replace(is_read_only=True)
 

@@ -2,14 +2,31 @@
 
 from __future__ import annotations
 
+import copy
+import pickle
+
 import pytest
 
 import kvctl
-from kvctl.client.results import GetResult, KeyOnlyResult
+from kvctl.client.results import (
+    GetResult,
+    IncrementResult,
+    KeyOnlyResult,
+    PutResult,
+    SetResult,
+    make_version,
+)
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token, token_from_text
 from kvctl_node.causality.crdt import Updater
-from kvctl_node.causality.dvvset import EMPTY_OBJECT, encode_object, merge_objects, put_version
+from kvctl_node.causality.dvvset import (
+    EMPTY_OBJECT,
+    encode_context,
+    encode_object,
+    merge_objects,
+    put_version,
+)
+from kvctl_node.protocol.client_messages import PutDone
 
 
 def counter(actor, by, stored=EMPTY_OBJECT, expires_ms=None):
@@ -100,3 +117,41 @@ def test_keeping_a_counter_does_not_count_a_concurrent_increment_twice() -> None
     assert read(resolved).total == 5
     assert read(resolved, counter("n4#1", 1, before)).total == 6
     resolved.check_invariants()
+
+
+def versions():
+    return [
+        make_version(b"v", [("n1", 1)], ("n1", 1), 5000),
+        *read(counter("n1#1", 7, expires_ms=5000), counter("n2#1", 1, expires_ms=6000)).siblings,
+        *read(elements("n1#1", b"a")).siblings,
+    ]
+
+
+def test_replacing_a_field_of_a_version_keeps_its_expiry_and_type() -> None:
+    for version in versions():
+        for replace in (version._replace, version.__replace__):
+            changed = replace(dot=("n9", 9))
+            assert changed.to_json() == {**version.to_json(), "dot": ["n9", 9]}
+            assert changed.parts == version.parts
+
+
+def test_replacing_the_total_of_a_counter_discards_its_subtotals() -> None:
+    changed = versions()[1]._replace(value=b"3")
+    assert (changed.total, changed.expires_ms, changed.parts) == (3, 6000, ())
+    assert "by_expiry" not in changed.to_json()
+
+
+def test_results_survive_copying_and_pickling() -> None:
+    reply = PutDone(1, encode_context(EMPTY_CONTEXT), 1, "n1", ("n1",), {}, False, result=2)
+    for result in (
+        *versions(),
+        read(counter("n1#1", 7, expires_ms=5000), put("n2#1", b"v")),
+        read(elements("n1#1", b"a"), kind=KeyOnlyResult),
+        *(
+            kind(b"k", reply, cluster_id="c", failover_dc="a")
+            for kind in (PutResult, IncrementResult, SetResult)
+        ),
+    ):
+        document = result.to_json()  # This also fills the result's caches.
+        for clone in (copy.copy(result), copy.deepcopy(result), pickle.loads(pickle.dumps(result))):
+            assert (type(clone), clone.to_json()) == (type(result), document)
