@@ -129,7 +129,7 @@ def project(tmp_path):
     return Project(tmp_path)
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.parametrize("tests", [CHANGES_EVERYTHING, HAS_WIDER_FIXTURES], ids=["plain", "wider"])
 def test_a_test_does_not_affect_the_next(project, tests):
     project.write("tests/test_order.py", tests)
