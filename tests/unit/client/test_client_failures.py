@@ -20,6 +20,8 @@ from kvctl.client.operations import PUT
 from kvctl.client.request import ATTEMPT_MIN_S, plan_attempt
 from kvctl.client.scans import ScanGaps
 from kvctl.errors import ClusterUnreachableError, exit_code_of
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl.sim.driver import Driver
 from kvctl_node.errors import (
     FailureKind,
     IndeterminateError,
@@ -235,8 +237,11 @@ def test_put_is_not_retried_if_the_first_attempt_cannot_expire_in_time(
     cluster: ScriptedCluster,
 ) -> None:
     fail_first_put(cluster, "fall silent", applying=False)
+    client = cluster.client(clock_skew_ms=500)
+    for name in NAMES:
+        client.status(name)  # Complete the handshakes before the short timeout starts.
     with pytest.raises(IndeterminateError):
-        cluster.client(timeout_s=0.6, clock_skew_ms=500).put("k", b"v")
+        client.put("k", b"v", timeout_s=0.6)
     assert [put.attempt for put in cluster.received(ClientPut)] == [0]
 
 
@@ -256,9 +261,8 @@ def test_attempt_deadline_fits_in_the_remaining_time(
         assert node_s >= ATTEMPT_MIN_S
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("deed", "options", "code", "hint"),
+    ("method", "options", "code", "hint"),
     [
         ("put", {"value": b"v"}, 4, "it is safe to retry"),
         ("put", {"value": b"v", "blind": True}, 4, "creates a sibling"),
@@ -267,11 +271,15 @@ def test_attempt_deadline_fits_in_the_remaining_time(
     ],
 )
 def test_timeout_error_has_the_right_exit_code_and_retry_hint(
-    deed: str, options: dict[str, Any], code: int, hint: str, cluster: ScriptedCluster
+    method: str, options: dict[str, Any], code: int, hint: str
 ) -> None:
-    cluster.stop_responding()
+    nodes = SimulatedCluster()  # In real time, the timeout would race the handshake.
+    client = Driver(nodes, seed=0).client("user")
+    for name in nodes.config.names:
+        client.status(name)
+        nodes.pause(name)
     with pytest.raises(StoreError) as caught:
-        getattr(cluster.client(timeout_s=0.3), deed)("k", **options)
+        getattr(client, method)("k", timeout_s=0.3, **options)
     assert exit_code_of(caught.value) == code
     assert hint in caught.value.hint
 
@@ -286,10 +294,12 @@ def test_put_lost_before_the_cluster_went_down_is_indeterminate(
 
     cluster.kill("n2", "n3")
     cluster.stop_responding()
+    client = cluster.client()
+    client.status("n1")  # Complete the handshake before the short timeout starts.
     killer = threading.Thread(target=kill_when_received)
     killer.start()
     with pytest.raises(IndeterminateError):
-        cluster.client(timeout_s=0.5).put("k", b"v")
+        client.put("k", b"v", timeout_s=0.5)
     killer.join(DEADLINE_S)
 
 
