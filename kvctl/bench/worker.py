@@ -57,7 +57,8 @@ class WorkerConfig(msgspec.Struct, frozen=True):
         """Connect to the external store or the cluster. Connection errors propagate."""
         url = parse_url(self.target) if self.target else self.url
         if url is not None:
-            client = StoreClient(open_url(url, RequestOptions(self.r, self.w, self.level, self.dc)))
+            options = RequestOptions(self.r, self.w, self.level, self.dc, self.timeout_s)
+            client = StoreClient(open_url(url, options))
             with ExitStack() as on_error:
                 on_error.push(client)
                 client.target.create_schema()

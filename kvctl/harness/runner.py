@@ -43,6 +43,8 @@ log = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT_S = 2.5
 """A timeout that gets past a paused server quickly but exceeds most servers' internal timeouts."""
+STORE_TIMEOUTS_S = {"redis": 1.0, "etcd": 2.0}
+"""Shorter timeouts for the stores that allow them."""
 START_TIMEOUT_S = 120.0
 """The time limit for starting a cluster, generous because other tests may load the host."""
 OnProgress = Callable[[TrialProgress, Callable[[], int]], None]
@@ -139,7 +141,10 @@ def _open_target(plan: Plan, cluster: str | None, home: Path | None) -> Iterator
             yield running
         return
     if plan.target:
-        with closing(open_target(plan.target, options)) as target:
+        timeout_s = STORE_TIMEOUTS_S.get(parse_url(plan.target).scheme, REQUEST_TIMEOUT_S)
+        with closing(open_target(plan.target, options._replace(timeout_s=timeout_s))) as target:
+            if target.connect_errors:  # The final reads need every server.
+                raise target.connect_errors[0]
             target.create_schema()
             yield target
         return

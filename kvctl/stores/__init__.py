@@ -5,8 +5,10 @@
 * `fault_schedule`: the kinds of fault, and a schedule of faults generated from a seed.
 * `native`: a kvctl cluster as a target. `native_faults` injects every kind of fault into it.
 * `etcd`, `redis`, `cassandra`: external stores. `process_faults` kills and pauses their servers if
-  they run on this host. `redis_restart` finds the directory in which to restart a Redis server.
+  they run on this host. `redis_restart` finds the directory in which to restart a Redis server,
+  and `redis_clients` configures redis-py.
 * `url`: parses and redacts store URLs. `registry` opens the target for a URL.
+* `tls`: the TLS settings of a Redis or etcd URL. `connect_errors` explains why connecting failed.
 * `client_adapter`: presents an external store as a client for `kvctl bench`, `load` and `dump`.
 
 To add a store, implement a `Store` and an `ExternalTarget` that lists the servers, opens

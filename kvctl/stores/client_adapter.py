@@ -7,6 +7,7 @@ connection each. Connections are reused across batches, because opening one to a
 
 from __future__ import annotations
 
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -33,6 +34,8 @@ NO_VALUE = "{} of a non-string type, such as a list or hash"
 
 THREADS_MAX = 64
 """The maximum number of threads per batch. More would only add contention."""
+INTERRUPT_GRACE_S = 2.0
+"""The time that requests in flight get after Ctrl-C, however long their timeout is."""
 _SUPPORT = Support("the target store", {GET: "", PUT: "blind expires_ms", DELETE: ""})
 """These stores have no siblings, so a benchmark's blind put of a new key is a plain write."""
 
@@ -132,15 +135,19 @@ class StoreBatch(ReadWriteBatch):
                 self._finish_one(deadline_s)
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
-        self._is_abandoned = error is not None
         try:
             if error is None:
                 self.wait()
         finally:
+            self._is_abandoned = True
             for queue in self._queues:
                 queue.put(None)
-            for thread in self._threads:
-                thread.join()
+            self._join_workers(is_interrupted=isinstance(sys.exception(), KeyboardInterrupt))
+
+    def _join_workers(self, *, is_interrupted: bool) -> None:
+        deadline_s = time.monotonic() + INTERRUPT_GRACE_S
+        for thread in self._threads:
+            thread.join(deadline_s - time.monotonic() if is_interrupted else None)
 
     def _submit(self, request: StoreRequest, on_done: OnRequest | None) -> StorePending:
         while self._outstanding >= self._in_flight:

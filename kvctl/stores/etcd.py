@@ -15,21 +15,26 @@ import math
 import select
 import time
 from collections.abc import Iterator
-from contextlib import closing
-from http.client import HTTPConnection, HTTPException
+from contextlib import ExitStack, closing
+from functools import cache
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from itertools import islice
 from typing import Any, Final
 
 import msgspec
 
 from kvctl.check.guarantees import Guarantee
 from kvctl.stores.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
+from kvctl.stores.connect_errors import diagnose
 from kvctl.stores.process_faults import ExternalTarget
+from kvctl.stores.tls import tls_context
 from kvctl.stores.url import LOGIN_HINT, StoreUrl, split_server
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import IndeterminateError, UnavailableError
 
-REQUEST_TIMEOUT_S = 2.0
 KEYS_PER_PAGE = 1000
+RECORDS_PER_PAGE = 100
+"""The number of values that a dump reads in one round trip, and so holds in memory."""
 REJECTION_CODES: Final = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
 """The gRPC codes of rejections, such as an invalid request, no space or no permission."""
 REJECTION_MESSAGES: Final = frozenset(
@@ -48,12 +53,20 @@ class EtcdConnection:
     def __init__(self, server: str, url: StoreUrl) -> None:
         """Connect and log in. Raise `OSError`, `HTTPException` or `UnavailableError` on failure."""
         self._server = server
-        self._http = HTTPConnection(*split_server(server), timeout=REQUEST_TIMEOUT_S)
-        self._http.connect()
+        host, port = split_server(server)
+        self._http = (
+            HTTPSConnection(host, port, timeout=url.timeout_s, context=tls_context(url))
+            if url.uses_tls
+            else HTTPConnection(host, port, timeout=url.timeout_s)
+        )
         self._headers: dict[str, str] = {}
-        if url.user:
-            self.send("auth/authenticate", {"name": url.user, "password": url.password})
-            self._headers["Authorization"] = self.receive()["token"]
+        with ExitStack() as on_error:
+            on_error.callback(self.close)
+            self._http.connect()
+            if url.user:
+                self.send("auth/authenticate", {"name": url.user, "password": url.password})
+                self._headers["Authorization"] = self.receive()["token"]
+            on_error.pop_all()
 
     @property
     def is_closed(self) -> bool:
@@ -90,11 +103,17 @@ class EtcdConnection:
             pass  # The body may come from a proxy; report it verbatim.
         raise (RefusedError if is_rejection(code, message) else UnavailableError)(
             f"{self._server} returned HTTP {response.status}: {message}",
-            hint=LOGIN_HINT if "auth" in message or "user name" in message else "",
+            hint=_rejection_hint(message),
         )
 
     def close(self) -> None:
         self._http.close()
+
+
+def _rejection_hint(message: str) -> str:
+    if "CommonName" in message:
+        return "use a password and a client certificate without a CN, as etcd's JSON API requires"
+    return LOGIN_HINT if "auth" in message or "user name" in message else ""
 
 
 def _not_etcd_error(server: str) -> UnavailableError:
@@ -153,17 +172,23 @@ class EtcdStore(Store):
         self.request("kv/put", body, writes=True)
 
     def records(self, prefix: str) -> Iterator[StoreRecord]:
-        for key in self.keys(prefix):
-            response = self.request("kv/range", {"key": _to_base64(key)})
-            values = _to_read_result(response).values
-            lease = int(response["kvs"][0].get("lease", 0)) if values else 0
-            if not lease:
-                yield StoreRecord(key, values)
-                continue
-            # etcd rounds the TTL down, omits a TTL of 0, and reports -1 for an expired lease.
-            ttl_s = int(self.request("lease/timetolive", {"ID": str(lease)}).get("TTL", 0))
-            if ttl_s >= 0:
-                yield StoreRecord(key, values, int((time.time() + ttl_s + 1) * 1000))
+        keys = self.keys(prefix)
+        while page := list(islice(keys, RECORDS_PER_PAGE)):
+            body = {"key": _to_base64(page[0]), "range_end": _to_base64(page[-1] + b"\0")}
+            lease_end_ms = cache(self._lease_end_ms)
+            for entry in self.request("kv/range", body).get("kvs", ()):
+                key = base64.b64decode(entry["key"])
+                values = (base64.b64decode(entry.get("value", "")),)
+                if not (lease := int(entry.get("lease", 0))):
+                    yield StoreRecord(key, values)
+                elif (expires_ms := lease_end_ms(lease)) is not None:
+                    yield StoreRecord(key, values, expires_ms)
+
+    def _lease_end_ms(self, lease: int) -> int | None:
+        """Return the Unix time at which a lease expires, or None if it already has."""
+        # etcd rounds the TTL down, omits a TTL of 0, and reports -1 for an expired lease.
+        ttl_s = int(self.request("lease/timetolive", {"ID": str(lease)}).get("TTL", 0))
+        return int((time.time() + ttl_s + 1) * 1000) if ttl_s >= 0 else None
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         start = encode_key(prefix)
@@ -193,6 +218,14 @@ class EtcdStore(Store):
         Raise `IndeterminateError` if a write may have been applied, and `UnavailableError` for any
         other failure.
         """
+        try:
+            return self._request_once(path, body, writes=writes)
+        except RefusedError as error:
+            if "invalid auth token" not in error.message:
+                raise
+        return self._request_once(path, body, writes=writes)  # A new connection logs in again.
+
+    def _request_once(self, path: str, body: dict[str, Any], *, writes: bool) -> dict[str, Any]:
         failure = IndeterminateError if writes else UnavailableError
         reason = ""
         for _ in self._url.servers:
@@ -231,13 +264,22 @@ class EtcdTarget(ExternalTarget):
     has_compare_and_set = True
 
     def __init__(self, url: StoreUrl) -> None:
-        """Contact every server. Raise `UnavailableError` if any does not respond."""
+        """Contact every server. Raise `UnavailableError` if none responds."""
         self._url = url
         self.nodes = url.servers
         self.readers = self.nodes
         self._opened = 0
+        errors = {}
         for server in self.nodes:
-            self._applied_index(server)
+            try:
+                self._applied_index(server)
+            except UnavailableError as error:
+                errors[server] = error
+        reachable = tuple(server for server in self.nodes if server not in errors)
+        if not reachable:
+            raise diagnose(url, list(errors.values()))
+        self._url = url._replace(servers=reachable)
+        self.connect_errors = tuple(errors.values())
 
     def open_store(self) -> Store:
         self._opened += 1

@@ -11,13 +11,12 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import psutil
-from redis import Redis, RedisCluster
-from redis.backoff import NoBackoff
-from redis.cluster import ClusterNode
+from redis import Redis
 from redis.exceptions import (
     AuthenticationError,
     BusyLoadingError,
@@ -29,18 +28,20 @@ from redis.exceptions import (
     ResponseError,
     TimeoutError,
 )
-from redis.retry import Retry
 
 from kvctl.check.guarantees import Guarantee
 from kvctl.processes.polling import poll
-from kvctl.stores.base import ChangedError, ReadResult, Store, StoreRecord, decode_key, encode_key
+from kvctl.stores.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
+from kvctl.stores.connect_errors import diagnose
 from kvctl.stores.process_faults import CONVERGENCE_POLL_INTERVAL_S, ExternalTarget
+from kvctl.stores.redis_clients import open_client, server_client
 from kvctl.stores.redis_restart import find_start_directory
 from kvctl.stores.target import EVENTUAL_GUARANTEES
-from kvctl.stores.url import LOGIN_HINT, StoreUrl, split_server
+from kvctl.stores.url import LOGIN_HINT, StoreUrl
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
-REQUEST_TIMEOUT_S = 1.0
+RECORDS_PER_PAGE = 100
+"""The number of values that a dump reads in one round trip, and so holds in memory."""
 NO_TTL, NO_KEY = -1, -2
 """The special replies to PTTL and PEXPIRETIME."""
 DRIVER_ERRORS = (RedisError, RedisClusterException, OSError)
@@ -61,18 +62,42 @@ class RedisTarget(ExternalTarget):
     has_compare_and_set = True
 
     def __init__(self, url: StoreUrl) -> None:
-        """Discover the servers. Raise `UnavailableError` if the first one does not respond."""
-        first = url.servers[0]
+        """Discover the servers. Raise `UnavailableError` if the store does not respond."""
+        errors: list[UnavailableError] = []
+        for server in url.servers:
+            try:
+                self._discover(server, url)
+            except UnavailableError as error:
+                errors.append(error)
+                continue
+            if errors and not self._is_cluster:
+                break  # A replica may be stale, so it cannot replace its master.
+            self.connect_errors = errors
+            return
+        raise diagnose(url, errors)
+
+    def _discover(self, first: str, url: StoreUrl) -> None:
         with _connect(first, url) as client:
             self._is_cluster = bool(client.info("cluster")["cluster_enabled"])
             members = client.cluster("NODES") if self._is_cluster else {}
             replicas = client.info("replication").get("connected_slaves", 0)
-        self.nodes = tuple(sorted(_member_addresses(members, first))) or url.servers
-        self._url = url._replace(servers=self.nodes)
+        addresses = _member_addresses(members, first, by_name=url.uses_tls)
+        self.nodes = tuple(sorted(addresses)) or url.servers
+        self._url = url._replace(servers=tuple(dict.fromkeys([first, *self.nodes])))
         self._replicas_at_start = replicas
 
     def open_store(self) -> Store:
         return RedisStore(self._url, is_cluster=self._is_cluster)
+
+    def other_databases(self) -> dict[str, int]:
+        if self._url.database or self._is_cluster:
+            return {}
+        # kvctl's gateway would count all its keys before it answered `INFO keyspace`.
+        return {
+            name.removeprefix("db"): counts["keys"]
+            for name, counts in self._info(self._url.servers[0], "default").items()
+            if re.fullmatch(r"db[1-9]\d*", name) and counts["keys"]
+        }
 
     def convergence_blocker(self) -> str:
         """Check that every server responds and that each replica is connected to its master."""
@@ -152,15 +177,20 @@ def _connect(server: str, url: StoreUrl) -> Iterator[Redis]:
         raise unavailable_error(f"{server} is unavailable", error) from error
 
 
-def _member_addresses(members: dict[str, dict[str, str]], queried: str) -> list[str]:
+def _member_addresses(
+    members: dict[str, dict[str, str]], queried: str, *, by_name: bool
+) -> list[str]:
     """Return the HOST:PORT of each member in the `CLUSTER NODES` reply from `queried`.
 
     A server that has never met another does not know its own address, and a server that has left
-    may still be listed without an address.
+    may still be listed without an address. With `by_name`, prefer the host name that a member
+    announces, because its certificate may not list its IP address.
     """
     addresses = []
     for name, member in members.items():
         host, _, port = name.partition("@")[0].rpartition(":")
+        if by_name:
+            host = member.get("hostname") or host
         if "noaddr" not in member["flags"]:
             addresses.append(f"{host or queried.rpartition(':')[0]}:{port}")
     return addresses
@@ -201,30 +231,40 @@ class RedisStore(Store):
         self._execute("SET", encode_key(key), value, "PXAT", expires_ms, writes=True)
 
     def records(self, prefix: str) -> Iterator[StoreRecord]:
-        for key in self.keys(prefix):
-            try:
-                values = self.read(decode_key(key)).values
-            except NoValueError:
-                yield StoreRecord(key, None)
-            else:
-                expires_ms = self._expire_time(key)
-                if expires_ms != NO_KEY:  # Otherwise, the key expired after its value was read.
-                    yield StoreRecord(key, values, None if expires_ms == NO_TTL else expires_ms)
+        keys = self.keys(prefix)
+        while page := list(islice(keys, RECORDS_PER_PAGE)):
+            yield from self._read_page(page)
 
-    def _expire_time(self, key: bytes) -> int:
-        """Return the key's expiry time, as PEXPIRETIME reports it.
+    def _read_page(self, keys: Sequence[bytes]) -> list[StoreRecord]:
+        try:
+            return self._read_pipelined(keys)
+        except DRIVER_ERRORS as error:
+            if not self._has_pexpiretime or "pexpiretime" not in str(error).lower():
+                self.close()
+                raise unavailable_error("request failed", error) from error
+        self._has_pexpiretime = False  # Servers before Redis 7 lack that command.
+        return self._read_page(keys)
 
-        Servers before Redis 7 lack that command, so the time is then derived from PTTL.
-        """
-        if self._has_pexpiretime:
-            try:
-                return int(self._execute("PEXPIRETIME", key, writes=False))
-            except UnavailableError as error:
-                if "pexpiretime" not in error.message.lower():  # The command itself was rejected.
-                    raise
-                self._has_pexpiretime = False
-        left_ms = int(self._execute("PTTL", key, writes=False))
-        return left_ms if left_ms < 0 else int(time.time() * 1000) + left_ms
+    def _read_pipelined(self, keys: Sequence[bytes]) -> list[StoreRecord]:
+        """Read values and expiry times in one round trip. Raise one of `DRIVER_ERRORS`."""
+        pipeline = self._connected_client().pipeline(transaction=False)
+        for key in keys:
+            pipeline.execute_command("GET", key)
+            pipeline.execute_command("PEXPIRETIME" if self._has_pexpiretime else "PTTL", key)
+        replies = pipeline.execute(raise_on_error=False)
+        origin_ms = 0 if self._has_pexpiretime else int(time.time() * 1000)
+        records = []
+        for key, value, expiry in zip(keys, replies[::2], replies[1::2], strict=True):
+            if isinstance(value, ResponseError) and str(value).startswith("WRONGTYPE"):
+                records.append(StoreRecord(key, None))
+                continue
+            for reply in (value, expiry):
+                if isinstance(reply, Exception):
+                    raise reply
+            if value is not None and expiry != NO_KEY:  # The key may be gone since the scan.
+                expires_ms = None if expiry == NO_TTL else origin_ms + expiry
+                records.append(StoreRecord(key, (value,), expires_ms))
+        return records
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         pattern = encode_key(re.sub(r"([\\*?\[\]])", r"\\\1", prefix)) + b"*"
@@ -241,14 +281,18 @@ class RedisStore(Store):
             self._client.close()
             self._client = None
 
-    def _execute(self, *arguments: Any, writes: bool) -> Any:
+    def _connected_client(self) -> Any:
         try:
             if self._client is None:
                 self._client = open_client(self._url, is_cluster=self._is_cluster)
         except DRIVER_ERRORS as error:
             raise unavailable_error("cannot connect to any server", error) from error
+        return self._client
+
+    def _execute(self, *arguments: Any, writes: bool) -> Any:
+        client = self._connected_client()
         try:
-            return self._client.execute_command(*arguments)
+            return client.execute_command(*arguments)
         except DRIVER_ERRORS as error:
             if not isinstance(error, ResponseError):
                 self.close()  # A new client fetches the slot map again.
@@ -286,29 +330,3 @@ def unavailable_error(summary: str, error: BaseException) -> UnavailableError:
     """Return the error for a request that was definitely not applied."""
     needs_login = isinstance(error, AuthenticationError) or "Authentication required" in str(error)
     return UnavailableError(f"{summary}: {error}", hint=LOGIN_HINT if needs_login else "")
-
-
-def open_client(url: StoreUrl, *, is_cluster: bool) -> Redis | RedisCluster:
-    """Return a standalone or cluster client without retries. Raise one of `DRIVER_ERRORS`."""
-    if not is_cluster:
-        return server_client(url.servers[0], url)
-    node: Any = ClusterNode  # The library has no type for this.
-    return RedisCluster(
-        startup_nodes=[node(*split_server(server)) for server in url.servers], **_options(url)
-    )
-
-
-def server_client(server: str, url: StoreUrl) -> Redis:
-    """Return a client for one server. It connects on its first command."""
-    host, port = split_server(server)
-    return Redis(host, port, db=int(url.database or 0), **_options(url))
-
-
-def _options(url: StoreUrl) -> dict[str, Any]:
-    return {
-        "username": url.user or None,
-        "password": url.password or None,
-        "socket_timeout": REQUEST_TIMEOUT_S,
-        "socket_connect_timeout": REQUEST_TIMEOUT_S,
-        "retry": Retry(NoBackoff(), 0),
-    }

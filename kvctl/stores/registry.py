@@ -27,6 +27,7 @@ def open_url(url: StoreUrl, options: RequestOptions) -> Target:
             f"{url.scheme} targets do not support tunable consistency",
             hint="remove -r, -w, --level and --dc; they apply only to kvctl and Cassandra",
         )
+    url = url._replace(timeout_s=options.timeout_s or url.timeout_s)
     if url.scheme == "etcd":
         return EtcdTarget(url)
     if url.scheme == "redis":

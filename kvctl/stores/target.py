@@ -11,6 +11,7 @@ from kvctl.stores.base import Store
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import Quorum
+from kvctl_node.errors import StoreError
 
 FaultLifecycle = Iterator[int]
 """A generator that manages one fault, much like a pytest fixture.
@@ -38,7 +39,7 @@ class RequestOptions(NamedTuple):
     dc: str | None = None
     """The client's data center."""
     timeout_s: float | None = None
-    """The request timeout. Stores without tunable consistency use a fixed timeout instead."""
+    """The request timeout. It also applies to stores without tunable consistency."""
 
 
 DEFAULT_OPTIONS = RequestOptions()
@@ -65,6 +66,8 @@ class Target(ABC):
     """The start of every key that a check uses."""
     fault_kinds: frozenset[FaultKind]
     """The supported kinds of fault."""
+    connect_errors: Sequence[StoreError] = ()
+    """The errors of the servers that were skipped when the target was opened."""
     requests_per_store = 1
     """The number of requests that one `Store` can have in flight."""
     quorum = QuorumConfig(1, 1, 1, "strict")
@@ -86,6 +89,10 @@ class Target(ABC):
         Raise `StoreError` if the replicas cannot be compared.
         """
         return ()
+
+    def other_databases(self) -> dict[str, int]:
+        """Return the number of keys in each other database, if the URL did not select one."""
+        return {}
 
     def missing_schema(self) -> Sequence[str]:
         """Return the statements that `create_schema` would execute, or () if none are needed."""

@@ -4,6 +4,8 @@
     etcd://[USER:PASSWORD@]HOST:PORT[,HOST:PORT...]
     cassandra://[USER@]HOST[,HOST...][:PORT][/KEYSPACE]
 
+`rediss://` and `etcds://` add TLS, whose settings are in the query (see `tls`).
+
 An IPv6 address is written in brackets: `cassandra://[::1]:9042`.
 
 The password is removed before a URL is printed or saved. If the URL has no password, it is read
@@ -23,6 +25,9 @@ from urllib.parse import unquote
 
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
+
+EXTERNAL_TIMEOUT_S = 10.0
+"""The default timeout for an external store, which may be distant or busy."""
 
 
 class _Scheme(NamedTuple):
@@ -45,13 +50,19 @@ _SCHEMES = {
     "etcd": _Scheme("ETCDCTL_PASSWORD"),
     "cassandra": _Scheme("CASSANDRA_PASSWORD", r"[A-Za-z]\w{0,47}", "9042", forbids_password=True),
 }
+_TLS_SCHEMES = {"rediss": "redis", "etcds": "etcd"}
+_TLS_PARAMETERS = ("cacert", "cert", "key", "insecure")
+_SCHEMES |= {
+    secure: _SCHEMES[plain]._replace(parameters=_TLS_PARAMETERS)
+    for secure, plain in _TLS_SCHEMES.items()
+}
 LOGIN_HINT = (
-    "use redis://:PASSWORD@HOST:PORT or etcd://USER:PASSWORD@HOST:PORT, or set "
+    "put USER:PASSWORD@ (or, for Redis, :PASSWORD@) before the host in the URL, or set "
     f"{_SCHEMES['redis'].password_variable} or {_SCHEMES['etcd'].password_variable}"
 )
 _FORMAT_HINT = (
-    "use redis://HOST:PORT, etcd://HOST:PORT or cassandra://HOST; separate multiple servers with "
-    "commas, and put an IPv6 address in brackets"
+    "use redis://HOST:PORT, etcd://HOST:PORT or cassandra://HOST, or rediss:// or etcds:// for "
+    "TLS; separate multiple servers with commas, and put an IPv6 address in brackets"
 )
 _SERVER = r"([\w.-]+|\[[\w:.]*\])(:\d{1,5})?"
 _PRINTABLE_ADDRESS = rf"({_SERVER}(, ?{_SERVER})*)?(/[\w-]*)?"
@@ -61,6 +72,7 @@ class StoreUrl(NamedTuple):
     """A parsed store URL."""
 
     scheme: str
+    """The kind of store. For `rediss://`, this is "redis", and `uses_tls` is set."""
     servers: tuple[str, ...]
     """The servers, each as HOST:PORT."""
     user: str = ""
@@ -73,6 +85,9 @@ class StoreUrl(NamedTuple):
     """If set, the address at which to reach local Cassandra nodes without their fault proxy."""
     parameters: tuple[tuple[str, str], ...] = ()
     """The names and values in the query."""
+    uses_tls: bool = False
+    timeout_s: float = EXTERNAL_TIMEOUT_S
+    """The time to wait for a Redis or etcd server. It is not part of the URL's text."""
 
     def parameter(self, name: str) -> str | None:
         """Return the value of a query parameter, or None if the URL does not have it."""
@@ -109,9 +124,14 @@ def _parse(text: str) -> StoreUrl:
         raise invalid_url(text, "a host or port is missing or invalid")
     if database and not re.fullmatch(scheme.database, database, re.ASCII):
         raise invalid_url(text, "the path is not a valid database or keyspace")
-    parameters = _parse_query(text, query, scheme)
     return StoreUrl(
-        name, servers, unquote(user), unquote(password), database, parameters=parameters
+        _TLS_SCHEMES.get(name, name),
+        servers,
+        unquote(user),
+        unquote(password),
+        database,
+        parameters=_parse_query(text, query, scheme),
+        uses_tls=name in _TLS_SCHEMES,
     )
 
 
@@ -136,6 +156,8 @@ def _parse_query(text: str, query: str, scheme: _Scheme) -> tuple[tuple[str, str
             hint = f"set {scheme.password_variable} instead"
             raise invalid_url(text, "the query must not contain a password", hint)
         if name not in scheme.parameters:
+            if name in _TLS_PARAMETERS:
+                raise invalid_url(text, f"'{name}' requires rediss:// or etcds://")
             known = ", ".join(scheme.parameters)
             hint = f"use only these parameters: {known}" if known else "remove the query"
             raise invalid_url(text, "unknown query parameter", hint)

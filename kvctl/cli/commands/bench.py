@@ -18,6 +18,7 @@ from kvctl.cli.parameters import Between, Seconds
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.stores.target import RequestOptions
+from kvctl.stores.url import EXTERNAL_TIMEOUT_S
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
@@ -121,7 +122,9 @@ def bench(
         _clean_up(run, target, at)
         return ExitCode.DONE
     options, cluster = WorkloadOptions(**asdict(what)), "" if target else run.engine.name
-    order = WorkerConfig(options, cluster, target, run.request_timeout_s, at.dc, at.level, r, w)
+    default_timeout_s = EXTERNAL_TIMEOUT_S if target or local_store else run.request_timeout_s
+    timeout_s = run.options.timeout or default_timeout_s
+    order = WorkerConfig(options, cluster, target, timeout_s, at.dc, at.level, r, w)
     if local_store is not None:
         order = _for_local_store(run, local_store, order)
     if cluster and isinstance(run.engine, SimulatedStore):

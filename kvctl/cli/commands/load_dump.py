@@ -242,6 +242,8 @@ def dump(
         connect(run, target, at, r=r) as client,
         Progress("dump", enabled=show_progress) as progress,
     ):
+        if isinstance(client, StoreClient):
+            _mention_other_databases(run, client.target.other_databases())
         results: Iterable[KeyRecord] = client.scan(prefix, r=r)
         if format == "csv":
             run.out.content(csv_dump.header_row())
@@ -268,6 +270,16 @@ def dump(
     for template, count in skipped.items():
         run.out.warn(f"skipped {template.format(pluralize(count, 'key'))}")
     return ExitCode.NO if skipped else ExitCode.DONE
+
+
+def _mention_other_databases(run: Invocation, key_counts: dict[str, int]) -> None:
+    if key_counts:
+        others = (f"{name} ({pluralize(count, 'key')})" for name, count in key_counts.items())
+        run.out.warn(
+            f"exporting only database 0; other databases with keys: {', '.join(others)}",
+            hint="to select a database, put its number after the port, as in "
+            f"HOST:PORT/{next(iter(key_counts))}",
+        )
 
 
 def _sorted_by_key(pages: Iterable[Sequence[KeyRecord]]) -> Iterator[Sequence[KeyRecord]]:

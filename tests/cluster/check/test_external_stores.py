@@ -23,10 +23,11 @@ from kvctl.harness.runner import run_check
 from kvctl.stores.client_adapter import connect_external
 from kvctl.stores.fault_schedule import FaultKind
 from kvctl.stores.registry import open_target
+from kvctl.stores.target import RequestOptions
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 from tests.cluster.check.external_stores import etcd_cluster, free_ports, redis_server
-from tests.support.waiting import wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 ETCD = pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed")
 REDIS = pytest.mark.skipif(not shutil.which("redis-server"), reason="Redis is not installed")
@@ -242,10 +243,9 @@ def test_redis_rejections_are_definite_failures(tmp_path: Path) -> None:
 
 @pytest.mark.ci
 @ETCD
-def test_etcd_rejections_are_definite_failures(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr("kvctl.stores.etcd.REQUEST_TIMEOUT_S", 30.0)  # for a busy machine
+def test_etcd_rejections_are_definite_failures(tmp_path: Path) -> None:
     with etcd_cluster(tmp_path / "etcd", members=1) as url:
-        store = open_target(url).open_store()
+        store = open_target(url, RequestOptions(timeout_s=DEADLINE_S)).open_store()
         with pytest.raises(UnavailableError, match=r"too large|larger than max"):
             store.write("large", bytes(3_000_000))
         assert store.read("large").values == ()

@@ -14,14 +14,8 @@ from kvctl.stores import etcd
 from kvctl.stores.url import LOGIN_HINT, parse_url
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
-from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.ci
-
-
-@pytest.fixture(autouse=True)
-def long_timeout(monkeypatch):
-    monkeypatch.setattr(etcd, "REQUEST_TIMEOUT_S", DEADLINE_S)
 
 
 @contextmanager
@@ -64,6 +58,25 @@ def test_requests_carry_the_token_of_a_login_and_a_wrong_password_is_not_printed
         with pytest.raises(UnavailableError) as raised:
             read(f"etcd://ann:s3cret@{address}")
     assert (raised.value.hint, "s3cret" in raised.value.message) == (LOGIN_HINT, False)
+
+
+def test_a_write_with_an_expired_token_is_sent_again_after_a_new_login():
+    tokens, writes = iter([b"expired", b"fresh"]), []
+
+    def respond(path, body, token):
+        if path == "/v3/auth/authenticate":
+            return 200, b'{"token": "%s"}' % next(tokens)
+        if token == "expired":
+            return 401, b'{"code": 16, "message": "etcdserver: invalid auth token"}'
+        writes.append(body)
+        return 200, b'{"succeeded": true}'
+
+    with (
+        serving(respond) as address,
+        closing(etcd.EtcdStore(parse_url(f"etcd://ann:pw@{address}"))) as store,
+    ):
+        store.write("key", b"v")
+    assert len(writes) == 1
 
 
 @pytest.mark.parametrize(

@@ -21,12 +21,17 @@ from kvctl.stores.url import parse_url
     ],
 )
 def test_a_dump_of_a_server_before_redis_7_keeps_the_expiry(monkeypatch, left_ms, expected):
-    def execute_command(command, key):
-        if command == "PEXPIRETIME":
-            raise ResponseError("unknown command `PEXPIRETIME`, with args beginning with: `key`")
-        return {"GET": b"v", "PTTL": left_ms}[command]
+    unknown = ResponseError("unknown command `PEXPIRETIME`, with args beginning with: `key`")
+    replies = {"GET": b"v", "PTTL": left_ms, "PEXPIRETIME": unknown}
 
-    client = MagicMock(execute_command=execute_command, scan_iter=Mock(return_value=[b"key"]))
+    def pipeline(transaction):
+        queued = []
+        return Mock(
+            execute_command=lambda command, key: queued.append(replies[command]),
+            execute=Mock(return_value=queued),
+        )
+
+    client = MagicMock(pipeline=pipeline, scan_iter=Mock(return_value=[b"key"]))
     monkeypatch.setattr(redis, "open_client", Mock(return_value=client))
     monkeypatch.setattr(redis, "time", Mock(time=lambda: 1000.0))
     store = redis.RedisStore(parse_url("redis://127.0.0.1:6379"), is_cluster=False)
