@@ -110,6 +110,9 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.schemas.cluster import RangeMoveDocument as RangeMoveDocument
     from kvctl.schemas.cluster import SlotDocument as SlotDocument
     from kvctl.schemas.cluster import UnavailableKeyspace as UnavailableKeyspace
+    from kvctl.schemas.copies import InspectDocument as InspectDocument
+    from kvctl.schemas.copies import NodeCopy as NodeCopy
+    from kvctl.schemas.copies import StoredVersion as StoredVersion
     from kvctl.schemas.data import BackupDocument as BackupDocument
     from kvctl.schemas.replication import HintsDocument as HintsDocument
     from kvctl.schemas.settings import QuorumChange as QuorumChange
@@ -246,6 +249,7 @@ _EXPORTS = {
         "SlotDocument",
         "UnavailableKeyspace",
     ),
+    "kvctl.schemas.copies": ("InspectDocument", "NodeCopy", "StoredVersion"),
     "kvctl.schemas.data": ("BackupDocument",),
     "kvctl.schemas.replication": ("HintsDocument",),
     "kvctl.schemas.settings": ("QuorumChange",),

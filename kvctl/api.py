@@ -51,6 +51,7 @@ from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import ClusterDirectory, cluster_directories, cluster_directory, home_directory
 from kvctl.processes.discovery import GRACE_S
 from kvctl.schemas.cluster import DownDocument, GatewayDocument, PlaceDocument
+from kvctl.schemas.copies import InspectDocument
 from kvctl.schemas.data import BackupDocument
 from kvctl.schemas.settings import QuorumChange
 from kvctl.schemas.storage import StorageDocument
@@ -659,6 +660,29 @@ class Cluster:
     def replicas(self) -> Replicas:
         """The interface for hinted handoff, Merkle tree comparison and anti-entropy repair."""
         return Replicas(self.directory)
+
+    def inspect(self, key: str | bytes) -> InspectDocument:
+        """Return each node's own copy of a key, without a quorum and without repairing anything.
+
+            assert cluster.inspect("cart:17").nodes["n1"].values == (b"bread",)
+
+        A killed or stopped node is read from its files. A put returns after W replicas have the
+        write, so use `w="all"` or `wait("converged")` before you assert on all of them.
+
+        Args:
+            key: The key whose copies to compare.
+
+        Returns:
+            The copies that `kvctl inspect` prints. A node that cannot be read is not an error.
+
+        Raises:
+            `InvalidRequestError`: The key is invalid, or the cluster runs Cassandra or a release
+                before 0.13.0.
+        """
+        with self._open() as engine:
+            key = as_bytes(key, "key")
+            check_key(key, engine.config.limits.key_bytes_max)
+            return engine.inspect(key, timeout_s=_REQUEST_TIMEOUT_S).document
 
     def where(
         self,

@@ -49,6 +49,8 @@ _NODETOOL = (
         "`metrics`",
         "Prints metrics in the OpenMetrics text format.",
     ),
+    Equivalent(["getsstables"], "`inspect KEY`", "Shows each node's copy, and where it is stored."),
+    Equivalent(["sstabledump"], "`inspect --node NODE`", "Also lists the records in the memtable."),
     Equivalent(["scrub"], "`salvage`", "Also repairs a node that cannot start."),
     Equivalent(["snapshot"], "`backup`", "Backs up the cluster, not a single node."),
 )

@@ -78,6 +78,7 @@ Inspection and testing
     dashboard*  dashboard.cli Monitor the cluster and inject faults in a terminal UI.
     ring*       ring         Show each node's share of the token ring.
     where*      ring         Show the replicas and fallback nodes for a key.
+    inspect*    inspect      Show each node's copy of a key, or one node's records.
     why*        why          Explain the write history of a key.
     gossip*     gossip       Show which peers each node considers up, suspect or down.
     wait*       gossip       Wait until the cluster meets a condition.

@@ -10,6 +10,7 @@ so any number of engines and processes can manage the same cluster.
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from kvctl.engine.base import Engine
@@ -17,7 +18,7 @@ from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.paths import choose_cluster, cluster_directory, open_cluster
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
     from contextlib import AbstractContextManager
 
     from kvctl.client import Client
@@ -25,10 +26,12 @@ if TYPE_CHECKING:
     from kvctl.cluster.faults.injection import Network
     from kvctl.cluster.membership.manager import Members
     from kvctl.cluster.monitoring.admin_client import AdminClient
+    from kvctl.cluster.monitoring.inspector import Inspector
     from kvctl.cluster.repair import Replicas
     from kvctl.cluster.state.locked_state import LockedState
     from kvctl.engine.base import EngineOptions
     from kvctl.engine.faults import FaultOptions, Healed, Injected
+    from kvctl.engine.key_copies import KeyCopies
     from kvctl.engine.link_selectors import LinkSelector
     from kvctl.engine.protocols import NodeLogs, Ring
     from kvctl.engine.reports import ClusterStatus, Rows, UpReport
@@ -41,6 +44,7 @@ if TYPE_CHECKING:
     from kvctl.schemas.storage import StorageDocument
     from kvctl_node.config import ClusterConfig, QuorumConfig
     from kvctl_node.protocol.admin_messages import AdminCommand, ComparisonRow
+    from kvctl_node.protocol.inspect_messages import RecordsAnswer
     from kvctl_node.protocol.link_fault import LinkFault
     from kvctl_node.protocol.status import MemberBelief
 
@@ -136,6 +140,23 @@ class BuiltinEngine(Engine):
         if description is None:
             return PartitionedRing.from_config(config)
         return PartitionedRing.from_description(config, description)
+
+    @cached_property
+    def _inspector(self) -> Inspector:
+        """The inspector, which is kept because it caches what it has read from files."""
+        from kvctl.cluster.monitoring.inspector import Inspector
+
+        return Inspector(self.open()[0])
+
+    def inspect(self, key: bytes, *, timeout_s: float) -> KeyCopies:
+        return self._inspector.copies(self.config, key, timeout_s)
+
+    def node_records(
+        self, node: str, prefix: bytes, *, timeout_s: float
+    ) -> Iterator[RecordsAnswer]:
+        """Yield the records that one node holds, in pages. See `Inspector.records`."""
+        config = self.config
+        return self._inspector.records(config, config.node(node).name, prefix, timeout_s)
 
     def gossip(self, *, timeout_s: float | None = None) -> Mapping[str, Mapping[str, MemberBelief]]:
         from kvctl_node.protocol.admin_messages import GOSSIP, NoArguments

@@ -27,6 +27,7 @@ Its arguments and results:
 * `change_request`, `loss_estimate` and `execute_change`: a membership change, what it could lose,
   and the steps that run it.
 * `reports`: the results of `status`, `up`, `repair`, `ls` and `doctor`.
+* `key_copies`: the result of `inspect`, which compares the nodes' copies of a key.
 * `status_warnings`: the warnings that `status` and the dashboard show.
 * `startup`: whether nodes that were started without waiting came up.
 * `repair_progress`: the keys done, the total and the time left of a rebuild, join or repair.

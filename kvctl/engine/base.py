@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from kvctl.client import GetResult, KeyValueClient
     from kvctl.client.async_client import AsyncClient
     from kvctl.engine.faults import FaultOptions, Healed, Injected
+    from kvctl.engine.key_copies import KeyCopies
     from kvctl.engine.link_selectors import LinkSelector
     from kvctl.engine.node_survey import Survey
     from kvctl.engine.protocols import Membership, NodeLogs, Ring
@@ -136,6 +137,10 @@ class Engine(ABC):
     def ring(self, *, timeout_s: float) -> Ring:
         """Return a snapshot of the token ring."""
         raise self._missing(Capability.RING)
+
+    def inspect(self, key: bytes, *, timeout_s: float) -> KeyCopies:
+        """Return each node's own copy of a key. A node that cannot be read is not an error."""
+        raise self._missing(Capability.COPIES)
 
     def gossip(
         self, *, timeout_s: float | None = None

@@ -35,6 +35,8 @@ class Capability(Enum):
     """`status`."""
     RING = "ring inspection"
     """`ring`."""
+    COPIES = "reading each node's own records"
+    """`inspect`."""
     KEYSPACES = "keyspaces"
     """`inspect_keyspace`."""
     GOSSIP = "gossip inspection"

@@ -15,7 +15,7 @@ PAGE_GROUPS = {
     "Concepts": "architecture keys data-types expiry guarantees",
     "Learning and teaching": "learn lab assignments",
     "Operations": "membership data-centers upgrade performance troubleshooting",
-    "Observability and testing": "testing simulate check scenarios monitoring",
+    "Observability and testing": "testing simulate check scenarios copies monitoring",
     "Integration": "scripts records redis http cassandra",
     "Reference": "commands settings python json protocol glossary",
 }
@@ -40,6 +40,8 @@ SECTION_ALIASES = {
     "limits": ("keys", "Limits"),
     "lost+found": ("troubleshooting", "lost+found"),
     "metrics": ("monitoring", "Metrics"),
+    "sqlite": ("copies", "SQLite files"),
+    "sqlite3": ("copies", "SQLite files"),
     "stores": ("records", "External stores"),
     "traces": ("monitoring", "Tracing"),
 }

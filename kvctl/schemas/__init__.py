@@ -6,6 +6,7 @@ descriptions.
 
 * `base`: the `Document` base class, and access to field docstrings.
 * `data`: keys, versions, `load`, `dump`, and event and log lines.
+* `copies`: the records that individual nodes hold.
 * `cluster`: clusters, nodes, membership, liveness views, ring ownership and errors.
 * `settings`: `kvctl config`.
 * `replication`: hints and anti-entropy repair.

@@ -168,6 +168,9 @@ class MemoryStorageEngine:
     def get_with_path(self, partition: int, key: bytes) -> tuple[Record | None, ReadPath | None]:
         return self.get(partition, key), None  # There are no memtables or SSTables to report.
 
+    def peek(self, partition: int, key: bytes) -> tuple[Record | None, str | None]:
+        return self.get(partition, key), None
+
     def pending_write_path(self, key: bytes) -> WritePath | None:
         return None
 

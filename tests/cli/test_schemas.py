@@ -34,6 +34,9 @@ set              set rm cart eggs
 put              put cart plain --blind
 get              get visits cart
 conflicts        conflicts
+inspect          inspect cart
+inspect          inspect never
+inspect-node     inspect --node n1
 get              scan
 put              del cart
 put              del visits

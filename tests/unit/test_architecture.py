@@ -39,6 +39,7 @@ PURE_FOR_KVCTL = (
     "kvctl_node._compat",
     "kvctl_node.causality",
     "kvctl_node.config",
+    "kvctl_node.core.admin.records",
     "kvctl_node.errors",
     "kvctl_node.is_later",
     "kvctl_node.membership.failure_detector.window_ms",
@@ -74,6 +75,7 @@ IMPURE_FOR_KVCTL = (
     "kvctl_node.storage.migrations",  # upgrades the data format of stopped nodes
     "kvctl_node.storage.offline_check",  # verifies the checksums of a stopped node
     "kvctl_node.storage.offline_identity",  # reads a stopped node's identity from disk
+    "kvctl_node.storage.offline_store",  # reads the records of a stopped node
     "kvctl_node.storage.outdated_disks",  # compares the disks of stopped nodes
     "kvctl_node.storage.salvage",  # replaces the store of a stopped node
 )

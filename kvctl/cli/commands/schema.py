@@ -17,6 +17,7 @@ from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.engine.reports import ClusterSummary, DoctorFinding
 from kvctl.schemas import cassandra, cluster, data, faults, lab, replication, reports, settings
 from kvctl.schemas.base import Document, documented_fields
+from kvctl.schemas.copies import InspectDocument, NodeRecordDocument
 from kvctl.schemas.demos import Result as DemoResult
 from kvctl.schemas.storage import RecoverDocument, StorageDocument
 from kvctl.terminal.output import Table
@@ -97,6 +98,8 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "heal": (faults.HealedDocument,),
     "hints": (replication.HintsDocument, replication.HintFilesDocument),
     "incr": (data.IncrementDocument,),
+    "inspect": (InspectDocument,),
+    "inspect-node": (NodeRecordDocument,),
     "lab": (lab.LabDocument,),
     "lab-check": (lab.LabCheck,),
     "lab-find": (lab.LabWay,),

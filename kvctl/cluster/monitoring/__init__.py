@@ -3,6 +3,7 @@
 * `status`: the health check, which examines each node's process and response.
 * `gateway_health`: probes the gateways that are running.
 * `admin_connections` and `admin_client`: send requests and admin commands to nodes in parallel.
+* `inspector` and `offline_nodes`: fetch each node's own records, from the node or from its files.
 * `wait`: waits until a condition holds.
 * `ownership` and `partitioned_ring`: report ring ownership and the replicas of a key.
 """

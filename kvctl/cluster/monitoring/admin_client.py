@@ -95,9 +95,7 @@ class AdminClient:
         from the result instead.
         """
         requests = {
-            name: ClientAdmin(
-                0, command.name, msgspec.to_builtins(node_arguments, builtin_types=(bytes,))
-            )
+            name: admin_request(command, node_arguments)
             for name, node_arguments in arguments.items()
         }
         replies = self.connections.query(requests, timeout_s=self._timeout_s, waits_for_start=False)
@@ -113,7 +111,7 @@ class AdminClient:
                         f"run `kvctl restart {name}` to restart it with this version",
                     ) from error
             elif isinstance(reply, Failed) and not may_refuse:
-                raise _rejection_error(name, reply)
+                raise rejection_error(name, reply)
         return responses
 
     def status(self, names: Iterable[str]) -> dict[str, NodeSnapshot]:
@@ -133,6 +131,12 @@ class AdminClient:
     silent = unresponsive
 
 
-def _rejection_error(node: str, failed: Failed) -> Exception:
+def admin_request(command: AdminCommand[Arguments, Response], arguments: Arguments) -> ClientAdmin:
+    """Return the message that invokes a command."""
+    return ClientAdmin(0, command.name, msgspec.to_builtins(arguments, builtin_types=(bytes,)))
+
+
+def rejection_error(node: str, failed: Failed) -> Exception:
+    """Return the error for a command that a node has rejected."""
     kind = ERROR_BY_FAILURE.get(failed.kind, InvalidRequestError)
     return kind(f"{node} rejected the request: {failed.message}", hint=failed.hint)

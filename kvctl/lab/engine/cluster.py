@@ -17,6 +17,7 @@ from kvctl.cluster.repair import hints_document
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Healed, Injected
+from kvctl.engine.key_copies import KeyCopies, Reading
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
 from kvctl.engine.protocols import Membership, NodeLogs, Ring
@@ -31,6 +32,7 @@ from kvctl.schemas.replication import HintsDocument
 from kvctl.sim.hosts import Host
 from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.core.admin.records import read_disk_copy
 from kvctl_node.protocol.admin_messages import (
     GOSSIP,
     HINTS,
@@ -66,6 +68,7 @@ class LabEngine(Engine):
             Capability.BENCH,
             Capability.STATUS,
             Capability.RING,
+            Capability.COPIES,
             Capability.GOSSIP,
             Capability.WAIT,
             Capability.EVENTS,
@@ -139,6 +142,17 @@ class LabEngine(Engine):
 
     def ring(self, *, timeout_s: float) -> Ring:
         return PartitionedRing(self.config, self._driver.cluster.ring)
+
+    def inspect(self, key: bytes, *, timeout_s: float) -> KeyCopies:
+        """Read the simulated disks, including those of paused nodes, without taking a step."""
+        cluster = self._driver.cluster
+        partition = cluster.ring.partition_of(key)
+        readings = {}
+        for name in self.config.names:
+            host = cluster.hosts[name]
+            state = DEAD if host.node is None else PAUSED if host.paused else UP
+            readings[name] = Reading(state, read_disk_copy(host.storage, partition, key))
+        return KeyCopies(self.config, key, readings, cluster.wall_ms)
 
     def gossip(self, *, timeout_s: float | None = None) -> Mapping[str, Mapping[str, MemberBelief]]:
         return self._driver.admin.query_all(GOSSIP, NoArguments())

@@ -11,12 +11,11 @@ proposed the same write again.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable
 
+from kvctl.analysis.stored_records import format_subtotals, join_elements
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
-from kvctl_node.causality.causal_context import split_actor
 from kvctl_node.causality.crdt import elements_of, total_of
 from kvctl_node.causality.dvvset import Sibling, StoredObject, ValueType, decode_object
 from kvctl_node.causality.register import is_proposal, to_proposal
@@ -65,9 +64,7 @@ def format_version(stored: StoredObject, version: Sibling) -> str:
 
 
 def _format_elements(elements: Iterable[bytes]) -> str:
-    texts = map(format_bytes, elements)
-    quoted = (text if text and "," not in text else f"'{text}'" for text in texts)
-    return f"{{{', '.join(quoted)}}}"
+    return format_bytes(join_elements(elements))
 
 
 def version_texts(content: bytes) -> list[str]:
@@ -112,11 +109,7 @@ def record_details(content: bytes) -> str:
         return f" (ballot {proposal.ballot}, revision {proposal.revision})"
     if [version.type for version in stored.versions] != [ValueType.COUNTER]:
         return ""
-    subtotals: Counter[str] = Counter()
-    for sibling in stored.siblings:
-        if sibling.type is ValueType.COUNTER:
-            subtotals[split_actor(sibling.actor)[0]] += total_of([sibling])
-    return f" ({', '.join(f'{node} {subtotal:+}' for node, subtotal in subtotals.items())})"
+    return f" ({format_subtotals(stored.siblings)})"
 
 
 # ---------------------------------------------------------------- requests and replies

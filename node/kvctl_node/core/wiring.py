@@ -20,6 +20,7 @@ from kvctl_node.coordinator.routing import RequestRouter
 from kvctl_node.coordinator.storage_tracer import StorageTracer
 from kvctl_node.coordinator.tracer import RequestTracer
 from kvctl_node.coordinator.validation import RequestValidator
+from kvctl_node.core.admin.records import RecordHandlers
 from kvctl_node.core.admin.status import build_liveness_view
 from kvctl_node.core.admin.topology import TopologyHandlers
 from kvctl_node.membership.identity import NodeIdentity
@@ -173,13 +174,14 @@ def _build_replica(
 
 
 def register_admin_commands(parts: NodeParts, admin: AdminCommands) -> None:
-    """Register the gossip, tracing, salvage, topology and anti-entropy admin commands."""
+    """Register the gossip, tracing, salvage, record, topology and anti-entropy admin commands."""
     liveness = parts.membership.liveness
     admin.register(GOSSIP, lambda _, now: build_liveness_view(parts.membership, now))
     admin.register(OPERATIONS, parts.requests.tracer.on_operations)
     admin.register(SALVAGE, parts.quarantine.on_salvage)
     admin.register(TRACE, parts.requests.tracer.on_trace)
     admin.register(EXPLAIN, parts.requests.tracer.facts.on_explain)
+    RecordHandlers(parts.ring, parts.replica).register(admin)
     TopologyHandlers(
         parts.consensus,
         parts.ring,

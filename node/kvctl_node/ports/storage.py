@@ -156,7 +156,38 @@ class RecordReader(Protocol):
     def get(self, partition: int, key: bytes) -> Record | None: ...
 
 
-class StorageEngine(Protocol):
+class InspectableStore(Protocol):
+    """The part of `StorageEngine` that `kvctl inspect` uses, which a stopped node also offers."""
+
+    def peek(self, partition: int, key: bytes) -> tuple[Record | None, str | None]:
+        """Return what `get` would, but leave the row cache and the read statistics unchanged.
+
+        The second item says where the record is, such as `memtable`, or is None if that is unknown.
+        """
+
+    def scan(
+        self,
+        start: Position,
+        stop_partition: int,
+        *,
+        limit: int,
+        bytes_max: int,
+        prefix: bytes = b"",
+        skip_corrupt: bool = False,
+    ) -> ScanPage:
+        """Return the records from `start` (inclusive) up to `stop_partition` (exclusive).
+
+        Only keys that start with `prefix` are returned; the engine seeks to the prefix in each
+        partition. The page has at most `limit` entries and, after the first entry, at most
+        `bytes_max` bytes of content. Raises `CorruptRecordError` unless `skip_corrupt` is set, in
+        which case the page omits the keys for which `get` would raise.
+        """
+
+    def metadata(self, name: str) -> bytes | None:
+        """Return a node metadata value such as "storage_uuid" or "generation", or None if unset."""
+
+
+class StorageEngine(InspectableStore, Protocol):
     """A durable map from (partition, key) to `Record`.
 
     All methods are called from a single thread, and none blocks for long. A key's hash determines
@@ -218,27 +249,6 @@ class StorageEngine(Protocol):
         affected ranges was lost on all replicas, or 0. If any of the losses dates from that time or
         earlier, they do not count as recovered, regardless of `is_recovered`.
         """
-
-    def scan(
-        self,
-        start: Position,
-        stop_partition: int,
-        *,
-        limit: int,
-        bytes_max: int,
-        prefix: bytes = b"",
-        skip_corrupt: bool = False,
-    ) -> ScanPage:
-        """Return the records from `start` (inclusive) up to `stop_partition` (exclusive).
-
-        Only keys that start with `prefix` are returned; the engine seeks to the prefix in each
-        partition. The page has at most `limit` entries and, after the first entry, at most
-        `bytes_max` bytes of content. Raises `CorruptRecordError` unless `skip_corrupt` is set, in
-        which case the page omits the keys for which `get` would raise.
-        """
-
-    def metadata(self, name: str) -> bytes | None:
-        """Return a node metadata value such as "storage_uuid" or "generation", or None if unset."""
 
     def set_metadata(self, name: str, value: bytes) -> None:
         """Set a metadata value, as part of this turn's transaction."""

@@ -33,6 +33,7 @@ also typed, and kvctl decodes it with these same types:
 
 * `status`: a node's status snapshot.
 * `admin_messages`: admin commands, with their argument and result types.
+* `inspect_messages`: the admin commands that return a node's own records.
 * `events`, `event_clock`: event log entries and the vector clock that orders them.
 * `event_text`: the description of each event, for the node's log and kvctl's event views.
 * `trace_messages`, `otlp`: request tracing and its export format.

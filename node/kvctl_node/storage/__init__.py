@@ -55,8 +55,8 @@ files, and `salvage` uses it to build a new store for a node that cannot start.
 
 **Other modules**: `outdated_disks` compares the disks of a copied cluster,
 `migrations` upgrades data written by earlier releases, `offline_identity` reads
-a stopped node's identity, `offline_check` verifies its checksums, and `crash_points` names the
-steps at which tests kill the process.
+a stopped node's identity, `offline_check` verifies its checksums, `offline_store` reads its
+records, and `crash_points` names the steps at which tests kill the process.
 
 **Why `sqlite3` rather than `sqlitedict`**: node data needs one transaction per turn, configurable
 durability and ordered keys. sqlitedict passes every statement to another thread, which is slower,

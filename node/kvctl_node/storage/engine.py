@@ -35,7 +35,7 @@ from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.storage.maintenance import Maintenance
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.metadata import ConflictedKeys, Metadata
-from kvctl_node.storage.scan import ReadableRecords, ScanSource, scan_page
+from kvctl_node.storage.scan import ScanSource, scan_page, scan_store
 from kvctl_node.storage.set_aside import Recovery
 from kvctl_node.storage.space_reclaimer import SpaceReclaimer
 from kvctl_node.storage.sqlite_database import Database, translate_error, translate_open_error
@@ -233,6 +233,12 @@ class SqliteStorageEngine:
             return self.get(partition, key), ReadPath(source="memtable")
         return self.tables.find_with_path(partition, key)
 
+    def peek(self, partition: int, key: bytes) -> tuple[Record | None, str | None]:
+        for memtable in (self._active, *reversed(self._frozen)):
+            if key in memtable.entries:
+                return memtable.entries[key], "memtable"
+        return self.tables.peek(partition, key)
+
     def may_hold(self, placed: PlacedKeys) -> Collection[int]:
         keys = placed.keys
         maybe = self._active.may_hold(keys)
@@ -252,24 +258,13 @@ class SqliteStorageEngine:
         prefix: bytes = b"",
         skip_corrupt: bool = False,
     ) -> ScanPage:
-        memtables = [self._active, *reversed(self._frozen)]
-
-        def read(tables: Sequence[ScanSource]) -> ScanPage:
-            sources = [*memtables, *tables]
+        def read(sources: Sequence[ScanSource]) -> ScanPage:
             return scan_page(
                 sources, start, stop_partition, prefix=prefix, limit=limit, bytes_max=bytes_max
             )
 
-        try:
-            return read(self.tables.newest_first)
-        except CorruptRecordError:
-            self.tables.corrupt_records += 1
-            if not skip_corrupt:
-                raise
-        unreadable: set[int] = set()
-        tables = self.tables
-        page = read([ReadableRecords(table, tables, unreadable) for table in tables.newest_first])
-        return ScanPage(page.partitions, page.keys, page.records, page.next, frozenset(unreadable))
+        memtables = [self._active, *reversed(self._frozen)]
+        return scan_store(memtables, self.tables, read, skip_corrupt=skip_corrupt)
 
     # ------------------------------------------------------------ write path
 

@@ -19,7 +19,7 @@ the last.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from operator import attrgetter
 from typing import Protocol, cast
@@ -131,6 +131,29 @@ class _PageBuilder:
             self._records,
             None if next_sort_key is None else decode_sort_key(next_sort_key),
         )
+
+
+def scan_store(
+    memtables: Sequence[ScanSource],
+    tables: TableSet,
+    read: Callable[[Sequence[ScanSource]], ScanPage],
+    *,
+    skip_corrupt: bool,
+) -> ScanPage:
+    """Call `read` on the memtables, which must be ordered newest first, and on the SSTables.
+
+    Raises `CorruptRecordError`, unless `skip_corrupt` is set.
+    """
+    try:
+        return read([*memtables, *tables.newest_first])
+    except CorruptRecordError:
+        tables.corrupt_records += 1
+        if not skip_corrupt:
+            raise
+    unreadable: set[int] = set()
+    readable = [ReadableRecords(table, tables, unreadable) for table in tables.newest_first]
+    page = read([*memtables, *readable])
+    return ScanPage(page.partitions, page.keys, page.records, page.next, frozenset(unreadable))
 
 
 def scan_page(

@@ -97,6 +97,19 @@ class TableSet:
             false_positives=tuple(candidates[:missed]),
         )
 
+    def peek(self, partition: int, key: bytes) -> tuple[Record | None, str | None]:
+        """Like `find`, but bypass the row cache and the statistics, and also name the SSTable."""
+        sort_key, key_hash = encode_sort_key(partition, key), hash_of(key)
+        try:
+            for table in self.newest_first:
+                record = table.find(sort_key) if table.bloom.may_contain(key_hash) else ABSENT
+                if record is not ABSENT:
+                    return record, f"SSTable {table.description.table_id}"
+        except CorruptRecordError:
+            self.corrupt_records += 1
+            raise
+        return None, None
+
     def _search(self, sort_key: bytes, key: bytes) -> Record | None:
         key_hash = hash_of(key)
         candidates = [table for table in self.newest_first if table.bloom.may_contain(key_hash)]

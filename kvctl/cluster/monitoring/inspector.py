@@ -1,0 +1,142 @@
+"""Fetching the nodes' own records for `kvctl inspect`.
+
+Every node is queried first. Only if one does not answer is its process examined: a slow node gets
+more time, a paused one does not, and one that is down is read from its files (`offline_nodes`).
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+
+from kvctl.cluster.monitoring.admin_client import _FIRST_WAIT_S, admin_request, rejection_error
+from kvctl.cluster.monitoring.admin_connections import AdminConnections
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.engine.key_copies import OLD_RELEASE, KeyCopies, Reading
+from kvctl.paths import ClusterDirectory
+from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.admin_messages import AdminCommand
+from kvctl_node.protocol.client_messages import AdminDone, Failed
+from kvctl_node.protocol.inspect_messages import (
+    INSPECT_KEY,
+    INSPECT_RECORDS,
+    CopyRequest,
+    RecordsAnswer,
+    RecordsRequest,
+)
+
+if TYPE_CHECKING:
+    from kvctl.cluster.monitoring.offline_nodes import OfflineNodes
+
+Arguments = TypeVar("Arguments")
+Answer = TypeVar("Answer")
+_FIRST_WAIT_S = 0.5
+"""How long to wait for a node before examining its process."""
+_WITHOUT_PROCESS = ("dead", "stopped")
+
+
+class _Responses(NamedTuple, Generic[Answer]):
+    """The outcome of one command. A node that is in neither mapping runs an older release."""
+
+    answers: dict[str, Answer]
+    silent: dict[str, str]
+    """The state of each node that did not respond."""
+
+
+class Inspector:
+    """Reads the records of one cluster's nodes, whether or not they are running."""
+
+    def __init__(self, directory: ClusterDirectory) -> None:
+        self._directory = directory
+
+    @cached_property
+    def _offline(self) -> OfflineNodes:
+        from kvctl.cluster.monitoring.offline_nodes import OfflineNodes  # noqa: PLC0415 - fast startup
+
+        return OfflineNodes(self._directory)
+
+    def copies(self, config: ClusterConfig, key: bytes, timeout_s: float) -> KeyCopies:
+        """Return each node's copy of a key. Raises `UnsupportedError` if all nodes are too old."""
+        with AdminConnections(config, self._directory.keys) as connections:
+            answers, silent = self._query(
+                connections, config, config.names, INSPECT_KEY, CopyRequest(key), timeout_s
+            )
+        if not answers and not silent:
+            raise _old_release_error("the cluster")
+        readings = dict.fromkeys(config.names, OLD_RELEASE)
+        for node, answer in answers.items():
+            readings[node] = Reading("up", answer)
+        for node, state in silent.items():
+            if state in _WITHOUT_PROCESS:
+                readings[node] = Reading(state, self._offline.copy(config, node, key))
+            else:
+                readings[node] = Reading(state, problem=f"it is {state}")
+        return KeyCopies(config, key, readings, time.time_ns() // 1_000_000)
+
+    def records(
+        self, config: ClusterConfig, node: str, prefix: bytes, timeout_s: float
+    ) -> Iterator[RecordsAnswer]:
+        """Yield a node's records in pages. If it exits meanwhile, the rest come from its files.
+
+        Raises `UnavailableError` if the node does not answer or its files are unreadable, and
+        `UnsupportedError` if it is too old.
+        """
+        request = RecordsRequest(prefix)
+        with AdminConnections(config, self._directory.keys) as connections:
+            while True:
+                answers, silent = self._query(
+                    connections, config, [node], INSPECT_RECORDS, request, timeout_s
+                )
+                if (page := answers.get(node)) is None:
+                    break
+                yield page
+                if page.next is None:
+                    return
+                request = RecordsRequest(prefix, page.next)
+        if (state := silent.get(node)) is None:
+            raise _old_release_error(node)
+        if state not in _WITHOUT_PROCESS:
+            remedy = f"resume {node}" if state == "paused" else "status"
+            raise UnavailableError(
+                f"no answer from {node}: it is {state}", hint=f"run `kvctl {remedy}`, and try again"
+            )
+        yield from self._offline.records(config, node, request)
+
+    def _query(
+        self,
+        connections: AdminConnections,
+        config: ClusterConfig,
+        nodes: Sequence[str],
+        command: AdminCommand[Arguments, Answer],
+        arguments: Arguments,
+        timeout_s: float,
+    ) -> _Responses[Answer]:
+        request = admin_request(command, arguments)
+        first_wait_s = min(timeout_s, RESPONSE_TIMEOUT_S)
+        replies = connections.query(
+            dict.fromkeys(nodes, request), timeout_s=first_wait_s, waits_for_start=False
+        )
+        missing = [node for node in nodes if replies[node] is None]
+        states = self._offline.states(config, missing) if missing else {}
+        slow = [node for node in missing if states[node] == "unresponsive"]
+        if slow and timeout_s > first_wait_s:
+            retries = dict.fromkeys(slow, request)
+            replies |= connections.query(retries, timeout_s=timeout_s - first_wait_s)
+            states |= self._offline.states(config, slow)  # A node may have been shutting down.
+        answers = {}
+        for node, reply in replies.items():
+            if isinstance(reply, AdminDone):
+                answers[node] = command.read_answer(reply.result)
+            elif isinstance(reply, Failed) and command.name not in reply.message:
+                raise rejection_error(node, reply)  # An old node names the command that it lacks.
+        return _Responses(answers, {node: states[node] for node in nodes if replies[node] is None})
+
+
+def _old_release_error(subject: str) -> UnsupportedError:
+    return UnsupportedError(
+        f"{subject} runs a release before 0.13.0, which cannot report its records",
+        hint="run `kvctl restart --all` to upgrade",
+    )
