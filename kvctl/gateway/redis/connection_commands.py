@@ -161,7 +161,8 @@ def _select(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -
     else:
         reply.set_error(
             "DB index is out of range: only database 0 is supported; use a key prefix or a second "
-            "cluster for a separate database"
+            "cluster for a separate database. This connection stays on database 0, so later "
+            "commands, including FLUSHDB, apply to it"
         )
 
 

@@ -294,6 +294,10 @@ def test_command_response_prefix(gateway: MemoryGateway, line: str, answer: byte
     assert gateway.execute(gateway.session(), line).startswith(answer)
 
 
+def test_a_failed_select_warns_about_flushdb(gateway: MemoryGateway) -> None:
+    assert b"FLUSHDB" in gateway.execute(gateway.session(), "SELECT 1")
+
+
 def test_response_uses_the_protocol_version_of_its_request(gateway: MemoryGateway) -> None:
     session = gateway.session()
     gateway.send(session, b"GET", b"a")
