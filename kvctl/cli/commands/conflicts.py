@@ -144,15 +144,16 @@ def resolve(
     The command prints the versions that it replaces. The write uses their causal context, so any
     version that is written concurrently survives as a sibling. Without --pick, --value or --merge,
     the command only lists the versions and exits with code 6. The --merge command receives the
-    versions as JSON Lines on standard input. --pick keeps the version's expiry, whereas a value
-    from --value or --merge never expires. A counter or a set conflicts only with a version of
-    another type. --pick keeps its type, whereas --value and --merge store a plain value.
+    versions as JSON Lines on standard input; a tombstone's `value` is null. --pick keeps the
+    version's expiry, whereas a value from --value or --merge never expires. A counter or a set
+    conflicts only with a version of another type. --pick keeps its type, whereas --value and
+    --merge store a plain value.
 
     Examples:
       kvctl resolve cart:7                    show the versions
       kvctl resolve cart:7 --pick n1:3        keep one of them
       kvctl resolve cart:7 --value '[]'       replace them all
-      kvctl resolve cart:7 --merge 'jq -s "map(.value|fromjson)|add"'
+      kvctl resolve cart:7 --merge 'jq -s "map(.value//empty|fromjson)|add"'
     """
     check_mutually_exclusive(pick=pick, value=value, merge=merge)
     only_lists = pick is None and value is None and merge is None

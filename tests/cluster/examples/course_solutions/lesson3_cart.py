@@ -2,7 +2,7 @@ import json
 
 
 def merge(result):
-    return {item for value in result.values for item in json.loads(value)}
+    return {item for value in filter(None, result.values) for item in json.loads(value)}
 
 
 def read_cart(client, key):

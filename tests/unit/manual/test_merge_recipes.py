@@ -1,0 +1,33 @@
+"""Tests that the documented ways to merge siblings cope with a tombstone among them."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+
+import pytest
+
+import kvctl
+from kvctl.cli.commands.conflicts import run_merge_command
+from tests.cli.cli_run import Command
+from tests.unit.manual.generated import ROOT
+
+
+@pytest.mark.slow
+@kvctl.simulate(runs=1, faults=[])
+def test_the_python_recipe_works_on_a_deleted_key(sim) -> None:
+    page = (ROOT / "kvctl/manual/topics/python.md").read_text(encoding="utf-8")
+    [code] = re.findall(r"(?s)## Resolving siblings.*?```python\n(.*?)```", page)
+    client = sim.client()
+    client.put("cart", "old")
+    client.delete("cart")
+    exec(code, {})
+    assert client.get("cart").value == b"eggs,milk"
+
+
+@pytest.mark.skipif(not shutil.which("jq"), reason="jq is not installed")
+def test_the_example_of_resolve_skips_a_tombstone(monkeypatch) -> None:
+    [merge] = re.findall(r"--merge '(.*)'", Command(monkeypatch)("resolve", "--help").text)
+    versions = [{"value": value, "deleted": value is None} for value in ("[1]", None, "[2]")]
+    assert json.loads(run_merge_command("cart", versions, merge)) == [1, 2]
