@@ -491,9 +491,7 @@ class Command:
             invocation.out.warn(dash.message, dash.hint)
         for param in self.parameters:
             if warning := param.repetition_warning(given.get(param.name, ())):
-                invocation.out.warn(
-                    warning, "specify it once, and repeat the command for other values"
-                )
+                invocation.out.warn(warning, param.repetition_hint)
         try:
             with _lock_timeout(options.timeout):
                 if self.needs is not None and self.unless not in given:

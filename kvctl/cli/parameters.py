@@ -79,7 +79,7 @@ program's arguments. An empty cluster name gets a more specific error when the c
 SELECTING_OPTIONS = frozenset(
     {
         *("--cluster", "--target", "--config", "--schema", "--keyspace", "--table"),
-        *("--prefix", "--key", "--value", "--partition", "--kind", "--pick"),
+        *("--prefix", "--key", "--key-template", "--value", "--partition", "--kind", "--pick"),
         *("--context", "--if-value", "--if-revision", "--import", "--replay", "--analyse"),
         *("--script", "--via", "--dc", "--zone"),
     }
@@ -139,6 +139,12 @@ class Unlisted(NamedTuple):
     choices: Sequence[str]
 
 
+class IfRepeated(NamedTuple):
+    """The hint for a user who repeats one of the `SELECTING_OPTIONS`."""
+
+    hint: str
+
+
 class Parameter:
     """An option or positional argument of a command."""
 
@@ -172,6 +178,10 @@ class Parameter:
         self.completer: Completer | None = next((item for item in metadata if callable(item)), None)
         self.needs = next((item for item in metadata if isinstance(item, Capability)), None)
         """The capability that the engine must have if this parameter is given."""
+        self.repetition_hint = next(
+            (item.hint for item in metadata if isinstance(item, IfRepeated)),
+            "specify it once, and repeat the command for other values",
+        )
         self._limits = next((item for item in metadata if isinstance(item, Between)), Between())
 
     def __str__(self) -> str:

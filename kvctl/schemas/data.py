@@ -291,7 +291,7 @@ class LoadDocument(Document):
     header: bool | UnsetType = UNSET
     """Whether the first row was a header. Present only for tables."""
     key_column: int | UnsetType = UNSET
-    """Position of the key column, starting at 1. Present only for tables."""
+    """Position of the (first) key column, starting at 1. Present only for tables."""
     value_column: int | UnsetType = UNSET
     """Position of the value column. Present only for tables whose rows were not stored as JSON."""
     problems: list[str] | UnsetType = UNSET

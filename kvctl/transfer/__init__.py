@@ -1,7 +1,8 @@
 """Import, export, backup and restore of records.
 
 * `input_stream` reads a file or pipe as UTF-8, decompressing gzip, and `format_detection` picks the
-  reader for its content. Every reader yields the types in `reader_types`.
+  reader for its content. Every reader yields the types in `reader_types`. `key_template` builds a
+  key from the fields of an object or the cells of a row.
 * `json_input` chooses among the JSON formats: `jsonl` (kvctl's own records), `json_objects`
   (`--key`, looked up by `json_path`), `json_map` (one object of keys and values), `json_tables`
   (pandas) and `etcd_consul_input` (etcd and Consul).

@@ -18,8 +18,10 @@ from kvctl.transfer.csv_layout import (
     TableStart,
     find_columns,
     find_start,
+    significant_cells,
     trim_trailing_cells,
 )
+from kvctl.transfer.key_template import KeyTemplate
 from kvctl.transfer.quoting import (
     NULL,
     QUOTING_HINT,
@@ -132,10 +134,10 @@ def _open_delimited(
     number, first = next(rows, (0, []))
     if isinstance(first, InvalidRequestError):
         raise InvalidRequestError(f"line {number}: {first.message}", hint=first.hint)
-    # Unlike a spreadsheet, a database does not add empty columns.
-    is_exact = options.quoting in ("none", *_ESCAPED) and not start.has_header
-    first_row = first if is_exact else trim_trailing_cells(first)
+    first_row = significant_cells(first, start.has_header, options)
     table = _Table(first_row, start, options, report, padding=padding)
+    if not start.has_header and len(first_row) < len(first):
+        table.overflow_hint = "if the table has more columns, pass both --key and --value"
     return table, rows if start.has_header else chain([(number, first)], rows)
 
 
@@ -167,15 +169,17 @@ class _Table:
         *,
         padding: str,
     ) -> None:
-        self.key_index, self._value = find_columns(first_row, start.has_header, options)
+        self._key_columns, self._value = find_columns(first_row, start.has_header, options)
+        self.key_index = self._key_columns[0]
+        self._template = None if options.key is None or options.key.is_plain else options.key
         self._names = [name.strip() for name in first_row] if start.has_header else []
         self._needed = (
-            len(first_row) if self._value is None else max(self.key_index, self._value) + 1
+            len(first_row) if self._value is None else max(*self._key_columns, self._value) + 1
         )
         self._width = max(len(first_row), self._needed)
         self._padding = padding
         self._strips_left = bool(padding) and options.quoting == "none"
-        self._overflow_hint = QUOTING_HINT if options.quoting in (None, "csv") else ""
+        self.overflow_hint = QUOTING_HINT if options.quoting in (None, "csv") else ""
         self._report = report
         self._enc = None
         names = [normalize_name(name) for name in self._names]
@@ -185,7 +189,8 @@ class _Table:
         ):
             self._enc = names.index("enc")
         report.format = {"": "table", "\t": "tsv"}.get(start.delimiter, "csv")
-        report.header, report.key_column = start.has_header, self.key_index + 1
+        report.header, report.has_key_fields = start.has_header, True
+        report.key_column = self.key_index + 1
         report.value_column = None if self._value is None else self._value + 1
         report.description = self._describe(start)
 
@@ -195,18 +200,19 @@ class _Table:
             cells = [cell.lstrip(" ") for cell in cells]
         if self._padding == "both":
             cells = [cell.rstrip(" ") for cell in cells]
-        key = cells[self.key_index] if self.key_index < len(cells) else ""
+        key_cell = cells[self.key_index] if self.key_index < len(cells) else ""
+        key = key_cell if self._template is None else self._build_key(self._template, cells)
         if len(cells) > self._width and len(trim_trailing_cells(cells)) > self._width:
             message = (
                 f"too many cells: expected {self._width}, found {len(trim_trailing_cells(cells))}"
             )
-            raise RefusedRecordError(key, message, self._overflow_hint)
+            raise RefusedRecordError(key, message, self.overflow_hint)
         if len(cells) < self._needed:
             message = f"too few cells: expected {self._width}, found {len(cells)}"
             raise RefusedRecordError(key, message)
         if not key:
             raise InvalidRequestError("the key cell is empty")
-        if self._is_repeated_header(key, cells):
+        if self._is_repeated_header(key_cell, cells):
             raise InvalidRequestError("the row repeats the header")
         if self._value is None:
             return LoadedRecord(key, (self._as_json(key, cells),))
@@ -214,11 +220,30 @@ class _Table:
             raise RefusedRecordError(key, "the value is null")
         if self._enc is not None:
             enc = cells[self._enc] if self._enc < len(cells) else ""
-            return csv_dump.parse_dump_row(key, cells[self._value], enc)
+            return self._rekeyed(csv_dump.parse_dump_row(key_cell, cells[self._value], enc), cells)
         if key != key.strip():
             warning = "some keys start or end with whitespace, which was preserved"
             self._report.warnings[warning] = ""
         return LoadedRecord(key, (cells[self._value].encode("utf-8", "surrogateescape"),))
+
+    def _rekeyed(self, record: LoadedRecord, cells: list[str]) -> LoadedRecord:
+        """Apply the template to a dump's decoded key, which can differ from the key's cell."""
+        if self._template is None:
+            return record
+        decoded = [*cells[: self.key_index], record.key, *cells[self.key_index + 1 :]]
+        return record._replace(key=self._build_key(self._template, decoded))
+
+    def _build_key(self, template: KeyTemplate, cells: list[str]) -> str:
+        parts = []
+        for index in self._key_columns:
+            part = cells[index] if index < len(cells) else ""
+            if not part:
+                raise InvalidRequestError(f"the key cell in {self._column(index)} is empty")
+            if part != part.strip():
+                warning = "some key cells start or end with whitespace, which was preserved"
+                self._report.warnings[warning] = ""
+            parts.append(part)
+        return template.render(parts)
 
     def _is_repeated_header(self, key: str, cells: list[str]) -> bool:
         if self.key_index >= len(self._names) or self._names[self.key_index] not in key:
@@ -244,8 +269,10 @@ class _Table:
         kind = f"separated by {delimiter}" if start.delimiter else "with rules and padding"
         header = f"line {number} is the header" if start.has_header else "no header"
         value = "the row as JSON" if self._value is None else self._column(self._value)
-        facts = [header, f"key is {self._column(self.key_index)}", f"value is {value}"]
-        used = (self.key_index, self._value, self._enc)
+        columns = " and ".join(map(self._column, self._key_columns))
+        key = columns if self._template is None else f"built from {columns}"
+        facts = [header, f"key is {key}", f"value is {value}"]
+        used = (*self._key_columns, self._value, self._enc)
         unused = [name for index, name in enumerate(self._names) if name and index not in used]
         if unused and self._value is not None:
             facts.append(f"ignoring {quote_names(unused)}")

@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from kvctl.transfer.key_template import TEMPLATE_HINT
 from kvctl.transfer.quoting import split_line
 from kvctl.transfer.reader_types import Line, ReadOptions, normalize_name, quote_names, quote_text
 from kvctl_node.config.parsing import is_integer
@@ -40,7 +41,8 @@ class TableStart(NamedTuple):
 class Columns(NamedTuple):
     """Zero-based column positions. Without a value column, each row is stored as JSON."""
 
-    key: int
+    key: tuple[int, ...]
+    """The column of each field of the key."""
     value: int | None
 
 
@@ -96,7 +98,7 @@ def find_start(lines: Iterator[Line], options: ReadOptions) -> TableStart | None
 
 def _header_delimiter(line: Line, delimiters: str, options: ReadOptions) -> str | None:
     """Return the delimiter that splits `line` into cells that name the key or value column."""
-    names = [name for name in (options.key, options.value) if name and not name.isdecimal()]
+    names = [name for name in options.selected if not name.isdecimal()]
     # A cell that contains `value` does not prove a header, because it is common in sample data.
     for name in names or ["key"]:
         for delimiter in delimiters:
@@ -154,8 +156,8 @@ def _no_header_error(rows: list[Line], given: str, options: ReadOptions) -> Inva
     number, cells = next((row for row in splits if len(row[1]) > 1), splits[0])
     if not any(delimiter in text for _, text in rows for delimiter in given or DELIMITERS):
         return InvalidRequestError("the table has only one column", hint=ONE_COLUMN_HINT)
-    for option, name in (("--key", options.key), ("--value", options.value)):
-        if name and not name.isdecimal():
+    for name, option in options.selected.items():
+        if not name.isdecimal():
             return _unknown_column_error(option, name, cells)
     as_header = "--header" if options.key else "--key with the name of the key column"
     return InvalidRequestError(
@@ -165,28 +167,46 @@ def _no_header_error(rows: list[Line], given: str, options: ReadOptions) -> Inva
     )
 
 
+def significant_cells(first_row: list[str], has_header: bool, options: ReadOptions) -> list[str]:
+    """Return the cells of the first row that count as the table's columns.
+
+    Trailing empty cells can be a spreadsheet's unused columns or a database's NULLs. They count if
+    only a database writes the quoting, or if the user's column numbers leave nothing to detect.
+    """
+    trimmed = trim_trailing_cells(first_row)
+    if has_header:
+        return trimmed
+    is_from_database = options.quoting not in (None, "csv")
+    selects_empty_cell = any(
+        is_integer(name) and int(name) > max(len(trimmed), _PAIR) for name in options.selected
+    )
+    if is_from_database or selects_empty_cell or (options.key and options.value):
+        return first_row
+    return trimmed
+
+
 def find_columns(first_row: list[str], has_header: bool, options: ReadOptions) -> Columns:
     """Choose the key and value columns. Raise `InvalidRequestError` if they are ambiguous."""
     width = len(first_row)
     names = first_row if has_header else [""] * width
-    key = _position("--key", options.key, names)
+    key = _key_positions(options, names)
     value = _position("--value", options.value, names)
-    if value == key and not options.value:
+    if value in key and not options.value:
         value = None
-    if width <= _PAIR and key is None and (not has_header or all(map(str.strip, names))):
-        key, value = (1, 0) if value == 0 and width == _PAIR else (0, 1)
-    if key is None:
+    if width <= _PAIR and not key and (not has_header or all(map(str.strip, names))):
+        key, value = ((1,), 0) if value == 0 and width == _PAIR else ((0,), 1)
+    if not key:
         raise InvalidRequestError(
             f"cannot tell which of {width} columns holds the key: {quote_names(first_row)}",
             hint="pass the key column's name or number to --key",
         )
     if value is None and not has_header:
-        if width > _PAIR:
+        if width > _PAIR or len(set(key)) > 1:
             raise InvalidRequestError(
                 f"cannot tell which of {width} columns holds the value: {quote_names(first_row)}",
                 hint="pass the value column's number to --value",
             )
-        value = 1 - key
+        value = 1 - key[0]
     named = [name.strip() for name in names if name.strip()]
     if value is None and len(set(named)) < len(named):
         raise InvalidRequestError(
@@ -194,6 +214,14 @@ def find_columns(first_row: list[str], has_header: bool, options: ReadOptions) -
             hint="rename the columns, or choose one with --value",
         )
     return Columns(key, value)
+
+
+def _key_positions(options: ReadOptions, names: list[str]) -> tuple[int, ...]:
+    if options.key is None:
+        positions = [_position("--key", None, names)]
+    else:
+        positions = [_position(options.key.option, name, names) for name in options.key.fields]
+    return tuple(position for position in positions if position is not None)
 
 
 def _position(option: str, given: str | None, names: list[str]) -> int | None:
@@ -217,6 +245,8 @@ def _position(option: str, given: str | None, names: list[str]) -> int | None:
 
 def _unknown_column_error(option: str, given: str, names: list[str]) -> InvalidRequestError:
     choices = f"one of {quote_names(names)}, or " if any(names) else ""
+    if option == "--key" and re.search("[{,+]", given):
+        return InvalidRequestError(f"unknown column {quote_text(given)}", hint=TEMPLATE_HINT)
     return InvalidRequestError(
         f"unknown column {quote_text(given)}",
         hint=f"pass {option} {choices}a number from 1 to {len(names)}",

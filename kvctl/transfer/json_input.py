@@ -27,6 +27,7 @@ from kvctl.transfer.jsonl import (
     parse_record,
     read_lines,
 )
+from kvctl.transfer.key_template import DEFAULT_KEY, KeyTemplate
 from kvctl.transfer.reader_types import (
     InputEntry,
     InputReport,
@@ -63,9 +64,11 @@ def read_json(
         return
     fields = _fields_if_valid(start[0][1])
     report.format = "json" if options.format == "auto" else options.format
-    key, names = options.key or "key", [name for name in (options.key, options.value) if name]
+    key, names = options.key or DEFAULT_KEY, list(options.selected)
     if names and report.format != "json":
-        raise InvalidRequestError(f"--key and --value do not apply to --format {report.format}")
+        raise InvalidRequestError(
+            f"{key.option} and --value do not apply to --format {report.format}"
+        )
     may_be_map = False
     if report.format == "json" and fields is not None and not _has_key(fields, options):
         if not names and (exporter := etcd_consul_input.detect_exporter(fields)):
@@ -84,7 +87,7 @@ def read_json(
                 may_be_map = not json_map.is_export(fields)
     texts = chain(start, texts)
     if names:
-        report.description = _describe("JSON objects", key, options.value)
+        _describe(report, "JSON objects", key, options.value)
         yield from _entries(texts, lambda text: [parse_object(text, key, options.value, report)])
         return
     report.description = _DESCRIPTIONS.get(report.format, "")
@@ -101,14 +104,19 @@ def read_json(
 
 def _has_key(fields: Fields, options: ReadOptions) -> bool:
     """Return True if the object is a record with a key, so that it needs no further detection."""
-    is_selected = options.key or options.value
-    key = find_field(fields, options.key or "key") if is_selected else fields.get("key")
-    return "key_base64" in fields or (key is not None and is_scalar(key))
+    if options.selected:
+        parts = [find_field(fields, path) for path in (options.key or DEFAULT_KEY).fields]
+    else:
+        parts = [fields.get("key")]
+    return "key_base64" in fields or all(part is not None and is_scalar(part) for part in parts)
 
 
-def _describe(source: str, key: str, value: str | None) -> str:
+def _describe(report: InputReport, source: str, key: KeyTemplate, value: str | None) -> None:
+    fields = " and ".join(f"field {quote_text(path)}" for path in key.fields)
+    origin = fields if key.is_plain else f"built from {fields}"
     stored = f"field {quote_text(value)}" if value else "the entire object"
-    return f"reading {source}: key is field {quote_text(key)}, value is {stored}"
+    report.description = f"reading {source}: key is {origin}, value is {stored}"
+    report.has_key_fields = True
 
 
 def _parse_record(report: InputReport, may_be_map: bool, text: bytes) -> _Records:
@@ -158,10 +166,10 @@ def _choose_table(fields: Fields, names: list[str], report: InputReport) -> Json
 def _table_entries(
     line: int, table: JsonTable, options: ReadOptions, report: InputReport
 ) -> Iterator[InputEntry]:
-    key, value = options.key or "key", options.value
+    key, value = options.key or DEFAULT_KEY, options.value
     if not (options.key or value) and find_field(table.first_row, "value") is not None:
         value = "value"
-    report.description = _describe(table.description, key, value)
+    _describe(report, table.description, key, value)
     for label, row in table.rows:
         try:
             yield InputEntry(line, len(row), parse_object(bytes(row), key, value, report, label))

@@ -7,13 +7,14 @@ import msgspec
 from kvctl.transfer.json_path import field_hint, find_field, is_object, members
 from kvctl.transfer.json_tables import INDEX
 from kvctl.transfer.jsonl import Fields, key_text, parse_fields, value_text
+from kvctl.transfer.key_template import KeyTemplate
 from kvctl.transfer.reader_types import InputReport, LoadedRecord, RefusedRecordError, quote_text
 from kvctl_node.errors import InvalidRequestError
 
 
 def parse_object(
     text: bytes,
-    key_field: str,
+    template: KeyTemplate,
     value_field: str | None,
     report: InputReport,
     label: msgspec.Raw | None = None,
@@ -26,22 +27,28 @@ def parse_object(
     fields = parse_fields(text)
     if label is not None:
         fields.setdefault(INDEX, label)
-    raw_key = _field(fields, key_field, "--key")
-    if is_object(raw_key):
-        raise InvalidRequestError(
-            f"invalid record: the key must be a string or a number, but {quote_text(key_field)} is "
-            "an object",
-            hint=field_hint("--key", members(raw_key), f"{key_field}."),
-        )
-    key = key_text(raw_key)
+    key = template.render([_key_part(fields, path, template) for path in template.fields])
     value = value_text(_field(fields, value_field, "--value") if value_field else text.strip())
     if value is None:
         raise RefusedRecordError(key, "the record has no value")
     if "expires_ms" in fields:
         report.warnings["records with an `expires_ms` field were stored without an expiry"] = (
-            "omit --key and --value to load a kvctl dump with its expiry times"
+            f"omit {template.option} and --value to load a kvctl dump with its expiry times"
         )
     return LoadedRecord(key, (value.encode(),))
+
+
+def _key_part(fields: Fields, path: str, template: KeyTemplate) -> str:
+    raw = _field(fields, path, template.option)
+    if is_object(raw):
+        raise InvalidRequestError(
+            f"invalid record: the key must be a string or a number, but {quote_text(path)} is "
+            "an object",
+            hint=field_hint(template.option, members(raw), f"{path}."),
+        )
+    if not template.is_plain and bytes(raw) in (b"null", b'""'):
+        raise InvalidRequestError(f"invalid record: field {quote_text(path)} is null or empty")
+    return key_text(raw)
 
 
 def _field(fields: Fields, path: str, option: str) -> msgspec.Raw:

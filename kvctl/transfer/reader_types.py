@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from itertools import repeat
 from typing import NamedTuple
 
+from kvctl.transfer.key_template import KeyTemplate
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.errors import InvalidRequestError
 
@@ -102,13 +103,21 @@ class ReadOptions(NamedTuple):
     """Options for reading the input. Anything left at its default is detected from the content."""
 
     format: str = "auto"
-    key: str | None = None
+    key: KeyTemplate | None = None
     value: str | None = None
     header: bool | None = None
     delimiter: str | None = None
     skip_lines: int = 0
     encoding: str | None = None
     quoting: str | None = None
+
+    @property
+    def selected(self) -> dict[str, str]:
+        """The option that names each selected field, with the key's fields first."""
+        options = dict.fromkeys(self.key.fields, self.key.option) if self.key else {}
+        if self.value:
+            options.setdefault(self.value, "--value")
+        return options
 
 
 @dataclass
@@ -118,6 +127,8 @@ class InputReport:
     format: str = ""
     description: str = ""
     """A status line. It is empty for kvctl's own JSON records, which need no interpretation."""
+    has_key_fields: bool = False
+    """Whether the keys come from columns or fields that the user can choose."""
     header: bool | None = None
     key_column: int | None = None
     value_column: int | None = None

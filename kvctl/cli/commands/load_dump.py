@@ -101,6 +101,7 @@ def load(
     Examples:
       kvctl load records.jsonl
       kvctl load users.csv --key email
+      kvctl load orders.csv --key-template 'order:{user}:{id}'
       kvctl load mongo.json.gz --key '_id.$oid'
       kvctl load copy.tsv --no-header --quoting backslash
       kvctl -c a dump | kvctl -c b load

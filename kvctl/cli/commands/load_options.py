@@ -6,7 +6,8 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from kvctl.cli.parameters import Between
+from kvctl.cli.parameters import Between, IfRepeated
+from kvctl.transfer.key_template import TEMPLATE_HINT, KeyTemplate, parse_key_template
 from kvctl.transfer.reader_types import ReadOptions
 from kvctl_node.errors import InvalidRequestError
 
@@ -25,6 +26,12 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
         "--key",
         "FIELD",
         "Column (name or number) or JSON field (name or dotted path) that holds the key.",
+        IfRepeated(TEMPLATE_HINT),
+    ] = None
+    key_template: Annotated[
+        str | None,
+        "TEXT",
+        "Template that builds the key from columns or fields, such as `order:{user}:{id}`.",
     ] = None
     value_name: Annotated[
         str | None,
@@ -79,7 +86,7 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
             ) from error
         return ReadOptions(
             format=self.format,
-            key=self.key_name,
+            key=self._key(),
             value=self.value_name,
             header=self.header if self.header or self.no_header else None,
             delimiter=delimiter,
@@ -87,3 +94,10 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
             encoding=self.encoding,
             quoting=self.quoting,
         )
+
+    def _key(self) -> KeyTemplate | None:
+        if self.key_name and self.key_template:
+            raise InvalidRequestError("--key and --key-template cannot be used together")
+        if self.key_template:
+            return parse_key_template(self.key_template)
+        return KeyTemplate((self.key_name,)) if self.key_name else None

@@ -12,6 +12,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.error_handler import print_error_document
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.terminal.streams import print_error
+from kvctl.transfer.key_template import TEMPLATE_HINT
 from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, InputReport
 from kvctl_node.errors import StoreError
@@ -76,6 +77,8 @@ class LoadReporter:
             for hint in loader.hints:
                 self._out.note(f"hint: {hint}")
         self._out.note(loader.summary())
+        if loader.replaced and report.has_key_fields:
+            self._out.note(f"hint: {TEMPLATE_HINT}")
         if loader.repeated_keys.error:
             self._out.warn(f"could not count repeated keys: {loader.repeated_keys.error}")
         self.warn_about_input()

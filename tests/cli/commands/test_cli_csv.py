@@ -44,6 +44,9 @@ def stored_values(store: FakeClient) -> dict[str, str]:
         ("id,n,Color Name\nc1,1,red\nc2,2,grün\n", "--key ID --value colorname"),
         ("id,color\nc1,red\nc2,grün\n", "--header"),
         ("red,c1\ngrün,c2\n", "--no-header --key 2"),
+        ("c1,red,\nc2,grün,\n", "--no-header --key 1"),
+        ("c1,red,\nc2,grün,\n", "--no-header --value 2"),
+        ("c1,red,\nc2,grün,x\n", "--no-header --key 1 --value 2"),
         ("key, value\nc1, red\nc2, grün\n", "--quoting none"),
         ("red:x:c1\ngrün:y:c2\n", "--no-header --key 3 --value 1 --delimiter :"),
     ],
@@ -54,6 +57,16 @@ def test_variations_of_a_table_load_the_same_records(
     outcome = kvctl("load", *options.split(), stdin=content.encode())
     assert outcome.code == 0, outcome.stderr
     assert stored_values(store) == COLORS
+
+
+@pytest.mark.parametrize("delimiter", ",;\t|")
+@pytest.mark.parametrize("first_row", ["u1,al,", "u1,,", 'u1,al,""'])
+def test_a_null_at_the_end_of_the_first_row_is_a_column(
+    first_row: str, delimiter: str, kvctl: Command, store: FakeClient
+) -> None:
+    content = f"{first_row}\nu2,bo,admin\nu3,too,many,cells\n".replace(",", delimiter)
+    outcome = kvctl("load", "--no-header", "--key=1", "--value=3", stdin=content.encode())
+    assert (outcome.code, stored_values(store)) == (1, {"u1": "", "u2": "admin"})
 
 
 def test_an_encoding_is_detected_or_requested(kvctl: Command, store: FakeClient) -> None:

@@ -1,0 +1,74 @@
+"""Tests for `load --key-template`."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cli.commands.test_cli_csv import stored_values
+
+ORDERS = b"user,id,item\nal,1,tea\nbo,1,jam\n"
+ROWS = '{"user":"al","id":1,"item":"tea"},{"user":"bo","id":1,"item":"jam"}'
+BY_NAME = "o:{user}:{id} --value item"
+
+
+@pytest.mark.parametrize(
+    ("content", "options"),
+    [
+        (ORDERS.decode(), BY_NAME),
+        ("Orders\nID\tUser\tValue\n1\tal\ttea\n1\tbo\tjam\n", "o:{user}:{id}"),
+        ("1,al,tea,\n1,bo,jam,x\n", "o:{2}:{1} --value 3 --no-header"),
+        ("al,tea\nbo,jam\n", "o:{1}:1 --no-header"),
+        ("| user | id | item |\n|---|---|---|\n| al | 1 | tea |\n| bo | 1 | jam |\n", BY_NAME),
+        (f"[{ROWS}]", BY_NAME),
+        (f'{{"id":7,"Items":[{ROWS}]}}', BY_NAME),
+        ('{"k":["al",1],"v":"tea"}\n{"k":["bo",1],"v":"jam"}', "o:{k.0}:{k.1} --value v"),
+        ('{"id":{"al":1,"bo":1},"v":{"al":"tea","bo":"jam"}}', "o:{index}:{id} --value v"),
+        ('{"columns":["user","id","item"],"data":[["al",1,"tea"],["bo",1,"jam"]]}', BY_NAME),
+    ],
+)
+def test_every_format_builds_the_same_keys(content, options, kvctl, store):
+    outcome = kvctl("load", "--key-template", *options.split(), stdin=content.encode())
+    assert outcome.code == 0, outcome.stderr
+    assert stored_values(store) == {"o:al:1": "tea", "o:bo:1": "jam"}
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"item,user,id\nx,bo,\nx,bo\nitem,user,id\ntea,al,1\n",
+        b'{"user":"bo","item":"x"}{"user":"bo","id":null,"item":"x"}'
+        b'{"user":"bo","id":"","item":"x"}{"user":"al","id":1,"item":"tea"}',
+    ],
+)
+def test_a_missing_field_rejects_only_its_record(content, kvctl, store):
+    outcome = kvctl("load", "--key-template", *BY_NAME.split(), stdin=content)
+    assert (outcome.code, stored_values(store)) == (1, {"o:al:1": "tea"})
+
+
+def test_neither_names_nor_values_are_evaluated(kvctl, store):
+    content = b"a.__class__!r:>9,value\n{0},v\n"
+    kvctl("load", "--key-template", "%s{{{a.__class__!r:>9}}}", stdin=content)
+    assert stored_values(store) == {"%s{{0}}": "v"}
+
+
+def test_a_csv_dump_is_decoded_before_its_keys_get_a_prefix(kvctl, store):
+    content = b'key,value,enc\n\'=a,dg==,base64\nb,"{""key"":""b"",""value"":""w""}",record\n'
+    kvctl("load", "--key-template", "old:{key}", stdin=content)
+    assert stored_values(store) == {"old:=a": "v", "old:b": "w"}
+
+
+@pytest.mark.parametrize(
+    "options", ["id", "{id", "{id}}", "{}", "{{id}}", "{id}{name}", "{id} --key id"]
+)
+def test_an_invalid_template_loads_nothing(options, kvctl, store):
+    outcome = kvctl("load", "--key-template", *options.split(), stdin=ORDERS)
+    assert (outcome.code, stored_values(store)) == (2, {})
+
+
+@pytest.mark.parametrize(
+    ("options", "is_suggested"),
+    [("id", True), ("id --key user", True), ("user,id", True), ("user", False)],
+)
+def test_a_template_is_suggested_for_a_compound_key(options, is_suggested, kvctl, store):
+    outcome = kvctl("load", "--key", *options.split(), stdin=ORDERS)
+    assert ("--key-template" in outcome.stderr) is is_suggested
