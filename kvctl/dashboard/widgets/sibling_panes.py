@@ -54,6 +54,8 @@ OWN_WRITE_LABEL = " own write"
 """The label after the clock entry whose write no other sibling has seen."""
 EXCEPT_NOTE = "except = writes that it had not seen"
 """The explanation of a clock with gaps, such as `{n1:2} except n1:1`."""
+_VALUE_ROWS_MIN = 2
+"""The number of a value's lines that take precedence over its clock and origin in a short pane."""
 _NAME_WIDTH = 7
 _COUNTER_WIDTH = 6
 _BAR_CELLS = {
@@ -94,14 +96,17 @@ def sibling_lines(
         headings.append(Text(EXCEPT_NOTE, DIM))
     rows = max(1, height - len(headings))
     shared = find_shared_parts(conflict)
+    values = [_value_lines(conflict.versions[index], column_width, shared) for index in indexes]
+    value_rows = min(_VALUE_ROWS_MIN, max(map(len, values)))
     columns = []
-    for index in indexes:
+    for index, value in zip(indexes, values, strict=True):
         version = conflict.versions[index]
-        lines = _clock_lines(conflict, index, index == selected, column_width)
-        lines.append([(_origin_text(version, at_ms), DIM)])
-        lines.append([(LINE * column_width, DIM)])
-        lines += _value_lines(version, column_width, shared)
-        columns.append(_limit_lines(lines, rows, version))
+        title, *clock = _clock_lines(conflict, index, index == selected, column_width)
+        details = [[(_origin_text(version, at_ms), DIM)], [(LINE * column_width, DIM)]]
+        spare = max(0, rows - 1 - value_rows)
+        if len(clock) <= spare:  # A partial clock would be misleading.
+            details = clock + details
+        columns.append(_limit_lines([title, *details[:spare], *value], rows, version))
     return [
         *headings,
         *(_row(lines, indexes, column_width) for lines in zip_longest(*columns, fillvalue=[])),

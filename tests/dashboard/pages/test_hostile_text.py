@@ -161,6 +161,13 @@ def test_exports_have_no_control_characters_and_stay_in_their_directory(
 # ------------------------------------------------------------ Truncation by cell width
 
 
+@pytest.mark.parametrize("height", range(4, 9))
+def test_values_take_precedence_over_clocks_in_a_short_pane(height: int) -> None:
+    lines = sibling_lines(conflict("cart", "bread", "milk"), 0, 78, height)
+    assert len(lines) <= height
+    assert "bread" in lines[-1].plain and "milk" in lines[-1].plain
+
+
 def test_truncated_value_shows_its_size() -> None:
     long = conflict("long", "0" * 4000, "short")
     assert "more lines (3.9K total)" in sibling_lines(long, 0, 80, 12)[-1].plain
