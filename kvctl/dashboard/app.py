@@ -33,7 +33,7 @@ from kvctl.dashboard.actions.controller import ActionRunner, EngineActionRunner,
 from kvctl.dashboard.actions.example_conflict import create_conflict
 from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
-from kvctl.dashboard.export import save_screenshot
+from kvctl.dashboard.export import copy_rows, save_screenshot
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.base import Clock, Feed
 from kvctl.dashboard.feeds.recorder import FeedRecorder
@@ -60,6 +60,7 @@ from kvctl.dashboard.themes import (
 )
 from kvctl.dashboard.traffic.control import TrafficControl
 from kvctl.dashboard.web.launch import exit_with_server
+from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration, NarrationPane
 from kvctl.dashboard.widgets.prompt import PromptLine
@@ -393,6 +394,12 @@ class KvctlApp(App[None]):
     def action_show_node(self, page: str, node: str) -> None:
         self.navigator.show_node(page, node)
 
+    def action_show_selected_node(self, page: str) -> None:
+        if node := self.page.selected_node:
+            self.navigator.show_node(page, node)
+        else:
+            self.navigator.show_page(page)
+
     def action_show_subject(self) -> None:
         if self.narration is not None:
             self.navigator.show_subject(self.narration.subject)
@@ -479,13 +486,20 @@ class KvctlApp(App[None]):
 
     def action_interrupt(self) -> None:
         """Copy the selected text, or else quit from any screen. The cluster keeps running."""
-        if getattr(self.focused, "selected_text", "") or self.screen.get_selected_text():
+        if any(table.marked_rows for table in self.screen.query(FixedTable)):
+            self.action_copy_rows()
+        elif getattr(self.focused, "selected_text", "") or self.screen.get_selected_text():
             raise SkipAction
-        self.exit()
+        else:
+            self.exit()
 
-    def action_renamed(self, before: str, now: str, what: str) -> None:
-        """Show the new binding for a key that has been remapped."""
-        self.status.show(f"the {before} key has been remapped; press {now} to {what}", DIM)
+    def action_copy_rows(self) -> None:
+        marked = (table for table in self.screen.query(FixedTable) if table.marked_rows)
+        copy_rows(next(marked, None) or self.page.table, self.status)
+
+    def action_suggest_key(self, key: str, purpose: str) -> None:
+        """Name the key that the user probably meant."""
+        self.status.show(f"press {key} to {purpose}", DIM)
 
     def action_tell_of_k(self) -> None:
         """Show a one-time notice that `k` moves the cursor up and that `K` kills a node."""

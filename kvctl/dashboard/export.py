@@ -1,4 +1,4 @@
-"""Export of screenshots and timelines to new files in the working directory."""
+"""Export of screenshots and timelines to new files, and of table rows to the clipboard."""
 
 from __future__ import annotations
 
@@ -9,8 +9,10 @@ from pathlib import Path
 from textual.app import App
 
 from kvctl.dashboard.status_messages import StatusReporter
+from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import DIM, OK
 from kvctl.errors import HomeError
+from kvctl.text.plural import pluralize
 
 _NUMBERS_MAX = 1000
 _UNSAFE_CHARACTERS = re.compile(r"[^A-Za-z0-9._-]")
@@ -66,3 +68,15 @@ def create_file(path: Path, content: str, *, mode: int = 0o666) -> None:
 def strip_web_fonts(svg: str) -> str:
     """Remove web fonts from a screenshot, so that viewing it makes no network requests."""
     return _WEB_FONTS.sub("", svg)
+
+
+def copy_rows(table: FixedTable, status: StatusReporter) -> None:
+    """Copy a table's marked rows to the clipboard, or else the row under its cursor."""
+    at_cursor = [row for row in table.rows if row.key == table.cursor_key]
+    rows = list(table.marked_rows.values()) or at_cursor
+    if not rows:
+        status.show("nothing is selected", DIM)
+        return
+    table.app.copy_to_clipboard("\n".join(row.to_line() for row in rows))
+    table.mark_rows(())
+    status.show(f"sent {pluralize(len(rows), 'row')} to the terminal's clipboard")

@@ -21,6 +21,8 @@ GLOBAL_KEYS = (
     Key("/", "filter", "filter", priority=True, about="Filter the rows by the text that you type."),
     Key("esc", "back", "step_back", about="Clear the filter, or return to the previous page."),
     Key("b", "keys", "browse", priority=True, about="Browse, inspect and edit the stored keys."),
+    Key("d", "details", "show_selected_node('nodes')", about="Show the selected node's details."),
+    Key("l", "log", "show_selected_node('logs')", about="Show the selected node's log."),
     Key("j/k", "down/up", about="Move the cursor down or up, like the arrow keys."),
     Key("space", "freeze", "freeze", about="Freeze or unfreeze the display."),
     Key("o", "sort", about="Sort the table by the next column."),
@@ -34,6 +36,7 @@ GLOBAL_KEYS = (
         "Restart the selected node, or start it if it is down.",
     ),
     cluster_key("P", "pause", "to_node('pause')", "Pause or resume the selected node."),
+    cluster_key("S", "stop", "to_node('stop')", "Stop the selected node gracefully."),
     cluster_key("X", "partition", "partition", "Preview and apply a network partition."),
     cluster_key(
         "L", "link", "link", "Add latency or message loss to network links.", priority=True
@@ -57,18 +60,15 @@ REPLAY_KEYS = (
     Key("< >", "speed", "speed({})", about="Slow down or speed up a replay."),
     Key("space", "pause", about="Pause or resume a replay."),
 )
-_REMAPPED = (
-    ("x", "X", "partition the network"),
-    ("u", "U", "undo the last change"),
-    ("r", "R", "restart or start a node"),
-    ("p", "P", "pause or resume a node"),
-    ("a", "A", "add a node"),
+_LIKELY_GUESSES = (
+    ("x", "X (uppercase)", "partition the network"),
+    ("u", "U (uppercase)", "undo the last change"),
+    ("r", "R (uppercase)", "restart or start a node"),
+    ("p", "P (uppercase)", "pause or resume a node"),
+    ("a", "A (uppercase)", "add a node"),
     ("h", "the Enter key on the hints page", "pause or resume hint delivery"),
 )
-"""The version 0.2 keys that have been remapped, as (old key, new key, description).
-
-Remove these and the `tell_of_k` action after the next release.
-"""
+"""Unbound keys that users are likely to try, as (key, the right key, its purpose)."""
 
 BINDINGS: list[BindingType] = [
     *(Binding(key, f"show_page('{name}')", name, show=False) for key, name in PAGES.items()),
@@ -82,7 +82,7 @@ BINDINGS: list[BindingType] = [
     # These take priority over pages and tables, and are active only in a replay.
     Binding("left,comma", "seek(-1)", "back", show=False, priority=True),
     Binding("right,full_stop", "seek(1)", "forward", show=False, priority=True),
-    *(Binding(remap[0], f"renamed{remap}", show=False) for remap in _REMAPPED),
+    *(Binding(guess[0], f"suggest_key{guess[1:]}", show=False) for guess in _LIKELY_GUESSES),
     Binding("k", "tell_of_k", show=False, priority=True),
 ]
 

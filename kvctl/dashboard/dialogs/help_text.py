@@ -75,6 +75,7 @@ def help_text(
     _add_keys(text, "Keys on this page", page_keys)
     _add_keys(text, "Change the cluster", cluster_keys)
     _add_keys(text, "Navigate", [*view_keys, *OTHER_KEYS])
+    text.append("  To copy text or table rows, drag over them and press Ctrl-C.\n")
     _add_keys(text, "Pages", list(pages))
     _add_heading(text, "About this page")
     text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n")

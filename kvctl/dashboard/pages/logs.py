@@ -50,6 +50,12 @@ class LogsPage(Page):
         ),
         Key("f", "repeats", "toggle_repeats", about="Expand or collapse repeated entries."),
         Key("enter", "full entry", about="Show the selected entry in full."),
+        Key(
+            "y",
+            "copy",
+            "app.copy_rows",
+            about="Copy the selected entry, or those that you dragged over.",
+        ),
         Key("up/down", "scroll", about="Select an older or newer entry."),
         Key("end", "follow", about="Jump to the newest entry and follow the log."),
         Key("/", "search", about="Filter the entries by the text that you type."),
@@ -221,4 +227,5 @@ def _row(context: RenderContext, run: Repeats) -> Row:
             Cell(f"{TIMES}{run.total}" if run.total > 1 else "", "bold"),
             Cell(entry.message, _STYLES[entry.severity]),
         ),
+        full_text=f"{entry.node} {_full_text(run)}",
     )

@@ -6,6 +6,9 @@ cell may contain any text, which is escaped and truncated when it is drawn.
 
 The cursor follows its row by key when rows are reordered. If the row disappears, the cursor moves
 to the row that took its place. Only a move by the user calls `after_user_move`.
+
+Dragging the mouse marks whole rows for Ctrl-C to copy. Textual's own text selection is disabled,
+because it refers to screen positions, whose rows can change at any time.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from rich.style import Style
 from rich.text import Text
 from textual.app import App
 from textual.binding import Binding, BindingType
-from textual.events import Click
+from textual.events import Click, MouseDown, MouseEvent, MouseMove
 from textual.geometry import Region, Size
 from textual.message import Message
 from textual.scroll_view import ScrollView
@@ -27,11 +30,13 @@ from textual.strip import Strip
 
 from kvctl.dashboard.widgets.glyphs import BLURRED_CURSOR, CURSOR, DIM
 from kvctl.dashboard.widgets.key_hints import link_advice
+from kvctl.text.escaping import escape_unprintable
 from kvctl.text.width import MARKS_MAX, fit_to_width, stabilize_width
 
 SCROLLBAR_WIDTH = 2
 """The width of the scroll bar, in cells."""
-_DOUBLE_CLICK, _RIGHT_BUTTON = 2, 3
+_DOUBLE_CLICK = 2
+_LEFT_BUTTON, _RIGHT_BUTTON = 1, 3
 _HEADER_STYLE = Style(bold=True)
 _CURSOR = {
     (True, True): Style(bgcolor=CURSOR, bold=True),
@@ -106,6 +111,13 @@ class Row(NamedTuple):
 
     key: str
     cells: tuple[Cell, ...]
+    full_text: str = ""
+    """The text to copy, if the cells show only part of it."""
+
+    def to_line(self) -> str:
+        """Return the row as one line that is safe to paste, with tabs between the cells."""
+        texts = [self.full_text] if self.full_text else [cell.text.strip() for cell in self.cells]
+        return "\t".join(map(escape_unprintable, texts))
 
 
 class FixedTable(ScrollView, can_focus=True):
@@ -136,6 +148,9 @@ class FixedTable(ScrollView, can_focus=True):
         """The key of a row to select as soon as it appears."""
         self._empty_message = ""
         self._heights = (0, 0)
+        self._drag_start_key: str | None = None
+        self.marked_rows: dict[str, Row] = {}
+        """The rows that the user has dragged over, by key, as they were at that time."""
 
     # ------------------------------------------------------------ content
 
@@ -217,6 +232,7 @@ class FixedTable(ScrollView, can_focus=True):
     # ------------------------------------------------------------ cursor
 
     def action_move(self, by: int) -> None:
+        self.mark_rows(())
         if self.rows:
             index = min(max(self.cursor_index + by, 0), len(self.rows) - 1)
             self.move_to(self.rows[index].key)
@@ -255,15 +271,47 @@ class FixedTable(ScrollView, can_focus=True):
             self.refresh()
             self.post_message(self.CursorMoved())
 
-    def on_click(self, event: Click) -> None:
-        """Move the cursor to the clicked row. A double or right click also presses Enter."""
+    # ------------------------------------------------------------ mouse
+
+    def _index_at(self, event: MouseEvent) -> int | None:
+        """Return the index of the row under the pointer, or None if there is no row."""
         y = event.get_content_offset_capture(self).y
         index = y - 1 + self.scroll_offset.y
-        if y > 0 and 0 <= index < len(self.rows):
+        return index if 0 < y < self.size.height and index < len(self.rows) else None
+
+    def on_click(self, event: Click) -> None:
+        """Move the cursor to the clicked row. A double or right click also presses Enter."""
+        if (index := self._index_at(event)) is not None:
             self.move_to(self.rows[index].key)
             self.after_user_move(self)
             if event.chain == _DOUBLE_CLICK or event.button == _RIGHT_BUTTON:
                 self.app.simulate_key("enter")
+
+    def on_mouse_down(self, event: MouseDown) -> None:
+        """Clear the marks, and remember the row in case a drag follows."""
+        index = self._index_at(event)
+        self._drag_start_key = None if index is None else self.rows[index].key
+        self.mark_rows(())
+
+    def on_mouse_move(self, event: MouseMove) -> None:
+        """Mark the rows from the start of a drag to the pointer."""
+        if event.button != _LEFT_BUTTON:
+            self._drag_start_key = None
+            return
+        keys, index = [row.key for row in self.rows], self._index_at(event)
+        if index is not None and self._drag_start_key in keys:
+            first, last = sorted((keys.index(self._drag_start_key), index))
+            self.mark_rows(self.rows[first : last + 1])
+
+    def mark_rows(self, rows: Sequence[Row]) -> None:
+        """Highlight `rows` for copying, in place of any that were marked before."""
+        if rows or self.marked_rows:
+            self.marked_rows = {row.key: row for row in rows}
+            self.refresh()
+
+    def on_blur(self) -> None:
+        """Clear the marks when the user moves on to another panel or page."""
+        self.mark_rows(())
 
     # ------------------------------------------------------------ drawing
 
@@ -276,9 +324,11 @@ class FixedTable(ScrollView, can_focus=True):
             strip = self._draw_row(self.header_cells, _HEADER_STYLE)
         elif self.rows[index : index + 1]:
             row, overlay = self.rows[index], Style.null()
-            if row.key == self.cursor_key:
+            if row.key in self.marked_rows:
+                overlay = Style(color=base.color, dim=False, reverse=True)
+            elif row.key == self.cursor_key:
                 overlay = cursor_style(self.app, has_focus=self.has_focus)
-                fill = base + overlay
+            fill = base + overlay
             strip = self._draw_row(row.cells, overlay)
         else:
             message = stabilize_width(self._empty_message) if y == 1 and not self.rows else ""

@@ -16,23 +16,32 @@ from itertools import accumulate
 from typing import ClassVar
 
 from textual.binding import Binding, BindingType
-from textual.events import Click
+from textual.events import Click, MouseDown
 
 from kvctl.dashboard.widgets.fixed_table import Cell, Column, FixedTable, Row
 from kvctl.text.node_names import natural_order
 
 _NUMBER = re.compile(r"[<>]?(\d+(?:\.\d+)?)(ms|[smhkBKMG%]?)")
 _UNITS = {"ms": 1e-3, "m": 60, "h": 3600, "k": 1e3, "K": 2**10, "M": 2**20, "G": 2**30}
+_WORD_SEPARATOR = re.compile(r"[ -]+")
+
+_WordValue = tuple[float, tuple[str, int, str]]
 
 
-def sort_value(text: str) -> tuple[float, tuple[str, int, str]]:
-    """Return a cell's sort key.
+def sort_value(text: str) -> list[_WordValue]:
+    """Return a cell's sort key, which compares word by word.
 
-    Numbers sort by value. Any other text sorts before all numbers, in natural order.
+    Numbers sort by value. Any other word sorts before all numbers, in natural order. A cell such as
+    `3 keys 7s ago` sorts by its age.
     """
-    found = _NUMBER.fullmatch(text.strip())
+    words = _WORD_SEPARATOR.split(text.strip())
+    return [_word_value(word) for word in (words[-2:] if words[-1] == "ago" else words)]
+
+
+def _word_value(word: str) -> _WordValue:
+    found = _NUMBER.fullmatch(word)
     if found is None:
-        return -1.0, natural_order(text)
+        return -1.0, natural_order(word)
     return float(found[1]) * _UNITS.get(found[2], 1), ("", 0, "")
 
 
@@ -159,6 +168,11 @@ class TailTable(FixedTable):
         self.call_after_refresh(self._update_follows)
 
     on_mouse_scroll_down = on_scroll_up = on_scroll_down = on_scroll_to = on_mouse_scroll_up
+
+    def on_mouse_down(self, event: MouseDown) -> None:
+        """Stop following if the user picks an older row, so that it stays under the pointer."""
+        if (index := self._index_at(event)) is not None:
+            self.follows = index == len(self.rows) - 1
 
     def _update_follows(self) -> None:
         self.follows = self.scroll_target_y >= self.max_scroll_y

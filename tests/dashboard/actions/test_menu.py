@@ -7,6 +7,7 @@ import pytest
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.dashboard.node_queries import LogLine
 from kvctl.dashboard.widgets.fixed_table import FixedTable
+from kvctl.processes.discovery import GRACE_S
 from tests.dashboard.dashboard_pilot import (
     NOW_MS,
     Dashboard,
@@ -30,8 +31,8 @@ def test_enter_opens_an_action_menu_that_accepts_letters_and_clicks() -> None:
         assert (
             dashboard.notice == "the k key moves the cursor up; press K (uppercase) to kill a node"
         )
-        await dashboard.play(*((key, None, f"{key} key has been remapped") for key in "xurpa"))
-        await dashboard.play(("2 h 1", None, "h key has been remapped"))  # The overview uses `h`.
+        await dashboard.play(*((key, None, f"press {key.upper()} (uppercase)") for key in "xurpa"))
+        await dashboard.play(("2 h 1", None, "on the hints page"))  # The overview uses `h`.
 
         await dashboard.press("j", "enter")
         assert "K    kill n2                         kvctl kill n2" in dashboard.text
@@ -115,3 +116,14 @@ def test_the_menu_of_an_event_acts_on_the_node_that_the_event_is_about() -> None
 
     # In the last of these events, n4 marks n1 down.
     run_dashboard(scenario, *all_up(), *sample_events())
+
+
+def test_keys_of_the_node_menu_also_work_outside_it() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("j")
+        for key, name in (("l", "logs"), ("d", "nodes")):
+            await dashboard.press(key)
+            assert (dashboard.app.page.NAME, dashboard.app.page.cursor_node) == (name, "n2")
+        await dashboard.play(("S", ("stop", "n2", {"grace_s": GRACE_S}), "stopped n2"))
+
+    run_dashboard(scenario, *busy_cluster())

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 import pytest
-from textual.events import MouseScrollDown, MouseScrollUp
+from textual.events import MouseMove, MouseScrollDown, MouseScrollUp
 
 from kvctl.dashboard.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
 from kvctl.dashboard.feeds.replay import Recording, ReplayFeed
@@ -276,3 +276,27 @@ def test_a_grouped_outage_is_listed_at_its_start() -> None:
         assert rows[0].cells[2].text.startswith("n3 is down")
 
     run_dashboard(scenario, *all_up(), *events)
+
+
+def test_log_rows_are_copied_in_full_without_control_characters() -> None:
+    reader = FakeLookups()
+    reader.lines = log_lines()
+    expected = [f"{line.node} {line.text}".replace("\x1b", r"\x1b") for line in log_lines()]
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("7")
+        await dashboard.look_up()
+        await dashboard.press("y")
+        assert dashboard.app.clipboard == expected[-1]
+
+        table = dashboard.app.page.query_one(TailTable)
+        top = table.gutter.top + 1
+        await dashboard.pilot.mouse_down(table, offset=(30, top + 2))
+        table.post_message(MouseMove(table, 5, top + 1, 0, -1, 1, False, False, False))
+        await dashboard.until(lambda: dashboard.style_of("the disk is slow").reverse)
+        await dashboard.press("ctrl+c")
+        assert dashboard.app.clipboard.splitlines() == expected[1:3]
+        assert dashboard.app.return_code is None
+        assert not table.follows and not table.marked_rows
+
+    run_dashboard(scenario, *busy_cluster(), reader=reader)
