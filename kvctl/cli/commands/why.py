@@ -7,6 +7,7 @@ from typing import Annotated
 
 from msgspec.structs import replace
 
+from kvctl.analysis.copy_table import describe_comparison
 from kvctl.analysis.diagrams.space_time import format_local_time, timeline_text
 from kvctl.analysis.event_format import join_with_and
 from kvctl.analysis.key_history import WriteEffect, format_dot, history_entries, trace_history
@@ -18,12 +19,15 @@ from kvctl.cli.render.siblings import describe_dot, format_sibling, is_tombstone
 from kvctl.client.arguments import check_key
 from kvctl.client.observing import observe_key
 from kvctl.client.results import GetResult, stored_object
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import Capability, UnsupportedError
+from kvctl.engine.key_copies import KeyCopies
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.processes.logs import read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
 from kvctl.text.plural import pluralize
+from kvctl_node.causality.dvvset import encode_object
+from kvctl_node.causality.expiry import without_expired
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.events import NodeEvent
 
@@ -39,8 +43,9 @@ def why(
 
     Shows which node coordinated each write, which versions the write had seen, how siblings were
     created and resolved, and when hints were stored and delivered. For a linearizable key, it shows
-    each revision, and for a counter or a set, each update. It ends with the key's current state,
-    which it reads without read repair.
+    each revision, and for a counter or a set, each update. It ends with the key's current state
+    and any stale replicas, which it reads as `kvctl inspect` does. A linearizable key is read from
+    a quorum instead.
 
     Under heavy load, nodes record only a sample of the writes, and they delete old events. A note
     says when either has happened. Exits with code 1 if no events are recorded for the key, even if
@@ -111,20 +116,64 @@ def _print_entry(run: Invocation, when: str, facts: Iterable[str]) -> None:
 
 
 def _describe_current_state(run: Invocation, key: bytes) -> Iterator[str]:
-    """Read the key and describe its current versions."""
+    """Describe the merge of all copies of the key, and the nodes that differ from it."""
+    copies = _read_copies(run, key)
+    if copies is None:
+        yield from _describe_quorum_read(run, key)
+        return
+    nodes = copies.document.nodes.values()
+    visible = encode_object(without_expired(copies.merged, copies.now_ms))
+    result = GetResult(key, visible, cluster_id=run.engine.config.cluster_id)
+    if result.found:
+        yield from _describe_versions(run, result)
+    elif stored_object(result).siblings:
+        yield "The key was deleted; the newest version that was found is a tombstone."
+    elif copies.merged.siblings:
+        yield "The newest data that was found has expired."
+    elif checked := sorted(copy.node for copy in nodes if copy.result == "no copy"):
+        yield f"The key was not found on {join_with_and(checked)}."
+    for copy in nodes:
+        if copy.current is None:
+            yield f"{copy.node} could not be read, and may hold other versions: {copy.problem}."
+        elif not copy.current and copy.role == "replica":
+            yield f"{copy.node} is stale ({describe_comparison(copies, copy)})."
+    if offline := [copy.node for copy in nodes if copy.versions and copy.state != "up"]:
+        yield f"This includes the files of {join_with_and(offline)}, which reads cannot reach now."
+
+
+def _read_copies(run: Invocation, key: bytes) -> KeyCopies | None:
+    """Return each node's copy, or None if the key is linearizable or a node is too old to tell."""
+    if key.decode().startswith(tuple(run.engine.config.linearizable)):
+        return None
+    try:
+        copies = run.engine.inspect(key, timeout_s=run.request_timeout_s)
+    except UnsupportedError:
+        return None
+    return None if copies.has_old_nodes else copies
+
+
+def _describe_quorum_read(run: Invocation, key: bytes) -> Iterator[str]:
     try:
         with run.connect() as client:
             result = observe_key(client, key, explain=True)
     except (ClusterUnreachableError, UnavailableError) as error:
         yield f"The key cannot be read: {error.message}"
         return
+    if result.found:
+        yield from _describe_versions(run, result)
+    else:
+        yield _describe_absence(result)
+    if result.revision is None:  # A majority decides a linearizable key.
+        yield from _describe_stale(result)
+        yield from _describe_unread(result)
+
+
+def _describe_versions(run: Invocation, result: GetResult) -> Iterator[str]:
     versions = [
         f"{format_dot(sibling.dot)} = {format_sibling(run.out, sibling)}"
         for sibling in result.siblings
     ]
-    if not result.found:
-        yield _describe_absence(result)
-    elif result.revision:
+    if result.revision:
         yield f"The key has revision {result.revision}: {run.out.format_value(result.value)}"
     elif result.type in ("counter", "set"):
         yield f"The key holds a {result.type}, which reads combine from these parts:"
@@ -133,9 +182,6 @@ def _describe_current_state(run: Invocation, key: bytes) -> Iterator[str]:
         yield f"The key has one version: {versions[0]}"
     else:
         yield f"The key has {len(versions)} siblings: {', '.join(versions)}"
-    if result.revision is None:  # A majority decides a linearizable key.
-        yield from _describe_stale(result)
-        yield from _describe_unread(result)
 
 
 def _describe_absence(result: GetResult) -> str:

@@ -73,6 +73,14 @@ def run(stale: StaleCluster, monkeypatch: pytest.MonkeyPatch) -> Command:
 def why(stale: StaleCluster, run: Command) -> None:
     assert "one version" in run("why", "plain").text
     assert "2 siblings" in run("why", "siblings", "--diagram").text
+    for key in KEYS:
+        text = run("why", key).text
+        assert text.count("is stale") == 1 and "n3 is stale" in text and "may hold" not in text
+
+
+def inspect(stale: StaleCluster, run: Command) -> None:
+    assert [run("inspect", key).code for key in KEYS] == [0, 0]
+    assert run("inspect", "--node", "n3").text.count("\told") == 2
 
 
 def watch(stale: StaleCluster, run: Command) -> None:
@@ -124,6 +132,7 @@ def key_browser(stale: StaleCluster, run: Command) -> None:
     "observe",
     [
         why,
+        inspect,
         watch,
         conflicts,
         resolve_without_a_choice,

@@ -90,7 +90,7 @@ def test_why_reports_siblings_and_the_tombstone_of_a_deleted_key(
     assert command("put", "visit", "brief", "--ttl", "100ms").code == 0
     wait_until(lambda: command("get", "visit").code == 1)
     history = command("why", "visit").text
-    assert "now           The newest data that the read found has expired." in history
+    assert "now           The newest data that was found has expired." in history
 
 
 @pytest.mark.sample(every=6, ci="all")
