@@ -680,9 +680,7 @@ class Cluster:
                 before 0.13.0.
         """
         with self._open() as engine:
-            key = as_bytes(key, "key")
-            check_key(key, engine.config.limits.key_bytes_max)
-            return engine.inspect(key, timeout_s=_REQUEST_TIMEOUT_S).document
+            return engine.inspect(as_bytes(key, "key"), timeout_s=_REQUEST_TIMEOUT_S).document
 
     def where(
         self,

@@ -10,7 +10,6 @@ from kvctl.analysis.copy_table import HEADINGS, PROPOSAL_NOTE, copy_rows, descri
 from kvctl.analysis.stored_records import describe_record
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import known_nodes
-from kvctl.client.arguments import check_key
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.key_copies import stored_versions
 from kvctl.errors import ExitCode
@@ -69,7 +68,6 @@ def inspect(
 
 def _compare_copies(run: Invocation, key: bytes) -> ExitCode:
     out, config = run.out, run.engine.config
-    check_key(key, config.limits.key_bytes_max)
     copies = run.engine.inspect(key, timeout_s=run.request_timeout_s)
     document = copies.document
     is_plain = out.format is OutputFormat.PLAIN

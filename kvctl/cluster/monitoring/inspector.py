@@ -11,7 +11,8 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
-from kvctl.cluster.monitoring.admin_client import _FIRST_WAIT_S, admin_request, rejection_error
+from kvctl.client.arguments import check_key
+from kvctl.cluster.monitoring.admin_client import admin_request, rejection_error
 from kvctl.cluster.monitoring.admin_connections import AdminConnections
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.key_copies import OLD_RELEASE, KeyCopies, Reading
@@ -60,6 +61,7 @@ class Inspector:
 
     def copies(self, config: ClusterConfig, key: bytes, timeout_s: float) -> KeyCopies:
         """Return each node's copy of a key. Raises `UnsupportedError` if all nodes are too old."""
+        check_key(key, config.limits.key_bytes_max)
         with AdminConnections(config, self._directory.keys) as connections:
             answers, silent = self._query(
                 connections, config, config.names, INSPECT_KEY, CopyRequest(key), timeout_s
@@ -115,7 +117,7 @@ class Inspector:
         timeout_s: float,
     ) -> _Responses[Answer]:
         request = admin_request(command, arguments)
-        first_wait_s = min(timeout_s, RESPONSE_TIMEOUT_S)
+        first_wait_s = min(timeout_s, _FIRST_WAIT_S)
         replies = connections.query(
             dict.fromkeys(nodes, request), timeout_s=first_wait_s, waits_for_start=False
         )

@@ -17,7 +17,7 @@ from kvctl.cluster.repair import hints_document
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Healed, Injected
-from kvctl.engine.key_copies import KeyCopies, Reading
+from kvctl.engine.key_copies import KeyCopies
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
 from kvctl.engine.protocols import Membership, NodeLogs, Ring
@@ -26,13 +26,13 @@ from kvctl.errors import WaitTimeoutError
 from kvctl.lab.engine.client import LabClient
 from kvctl.lab.engine.membership import LabMembership
 from kvctl.lab.engine.step_driver import StepDriver
+from kvctl.lab.steps.admin_client import read_copies
 from kvctl.lab.steps.record_text import format_record
 from kvctl.lab.steps.session import Run
 from kvctl.schemas.replication import HintsDocument
 from kvctl.sim.hosts import Host
 from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.config import ClusterConfig, NodeSpec
-from kvctl_node.core.admin.records import read_disk_copy
 from kvctl_node.protocol.admin_messages import (
     GOSSIP,
     HINTS,
@@ -144,15 +144,7 @@ class LabEngine(Engine):
         return PartitionedRing(self.config, self._driver.cluster.ring)
 
     def inspect(self, key: bytes, *, timeout_s: float) -> KeyCopies:
-        """Read the simulated disks, including those of paused nodes, without taking a step."""
-        cluster = self._driver.cluster
-        partition = cluster.ring.partition_of(key)
-        readings = {}
-        for name in self.config.names:
-            host = cluster.hosts[name]
-            state = DEAD if host.node is None else PAUSED if host.paused else UP
-            readings[name] = Reading(state, read_disk_copy(host.storage, partition, key))
-        return KeyCopies(self.config, key, readings, cluster.wall_ms)
+        return read_copies(self._driver.cluster, key)
 
     def gossip(self, *, timeout_s: float | None = None) -> Mapping[str, Mapping[str, MemberBelief]]:
         return self._driver.admin.query_all(GOSSIP, NoArguments())

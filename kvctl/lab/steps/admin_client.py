@@ -9,8 +9,12 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
+from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.engine.key_copies import KeyCopies, Reading
+from kvctl.engine.reports import DEAD, PAUSED, UP
 from kvctl.lab.steps.traced_cluster import TracedCluster
+from kvctl_node.core.admin.records import read_disk_copy
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import FAULTS, FaultsAnswer
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed
@@ -63,3 +67,15 @@ class LabAdminClient(AdminClient):
         self.dcs = {spec.name: spec.dc for spec in cluster.config.nodes}
         self.connections = LabConnections(cluster)  # type: ignore[assignment]
         self._timeout_s = 0.0
+
+
+def read_copies(cluster: TracedCluster, key: bytes) -> KeyCopies:
+    """Compare a key's records on the simulated disks, including those of paused nodes."""
+    check_key(key, cluster.config.limits.key_bytes_max)
+    partition = cluster.ring.partition_of(key)
+    readings = {}
+    for name in cluster.config.names:
+        host = cluster.hosts[name]
+        state = DEAD if host.node is None else PAUSED if host.paused else UP
+        readings[name] = Reading(state, read_disk_copy(host.storage, partition, key))
+    return KeyCopies(cluster.config, key, readings, cluster.wall_ms)
