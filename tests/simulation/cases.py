@@ -154,6 +154,8 @@ ISOLATED_COORDINATORS = make_profile(
     requests_kept=1,
 )
 """Coordinators are partitioned from their peers, and clients retry. Records keep few IDs."""
+FREQUENT_TRIMS = partial(ISOLATED_COORDINATORS, constants={"TRIM_INTERVAL": 1})
+"""The same, and a log is trimmed as soon as it can lose one ID."""
 R_ONE = make_profile(
     quorum=QuorumConfig(3, 1, 1, "strict"),
     latency_s=(0.0001, 0.1),
@@ -292,6 +294,7 @@ CASES = [
     Case(mutants.only_latest_request_id_kept, {8}, ISOLATED_COORDINATORS),
     Case(mutants.cap_evicts_without_raising_floor, {8}, ISOLATED_COORDINATORS),
     Case(mutants.cap_evicts_retried_requests, {8}, ISOLATED_COORDINATORS),
+    Case(mutants.log_is_trimmed_before_it_is_stable, {8}, FREQUENT_TRIMS),
     Case(mutants.expired_requests_are_served, {20}, PAUSES),
     Case(mutants.duplicate_forward_is_served_again, {6, 20, 21}, LATE_DUPLICATES),
     Case(mutants.corrupt_record_counts_as_absent, {10}, CORRUPTION_WITH_R_ONE),

@@ -31,6 +31,7 @@ from kvctl_node.coordinator import get_batch, put_batch, replica_plan
 from kvctl_node.coordinator.batch import RequestBatch
 from kvctl_node.coordinator.forward_filter import ForwardFilter
 from kvctl_node.coordinator.get import GetCoordinator
+from kvctl_node.coordinator.log_trimming import trim_logs
 from kvctl_node.coordinator.put import PutCoordinator
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.read_before_write import PriorRead
@@ -204,6 +205,18 @@ def cap_evicts_retried_requests(patch: pytest.MonkeyPatch) -> None:
         return IdempotencyLog(max(floor_ms, evicted[-1].stamp_ms), tuple(kept))
 
     patch.setattr(idempotency, "_apply_hard_cap", newest_half)
+
+
+def log_is_trimmed_before_it_is_stable(patch: pytest.MonkeyPatch) -> None:
+    """Trim a log as soon as its put succeeds, even if a replica holds another dot of a request."""
+    succeed = PutCoordinator._succeed
+
+    def succeed_and_trim(self: PutCoordinator) -> None:
+        succeed(self)
+        self.here.replica.stability.is_cluster_clean = True
+        trim_logs(self, self._plan, [(self._partition, self._request.key, self._minted.record)])
+
+    patch.setattr(PutCoordinator, "_succeed", succeed_and_trim)
 
 
 def expired_requests_are_served(patch: pytest.MonkeyPatch) -> None:

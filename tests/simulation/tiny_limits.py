@@ -40,6 +40,7 @@ CONSTANTS = {
     "PROMISES_MAX": (1, 2),
     "VOTES_MAX": (1, 2),
     "TRACKED_KEYS_MAX": (1, 2),
+    "TRIM_INTERVAL": (2, 3),
     "PARTIAL_CHECK_MIN": (2,),
     "UNVERIFIED_KEYS_MAX": (0, 1),
     # Repair and garbage collection

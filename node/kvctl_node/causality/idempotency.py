@@ -12,7 +12,8 @@ versions, including this one, and no member has any hints (see
 `kvctl_node.replication.replica.fully_replicated_records`). Stable records are kept for the retry
 window, up to `PER_CLIENT` per client and `entries_max` in total, so a client that constantly
 overwrites a key does not grow the log. The records of a live request with several dots are
-not stable, because a later put may supersede only one of those dots.
+not stable, because a later put may supersede only one of those dots. Stable records are evicted by
+the next put, or by a trim (see `kvctl_node.coordinator.log_trimming`).
 
 While a primary is unreachable, no record becomes stable, so the log grows. Its *cap* is
 `HARD_CAP_FACTOR` times `entries_max`. Whether a record can be evicted then depends on its request:
@@ -29,8 +30,8 @@ late: another node may reach the cap first, or this node may have reached it bef
 record is then already evicted, and a retry that was applied elsewhere can reappear as a sibling.
 
 A replica learns of an eviction only from a put whose coordinator started from the same log as its
-own. Otherwise it keeps the union of both, and its pinned records would stay forever. It therefore
-reports such a log, and the coordinator merges it, so that a later put evicts them everywhere.
+own. Otherwise it keeps the union of both, which would never shrink. It therefore reports such a log
+if it is long or has pins, and the coordinator merges it, so that a later put evicts everywhere.
 
 Below the cap, merging two logs is a set union. `floor_ms` is the timestamp of the newest evicted
 record. The coordinator responds to a retry with `indeterminate` in two cases:
@@ -41,6 +42,7 @@ record. The coordinator responds to a retry with `indeterminate` in two cases:
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable
 from operator import attrgetter
 
@@ -55,6 +57,9 @@ PER_CLIENT = 3
 """Records kept per client and key, which is how many requests a client can retry concurrently."""
 
 HARD_CAP_FACTOR = 4
+
+TRIM_INTERVAL = 8
+"""The number of records by which a log grows between two attempts to trim it."""
 
 BEFORE_RESTART = -1
 
@@ -125,6 +130,35 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
     def has_pins(self) -> bool:
         """Whether any record is pinned."""
         return any(map(attrgetter("attempt"), self.applied))
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the log has enough records to be worth trimming."""
+        return len(self.applied) >= PER_CLIENT + TRIM_INTERVAL
+
+    @property
+    def is_at_trim_length(self) -> bool:
+        """Whether the log has one of the lengths at which a trim can be due."""
+        return (len(self.applied) - PER_CLIENT) % TRIM_INTERVAL == 0 and self.is_long
+
+    def is_trim_due(self, *, oldest_ms: int) -> bool:
+        """Return whether the put that grew the log to this length should try to trim it.
+
+        `oldest_ms` is the start of the retry window. A request that was pinned since then defers
+        the trim, because another of its attempts may still be in flight.
+        """
+        return self.is_at_trim_length and not any(
+            record.attempt and record.stamp_ms >= oldest_ms for record in self.applied
+        )
+
+    def trim(self, *, oldest_ms: int, entries_max: int) -> IdempotencyLog:
+        """Return what remains of the log if all of its records are stable.
+
+        `oldest_ms` is the start of the retry window.
+        """
+        expired = bisect_left(self.applied, oldest_ms, key=attrgetter("stamp_ms"))
+        floor_ms = max(self.floor_ms, self.applied[expired - 1].stamp_ms if expired else 0)
+        return _apply_soft_limits(floor_ms, list(self.applied[expired:]), entries_max)
 
     def pin(self, client: int, sequence: int, *, entries_max: int) -> IdempotencyLog:
         """Return a copy in which the request's records are kept until they are stable.
@@ -198,13 +232,12 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
             and _are_in_sequence(before, applied)
         ):
             return IdempotencyLog(self.floor_ms, (*before[1:], applied))
-        recent = [record for record in before if record.stamp_ms >= oldest_ms]
-        floor_ms = max(
-            (record.stamp_ms for record in before if record.stamp_ms < oldest_ms), default=0
-        )
-        recent.append(applied)
-        bounded = _apply_soft_limits(max(self.floor_ms, floor_ms), sorted(recent), entries_max)
-        kept = {*bounded.applied, *(record for record in before if record not in stable)}
+        grown = IdempotencyLog(self.floor_ms, tuple(sorted([*before, applied])))
+        bounded = grown.trim(oldest_ms=oldest_ms, entries_max=entries_max)
+        if stable is before and applied in bounded.applied:
+            return bounded
+        # The new record is not stable yet, even if it arrived out of order.
+        kept = {applied, *bounded.applied, *(record for record in before if record not in stable)}
         return _apply_hard_cap(bounded.floor_ms, sorted(kept), entries_max)
 
 

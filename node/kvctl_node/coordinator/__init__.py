@@ -8,8 +8,9 @@ Suggested reading order:
    `dc_replica_plan` extends the plan to multiple data centers. `errors` describes a missed quorum.
 4. `base`: the base class and shared dependencies of all coordinators.
 5. `put`, `get`, `scan`: one coordinator per request type. Puts also use `put_states`,
-   `read_before_write`, `fanout`, `put_responses` and `parked_put`. Gets use `read_repair`.
-   `update` is the put of a counter or a set, and `restore` decodes the put of a backup's record.
+   `read_before_write`, `fanout`, `put_responses`, `parked_put` and `log_trimming`. Gets use
+   `read_repair`. `update` is the put of a counter or a set, and `restore` decodes the put of a
+   backup's record.
 6. `read_resolver`: merging the responses of replicas that disagree.
 7. `in_flight`: the request table, which delivers replies and deadlines to coordinators.
 8. `batch`, `put_batch`, `get_batch`: requests from one frame that share messages and a quorum.

@@ -45,6 +45,7 @@ from kvctl_node.coordinator.base import (
     UnfinishedRequest,
 )
 from kvctl_node.coordinator.fanout import fan_out, store_hints_for_unreachable, store_local_hints
+from kvctl_node.coordinator.log_trimming import trim_logs
 from kvctl_node.coordinator.put_responses import record_write_event
 from kvctl_node.coordinator.put_states import PutState
 from kvctl_node.coordinator.quorum import Quorum
@@ -105,7 +106,7 @@ class PutCoordinator(RequestCoordinator):
     _older_dots: frozenset[Dot]
     """The older versions that must be superseded before success. Set on entering SUPERSEDING."""
     _needs_stability = False
-    """Whether the put asked for reports only so that pinned idempotency records can be evicted."""
+    """Whether the put asked for reports only so that idempotency records can be evicted."""
     _has_report = False
     """Whether any replica reported a different previous record, even after the response."""
 
@@ -171,7 +172,7 @@ class PutCoordinator(RequestCoordinator):
         is_overwrite = self._request.kind == _OVERWRITE
         self._minted = minted
         self._state = _OVERWRITING if is_overwrite else _REPLICATING
-        self._needs_stability = minted.is_over_cap and not is_overwrite
+        self._needs_stability = minted.needs_stability and not is_overwrite
         self._quorum.add_all(quorum)
         if answered:
             self.answered = True
@@ -309,6 +310,7 @@ class PutCoordinator(RequestCoordinator):
         This check applies to a first attempt too. It may have been delayed while its retry was
         applied and overwritten, in which case a new dot would resurrect a superseded value.
         """
+        prior.add_local_changes()
         earlier = prior.adopt_earlier(self._client_context, now, was_in_flight=self.origin.stored)
         if earlier is not None:
             request, state = self._request, _REPLICATING
@@ -345,7 +347,7 @@ class PutCoordinator(RequestCoordinator):
 
     def replicate_stored(self, minted: MintedVersion, now: Instant) -> None:
         """Replicate a version that needs only W acknowledgments."""
-        self._needs_stability = minted.is_over_cap
+        self._needs_stability = minted.needs_stability
         self._replicate(_REPLICATING, minted, now)
 
     def _replicate(self, state: PutState, minted: MintedVersion, now: Instant) -> None:
@@ -401,7 +403,10 @@ class PutCoordinator(RequestCoordinator):
             and self._minted.may_shrink
             and self._plan.proves_stable(self._quorum)
         ):
-            self.here.replica.stability.mark_stable(self._request.key, self._minted.record)
+            key, record = self._request.key, self._minted.record
+            self.here.replica.stability.mark_stable(key, record)
+            if self._minted.is_trim_due:
+                trim_logs(self, self._plan, [(self._partition, key, record)])
 
     # ------------------------------------------------------------ OVERWRITING and SUPERSEDING
 

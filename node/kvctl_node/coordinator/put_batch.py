@@ -22,6 +22,7 @@ from kvctl_node.coordinator.batch import (
 )
 from kvctl_node.coordinator.fanout import fan_out, store_local_hints
 from kvctl_node.coordinator.in_flight import RequestsInFlight
+from kvctl_node.coordinator.log_trimming import StableRecord, trim_logs
 from kvctl_node.coordinator.put import PutCoordinator
 from kvctl_node.coordinator.put_responses import record_write_event
 from kvctl_node.coordinator.read_before_write import as_retry
@@ -48,8 +49,8 @@ PutEntry = BatchEntry[ClientPut, MintedVersion]
 class PutBatch(RequestBatch[ClientPut, MintedVersion]):
     """Coordinator for a batch of first-attempt puts that need the same replies.
 
-    Either all of the puts are overwrites, or none is. In the second case, either all of their
-    idempotency logs are over the cap, or none is.
+    Either all of the puts are overwrites, or none is. In the second case, either all of them need
+    reports to shorten their idempotency logs, or none does.
     """
 
     op = "put"
@@ -68,7 +69,7 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
         self._actor_epoch = self.here.replica.identity.actor_epoch
         # An overwrite needs R replicas to confirm their previous record, which an ack does.
         self._start_quorum(max(quorum.w, quorum.r) if self.overwrites else quorum.w)
-        self._wants_reports = self.overwrites or self._local_results[0].is_over_cap
+        self._wants_reports = self.overwrites or self._local_results[0].needs_stability
         """Whether replicas report a record that differs. Without a report, a record is stable."""
         puts = []
         for request, minted in zip(self._requests, self._local_results, strict=True):
@@ -143,10 +144,20 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
     def _check_progress(self) -> None:
         super()._check_progress()
         if self._wants_reports and self.plan.proves_stable(self._quorum):
-            note, detached = self.here.replica.stability.mark_stable, self._detached
-            for index, minted in enumerate(self._local_results):
-                if minted.may_shrink and index not in detached:
-                    note(self._requests[index].key, minted.record)
+            self._on_stable()
+
+    def _on_stable(self) -> None:
+        """Mark the records that no replica reported as stable, and trim the logs that are due."""
+        mark_stable, detached = self.here.replica.stability.mark_stable, self._detached
+        due: list[StableRecord] = []
+        for index, minted in enumerate(self._local_results):
+            if minted.may_shrink and index not in detached:
+                key = self._requests[index].key
+                mark_stable(key, minted.record)
+                if minted.is_trim_due:
+                    due.append((self._partitions[index], key, minted.record))
+        if due:
+            trim_logs(self, self.plan, due)
 
     @property
     def _needs_replies(self) -> bool:
@@ -166,12 +177,12 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
         return coordinator
 
 
-def _split_by_cap(entries: list[PutEntry]) -> list[list[PutEntry]]:
-    """Separate the puts whose logs are over the cap, because a report can carry a large record."""
-    over_cap = [entry for entry in entries if entry.local_result.is_over_cap]
-    if not over_cap or len(over_cap) == len(entries):
+def _split_by_reports(entries: list[PutEntry]) -> list[list[PutEntry]]:
+    """Separate the puts that need reports, because a report can carry a large record."""
+    reporting = [entry for entry in entries if entry.local_result.needs_stability]
+    if not reporting or len(reporting) == len(entries):
         return [entries]
-    return [over_cap, [entry for entry in entries if not entry.local_result.is_over_cap]]
+    return [reporting, [entry for entry in entries if not entry.local_result.needs_stability]]
 
 
 class PutBatcher(NamedTuple):
@@ -225,7 +236,7 @@ class PutBatcher(NamedTuple):
             grouper = BatchGrouper(here, self.planner, level=level, reads=False)
             unbatched += self._store(group, grouper, now)
             for plan, entries in grouper.batches():
-                parts = [entries] if group is overwrites else _split_by_cap(entries)
+                parts = [entries] if group is overwrites else _split_by_reports(entries)
                 batches += [PutBatch(here, self.table, client, plan, part, now) for part in parts]
         return batches, unbatched
 

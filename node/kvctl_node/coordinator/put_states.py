@@ -47,7 +47,7 @@ TRANSITIONS: Final[Mapping[tuple[PutState, PutState], str]] = {
     (
         PutState.REPLICATING,
         PutState.CONFIRMING,
-    ): "the client was answered, and the idempotency log is over its cap",
+    ): "the client was answered, and the idempotency log is due for a trim or over its cap",
     (PutState.OVERWRITING, PutState.CONFIRMING): "the client was answered",
     (PutState.OVERWRITING, PutState.REPLACING): "a replica reported an unknown version",
     (

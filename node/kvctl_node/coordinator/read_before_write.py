@@ -131,6 +131,17 @@ class PriorRead(ReadResolver):
         self.add(sender, message.state, message.content, message.recent)
         return True
 
+    def add_local_changes(self) -> None:
+        """Merge the current local record, unless the read has already found the request.
+
+        Another attempt may have reached this node during the read, and been superseded or evicted.
+        """
+        request = self._request
+        if self.idempotency_log.find(request.client, request.sequence) is None:
+            local = self._here.replica.read_or_none(self._partition, request.key)
+            if local is not None and local != self._local:
+                self._merge(local.content, local.recent)
+
     def own_exchange(self) -> Exchange:
         """Return what the coordinator read from its own replica, for an explanation."""
         content = b"" if self._local is None else self._local.content

@@ -61,12 +61,7 @@ class ReadResolver:
         """Merge a differing or non-authoritative response. Raises `ProtocolError` if malformed."""
         self.has_mismatch = True
         if state in _WITH_CONTENT:
-            self.idempotency_log = self.idempotency_log.union(
-                decode_idempotency_log(recent), entries_max=self._recent_max
-            )
-            self.merged = merge_objects(
-                self.merged, decode_object(content), self.idempotency_log.applied
-            )
+            self._merge(content, recent)
         if state in _WITH_CONTENT or state == _ABSENT:
             self.contents[node] = content
         else:
@@ -75,6 +70,14 @@ class ReadResolver:
             self.quorum.add_ack(node)
         else:
             self.quorum.add_inconclusive(node, has_record=bool(content))
+
+    def _merge(self, content: bytes, recent: bytes) -> None:
+        self.idempotency_log = self.idempotency_log.union(
+            decode_idempotency_log(recent), entries_max=self._recent_max
+        )
+        self.merged = merge_objects(
+            self.merged, decode_object(content), self.idempotency_log.applied
+        )
 
     @property
     def content(self) -> bytes:

@@ -88,7 +88,9 @@ class Timers:
         if now.monotonic_s >= self._membership.next_s():
             for peer in self._membership.on_tick(now):
                 self._on_peer_lost(peer, "silent", now)
-            self._stability.is_cluster_clean = self._membership.is_cluster_clean
+            self._stability.on_membership_tick(
+                now, is_cluster_clean=self._membership.is_cluster_clean
+            )
 
     def next_s(self) -> float:
         """Return the monotonic time at which the earliest timer is due."""

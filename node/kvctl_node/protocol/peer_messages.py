@@ -113,7 +113,7 @@ class ReplicaPutReport(msgspec.Struct, array_like=True, frozen=True, gc=False, t
     """An acknowledgment of a put that also reports what the replica held before.
 
     It is sent if the put set `report` and the replica's previous record differed from the put's
-    base, or if only its idempotency log differs and has pinned records. `state` is a
+    base, or if the replica is not ready for evictions from the idempotency log. `state` is a
     `ReplicaState`, and the previous record is included for `DIFFERENT` and `UNPROVEN`. `index` is
     the put's position in its batch.
     """

@@ -76,8 +76,10 @@ class MintedVersion(msgspec.Struct, frozen=True, gc=False):
     """The record that the version was built on. A replica with the same record needs no merge."""
     may_shrink: bool = False
     """Whether the record has idempotency records to evict once all primaries hold it."""
-    is_over_cap: bool = False
-    """Whether pinned idempotency records have taken the log over its cap."""
+    is_trim_due: bool = False
+    """Whether to evict them as soon as all primaries hold it, instead of with the next put."""
+    needs_stability: bool = False
+    """Whether the put must ask for reports, because a trim is due or the log is over its cap."""
 
 
 class Replica:
@@ -105,7 +107,7 @@ class Replica:
         self.limits = limits
         self._timing = timing
         self._outbox = outbox
-        self.stability = StabilityTracker()
+        self.stability = StabilityTracker(timing)
         """The records that all primaries are known to hold."""
         self.long_clocks = LongClocks()
         self.promises = Promises(storage)
@@ -377,22 +379,46 @@ class Replica:
     ) -> MintedVersion:
         """Replace `local` with `minted`, adding an idempotency record for its new `write`."""
         base, content = local or NO_RECORD, encode_object(minted)
-        requests = self._add_idempotency_record(key, base.recent, minted, write, stamp_ms)
+        before = decode_idempotency_log(base.recent)
+        requests = self._add_idempotency_record(key, base.recent, before, minted, write, stamp_ms)
         recent = encode_idempotency_log(requests)
         record = Record(content, compute_digest(content), recent, write.actor, base.hints)
         self.store(partition, key, local, record, minted)
-        may_shrink = len(requests.applied) >= PER_CLIENT
-        is_over_cap = len(requests.applied) > HARD_CAP_FACTOR * self.limits.recent_requests_max
+        length = len(requests.applied)
+        may_shrink = length >= PER_CLIENT
+        is_trim_due = (
+            length > len(before.applied)
+            and len(minted.siblings) == 1  # A sibling may still need its record.
+            and requests.is_trim_due(oldest_ms=stamp_ms - self._timing.retry_window_ms)
+            and not self.stability.defers_trims
+        )
+        needs_stability = is_trim_due or length > HARD_CAP_FACTOR * self.limits.recent_requests_max
         versions = 1 if len(minted.siblings) == 1 else count_versions(minted, stamp_ms)
         return MintedVersion(
-            record, write.dot, versions, client_context, base, may_shrink, is_over_cap
+            record,
+            write.dot,
+            versions,
+            client_context,
+            base,
+            may_shrink,
+            is_trim_due,
+            needs_stability,
         )
 
     def _add_idempotency_record(
-        self, key: bytes, recent: bytes, minted: StoredObject, write: Sibling, stamp_ms: int
+        self,
+        key: bytes,
+        recent: bytes,
+        before: IdempotencyLog,
+        minted: StoredObject,
+        write: Sibling,
+        stamp_ms: int,
     ) -> IdempotencyLog:
-        """Return a key's idempotency records with `write` added and evictable entries removed."""
-        before, entries_max = decode_idempotency_log(recent), self.limits.recent_requests_max
+        """Return the log `before` with `write` added and evictable entries removed.
+
+        `recent` is the encoded form of `before`.
+        """
+        entries_max = self.limits.recent_requests_max
         self._first_stamp_ms = self._first_stamp_ms or stamp_ms
         if len(before.applied) >= HARD_CAP_FACTOR * entries_max:
             before = before.pin_after_restart(

@@ -185,8 +185,9 @@ class ReplicaService:
         """Merge a put, and return a report of the previous record if one is due. HOT PATH.
 
         With `wants_report`, a record is reported unless it was authoritative and equal to the put's
-        base. In that case, it is reported only if its idempotency log has pins and differs from the
-        coordinator's (see `causality.idempotency`).
+        base. In that case, it is reported only if its idempotency log differs from the
+        coordinator's and is long or has pins (see `causality.idempotency`), or to defer a trim (see
+        `fully_replicated_records`).
         """
         replica = self._replica
         record, is_authoritative = replica.read_for_quorum(partition, put.key)
@@ -195,7 +196,15 @@ class ReplicaService:
         else:
             merged = replica.merge_into(record, partition, put)
         if is_authoritative and (record or NO_RECORD).digest == put.base:
-            if merged.recent == put.recent or not decode_idempotency_log(merged.recent).has_pins:
+            if merged.recent != put.recent:
+                log = decode_idempotency_log(merged.recent)
+                if not (log.has_pins or (wants_report and log.is_long)):
+                    return None
+            elif not (
+                replica.stability.defers_trims
+                and wants_report
+                and decode_idempotency_log(put.recent).is_at_trim_length
+            ):
                 return None
         elif not wants_report:
             return None
@@ -242,6 +251,10 @@ class ReplicaService:
         if self._clock.is_expired(message.deadline_ms, now):
             self.stale_requests += 1
             return
+        if not message.known:  # A retry never sends a digest.
+            ring = self._ring.map
+            if sender not in ring.owners[ring.partition_of(message.key)]:
+                self._replica.stability.on_fallback_read(now)
         report = self._report_if_different(message.key, message.known)
         if report is None:
             self._outbox.send(sender, ReplicaSame(message.id))
