@@ -31,7 +31,7 @@ from typing import NamedTuple
 import psutil
 from redis.cluster import RedisCluster
 
-from kvctl import Cluster
+from kvctl import Client, Cluster, connect
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from tests.benchmarks.report import describe_machine
 from tests.benchmarks.scan import (
@@ -125,21 +125,24 @@ def run_etcd(directory: Path, records: Records) -> Measurements:
 
 
 class DefaultCluster:
-    """A cluster with the default settings, run by one installation of kvctl."""
+    """A cluster, normally with the default settings, run by one installation of kvctl."""
 
     def __init__(self, program: str, home: Path) -> None:
         self._program = program
-        self._home = home
+        self.home = home
         self.store = self.run("--version").strip()
 
     def run(self, *arguments: str | Path) -> str:
         """Run a kvctl command, and return its output."""
         command = [self._program, "-q", "-c", CLUSTER, *map(str, arguments)]
-        environment = os.environ | {"KVCTL_HOME": str(self._home)}
+        environment = os.environ | {"KVCTL_HOME": str(self.home)}
         return subprocess.check_output(command, env=environment, text=True)
 
+    def connect(self) -> Client:
+        return connect(CLUSTER, home=self.home, timeout_s=60)
+
     def nodes(self) -> list[psutil.Process]:
-        pids = Cluster(name=CLUSTER, home=self._home).running_pids()
+        pids = Cluster(name=CLUSTER, home=self.home).running_pids()
         return [psutil.Process(pid) for pid in pids.values()]
 
     def measure(self, label: str, *arguments: str | Path) -> tuple[Row, Timing]:
@@ -158,11 +161,15 @@ class DefaultCluster:
 
 
 @contextmanager
-def default_cluster(program: str) -> Iterator[DefaultCluster]:
+def default_cluster(program: str, *up_options: str, config: str = "") -> Iterator[DefaultCluster]:
     home = TemporaryHome()
     try:
         cluster = DefaultCluster(program, home.path)
-        cluster.run("up")
+        if config:
+            config_file = home.path / "config.toml"
+            config_file.write_text(config)
+            up_options += ("--config", str(config_file))
+        cluster.run("up", *up_options)
         try:
             yield cluster
         finally:
