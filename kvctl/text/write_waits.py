@@ -100,6 +100,13 @@ def slow_write_notes(config: ClusterConfig) -> list[str]:
     ]
 
 
+def ignored_quorums_note(level: str) -> str:
+    """Return a note if a cluster's default consistency level replaces R and W, or else ""."""
+    if level == "quorum":
+        return ""
+    return f"the default level, {level}, ignores R and W; they apply only with `--level quorum`"
+
+
 def fast_write_advice(w: int) -> str:
     """Return a hint that names the options that skip a put's read, and their drawbacks."""
     return (

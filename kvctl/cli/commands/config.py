@@ -48,7 +48,7 @@ from kvctl.text.command_hints import quote_prefixes
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import split_list
 from kvctl.text.plural import pluralize
-from kvctl.text.write_waits import describe_waits, slow_write_notes
+from kvctl.text.write_waits import describe_waits, ignored_quorums_note, slow_write_notes
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.dc_defaults import overlap_warnings
@@ -216,11 +216,11 @@ def set_(
 
     Examples:
       kvctl config set r=1 w=3
-      kvctl config set mode=strict
+      kvctl config set mode strict
       kvctl config set timing.suspect_after_ms=6000 && kvctl restart --all --rolling
     """
     if not _is_builtin(run):
-        return _apply(run, split_settings(settings))
+        return _apply(run, split_settings(_join_pairs(settings)))
     existing: Collection[str] = ()
     # A usage error takes precedence over a missing cluster, which `_apply` reports afterward.
     with suppress(ClusterNotFoundError):
@@ -228,18 +228,26 @@ def set_(
     return _apply(run, parse_changes(settings, existing))
 
 
+def _join_pairs(words: Sequence[str]) -> Sequence[str]:
+    """Rewrite `w 3` as `w=3`, if all the arguments are such pairs of a name and a value."""
+    if len(words) % 2 or any("=" in word for word in words):
+        return words
+    return [f"{name}={value}" for name, value in zip(words[::2], words[1::2], strict=True)]
+
+
 def parse_changes(settings: Sequence[str], existing: Collection[str] = ()) -> Mapping[str, str]:
     """Return the values that `config set` assigns on the built-in engine, by full setting name.
 
     The names in `existing` are accepted too, so that the engine can say why they cannot change.
     """
-    if any(word.partition("=")[0].lower() == "linearizable" for word in split_list(settings)):
+    words = split_list(_join_pairs(settings))
+    if any(word.partition("=")[0].lower() == "linearizable" for word in words):
         raise InvalidRequestError(
             "the linearizable prefixes are fixed at creation, because those keys are stored as "
             "Paxos registers, and existing keys may have siblings that a register cannot hold",
             hint=PREFIXES_HINT,
         )
-    return parse_settings(split_list(settings), {"n": "quorum.n", **CHANGEABLE}, existing)
+    return parse_settings(words, {"n": "quorum.n", **CHANGEABLE}, existing)
 
 
 @command("edit", needs=Capability.SETTINGS, ignore_broken_pipe=True)
@@ -337,6 +345,8 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
             hint=f"run `kvctl restart {' '.join(change.unconfirmed)}` to apply them; nodes load "
             "the saved settings at startup",
         )
+    if settings.keys() & {"quorum.r", "quorum.w"} and (note := ignored_quorums_note(before.level)):
+        run.out.note(note)
     if may_miss_earlier_writes(before.quorum, quorum):
         run.out.note(
             f"R+W = {quorum.r + quorum.w} > N = {quorum.n} applies only to new writes; reads can "
@@ -382,7 +392,7 @@ def explain(
       kvctl config explain r=1 w=1
       kvctl config explain n=5 r=3 w=3 mode=strict durability=fsync
     """
-    config = _hypothetical_config(run, parse_settings(settings, EXPLAINED))
+    config = _hypothetical_config(run, parse_settings(_join_pairs(settings), EXPLAINED))
     quorum, durability = config.quorum, config.storage.durability
     explanation = explain_quorum(
         quorum,

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from os import fsdecode
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.cli.commands.lifecycle import check_selection
@@ -36,6 +37,7 @@ from kvctl.engine.startup import wait_for_response
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names, split_list
 from kvctl.text.plural import pluralize
+from kvctl.text.write_waits import ignored_quorums_note
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
 
@@ -236,11 +238,15 @@ def _quorum_action(view: ClusterView, changes: dict[str, Any]) -> Action:
     """
     settings = [f"{name}={value}" for name, value in changes.items()]
     before = view.quorum
+    message = f"set {', '.join(settings)}"
+    level = before.level if isinstance(before, MultiDcQuorum) else "quorum"
+    if changes.keys() & {"r", "w"} and (note := ignored_quorums_note(level)):
+        message += f"; {note}"
 
     def perform(engine: Engine) -> ActionResult:
         engine.set_quorum(**changes)
         previous = {"r": before.r, "w": before.w, "mode": before.mode}
-        return ActionResult(f"set {', '.join(settings)}", _quorum_action(view, previous))
+        return ActionResult(message, _quorum_action(view, previous))
 
     words = command_arguments("config set", settings)
     return Action(words, perform, quorum=update_quorum(view.cluster, before, changes))

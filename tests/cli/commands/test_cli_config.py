@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from kvctl.cluster.config.explain import explain, may_miss_earlier_writes
 from kvctl.cluster.engine import BuiltinEngine
@@ -119,6 +120,38 @@ def test_set_names_the_fast_write_if_r_exceeds_w(
     monkeypatch.setattr(BuiltinEngine, "change_settings", Mock(return_value=change))
     notes = kvctl("config", "set", f"r={r}", f"w={w}").stderr
     assert [word in notes for word in ("--context", "--blind", "sibling")] == [is_advised] * 3
+
+
+@pytest.mark.parametrize(
+    ("level", "setting", "is_ignored"),
+    [
+        ("local", "r=1", True),
+        ("each", "w=4", True),
+        ("quorum", "r=1", False),
+        ("local", "mode=strict", False),
+    ],
+)
+def test_set_says_if_the_default_level_ignores_the_quorums(
+    level: str, setting: str, is_ignored: bool, kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    directory = make_cluster(quorum=QuorumConfig(5, 3, 3), dc="aaabb")
+    directory.save(replace(directory.load(), level=level))
+    change = QuorumChange(QuorumConfig(5, 1, 4), confirmed=(), unconfirmed=())
+    monkeypatch.setattr(BuiltinEngine, "change_settings", Mock(return_value=change))
+    assert ("--level quorum" in kvctl("config", "set", setting).stderr) == is_ignored
+
+
+def test_a_space_can_separate_a_setting_from_its_value(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make_cluster()
+    change = Mock(return_value=QuorumChange(QuorumConfig(3, 1, 3), confirmed=(), unconfirmed=()))
+    monkeypatch.setattr(BuiltinEngine, "change_settings", change)
+    assert kvctl("config", "set", "w", "3", "r").code == 2
+    assert kvctl("config", "set", "w", "r=1").code == 2
+    assert kvctl("config", "set", "w", "3", "r", "1").code == 0
+    change.assert_called_once_with({"quorum.w": "3", "quorum.r": "1"})
+    assert kvctl("config", "explain", "w", "3", "-o", "json").document["w"] == 3
 
 
 def test_explain_defaults_to_the_cluster_settings(kvctl: Command) -> None:

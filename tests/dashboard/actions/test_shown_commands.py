@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 from textual.widgets import Input
 
+from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.cli.app import find_command
 from kvctl.cli.context import Command
@@ -287,3 +288,10 @@ def test_long_command_wraps_with_line_continuations() -> None:
         assert len(rows) > 1 and all(cell_width(row) <= 40 for row in rows)
         assert all(row.endswith(" \\") for row in rows[:-1])
         assert split_command_line("\n".join(rows).replace("\\\n", "")) == ["kvctl", *arguments]
+
+
+@pytest.mark.parametrize("level", ["local", "quorum"])
+def test_setting_a_quorum_says_if_the_default_level_ignores_it(level: str) -> None:
+    view = replace(VIEW, quorum=with_data_centers(VIEW.quorum, {"n1": "a", "n2": "b"}, level))
+    result = resolve_command(view, ["config", "set", "w", "3"]).perform(MagicMock())
+    assert ("--level quorum" in result.message) == (level == "local")
