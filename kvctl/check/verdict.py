@@ -7,14 +7,16 @@ none was acknowledged, a fault had no effect, or a checker gave up.
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 from kvctl.check.guarantees import Guarantee
 from kvctl.check.history.history import History
 from kvctl.check.history.operation import Fault, Operation, Outcome
+from kvctl.text.plural import pluralize
 
 VIOLATIONS_MAX = 20
 """The maximum number of violations stored for each guarantee. All violations are counted."""
@@ -166,6 +168,13 @@ class _PartialVerdict(Verdict):
 
     _unchecked: tuple[Guarantee, ...]
 
+    def _replace(self, /, **changes: Any) -> Self:
+        verdict = super()._replace(**changes)
+        verdict._unchecked = self._unchecked
+        return verdict
+
+    __replace__ = _replace  # for `copy.replace`
+
 
 def summary_lines(verdict: Verdict) -> Iterator[str]:
     """Yield the lines of a text summary: the result, the counts and the first violations."""
@@ -181,6 +190,33 @@ def summary_lines(verdict: Verdict) -> Iterator[str]:
     )
     if violated > SUMMARY_VIOLATIONS_MAX:
         yield f"violations not shown: {violated - SUMMARY_VIOLATIONS_MAX:,}"
+
+
+def unknown_reasons(verdict: Verdict) -> Iterator[str]:
+    """Explain the guarantees whose result is unknown, whether or not they are required."""
+    names_by_reason: defaultdict[str, list[str]] = defaultdict(list)
+    for finding in verdict.findings:
+        if finding.result is Result.UNKNOWN:
+            reason = finding.gave_up or "the history has no operations to check"
+            names_by_reason[reason].append(finding.guarantee)
+    for reason, names in names_by_reason.items():
+        yield f"{_join_names(names)} {'is' if len(names) == 1 else 'are'} unknown: {reason}"
+
+
+def coverage_warnings(history: History) -> Iterator[str]:
+    """Describe the faults and the kinds of operation that a run attempted but did not test."""
+    yield from dict.fromkeys(
+        f"{fault.kind} fault: {fault.error}" for fault in history.faults if fault.error
+    )
+    succeeded = {op.f for op in history.operations if op.outcome is Outcome.OK and not op.final}
+    errors_by_kind: defaultdict[str, Counter[str | None]] = defaultdict(Counter)
+    for op in history.operations:
+        if op.f not in succeeded and not op.final:
+            errors_by_kind[op.f][op.error] += 1
+    for kind, errors in errors_by_kind.items():
+        [(error, _)] = errors.most_common(1)
+        reason = f"; most common error: {error}" if error else ""
+        yield f"no {kind} operation succeeded in {pluralize(errors.total(), 'attempt')}{reason}"
 
 
 def result_labels(verdict: Verdict) -> dict[str, str]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from kvctl.check.verdict import Verdict
+from kvctl.check.verdict import Verdict, coverage_warnings
 from kvctl.harness.options import Plan, default_workload
-from kvctl.harness.runner import run_check
+from kvctl.harness.runner import checked_run, log
 from kvctl.stores.fault_schedule import parse_fault_kinds
 from kvctl.text.durations import parse_duration
 
@@ -36,9 +36,12 @@ def check_cluster(
         demand=tuple(name.strip() for name in demand.split(",") if name.strip()),
         **options,
     )
-    run = run_check(plan, cluster=cluster, home=home, out=out)
-    if out is not None and run.directory is not None:
-        run.write_history()
-        commands = (plan.command,)
-        run.directory.write_verdict(run.history, run.verdict, title=str(plan), commands=commands)
+    with checked_run(plan, cluster=cluster, home=home, out=out) as run:
+        for warning in coverage_warnings(run.history):
+            log.warning(warning)
+        if out is not None and run.directory is not None:
+            run.write_history()
+            run.directory.write_verdict(
+                run.history, run.verdict, title=str(plan), commands=(plan.command,)
+            )
     return run.verdict

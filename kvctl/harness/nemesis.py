@@ -114,7 +114,7 @@ class Nemesis:
         finally:
             del self._active[0]
         self.hits += hits
-        self._record(fault, "end", hits=hits)
+        self._record(fault, "end", hits=hits, error=self._target.skipped_step(fault))
 
     def _record_skipped_kinds(self) -> None:
         """Record a fault with zero hits for each kind of fault that was never injected.

@@ -29,6 +29,7 @@ from kvctl.check.history.operation import NEMESIS, LineType
 from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.cluster.processes.foreground import finish_cleanup
 from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.harness.key_cleanup import KeyCleanup
 from kvctl.harness.nemesis import Nemesis
 from kvctl.harness.options import Plan
 from kvctl.harness.sentinels import SentinelWriter, sentinel_rate_hz
@@ -44,7 +45,6 @@ OPERATIONS_PER_KEY = 200
 """The operations per key before clients move to new keys, which keeps lists and searches short."""
 BACKOFF_S = 0.05
 """The pause after a failed operation, so that fast rejections do not flood the history."""
-DELETE_ATTEMPTS = 3
 CLEANUP_WAIT_S = 15.0
 """The longest time that an aborted run waits for convergence before it deletes its keys."""
 
@@ -116,28 +116,25 @@ class Trial:
             on_progress(self._progress("final reads", 0.0))
             self._run_final_reads()
 
-    def delete_keys(self, on_warning: Callable[[str], None]) -> None:
-        """Delete the keys of this run from the target, and warn if any remain."""
+    def clean_up(self, on_warning: Callable[[str], None]) -> None:
+        """Remove the run's temporary nodes and keys from the target, and warn if any remain."""
+        keys = KeyCleanup(self._target, self._keys(), self._prefix)
+        try:
+            finish_cleanup(partial(self._remove_nodes_and_keys, keys, on_warning))
+        finally:
+            if warning := keys.describe_remaining():
+                on_warning(warning)
+
+    def _remove_nodes_and_keys(self, keys: KeyCleanup, on_warning: Callable[[str], None]) -> None:
+        try:
+            self._target.undo_topology_changes(self._plan.settle_s)
+        except StoreError as error:
+            on_warning(f"could not decommission the check's temporary nodes: {error.message}")
         if self._plan.faults and self._target.keeps_siblings and not self._has_awaited_convergence:
             # A write that a fault confined to one node would survive the delete as a sibling.
             with suppress(StoreError):
-                self._target.wait_for_convergence(min(CLEANUP_WAIT_S, self._plan.settle_s))
-        remaining, failures = self._keys(), 0
-        while remaining:
-            try:
-                with closing(self._target.open_auxiliary_store()) as store:
-                    while remaining:
-                        store.write(remaining[-1], None)
-                        remaining.pop()
-                        failures = 0
-            except StoreError as error:
-                failures += 1
-                if failures == DELETE_ATTEMPTS:
-                    on_warning(
-                        f"could not delete {pluralize(len(remaining), 'test key')} with the prefix "
-                        f"{self._prefix!r}: {error.message}"
-                    )
-                    return
+                self._target.wait_for_keys(self._keys(), min(CLEANUP_WAIT_S, self._plan.settle_s))
+        keys.run()
 
     def _keys(self) -> list[str]:
         """Return every key that a client has used."""
@@ -244,7 +241,7 @@ class Trial:
         began_s = time.monotonic()
         error, disturbed = None, False
         try:
-            self._target.wait_for_convergence(self._plan.settle_s)
+            self._target.wait_for_keys(self._keys(), self._plan.settle_s)
         except (WaitTimeoutError, NodeStartError) as failure:
             error = failure.message
         except StoreError as failure:

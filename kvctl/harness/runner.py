@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import count
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from kvctl.check.analyze import check, parse_guarantee, run_checkers
 from kvctl.check.guarantees import Guarantee
@@ -16,7 +16,6 @@ from kvctl.check.history.operation import HistoryLine
 from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.check.verdict import Result, Verdict, build_verdict
 from kvctl.cluster.engine import BuiltinEngine
-from kvctl.cluster.processes.foreground import finish_cleanup
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
@@ -37,7 +36,6 @@ from kvctl.stores.native import KvctlTarget
 from kvctl.stores.registry import open_target
 from kvctl.stores.target import RequestOptions, Target, TargetSource
 from kvctl.stores.url import parse_url
-from kvctl_node.errors import StoreError
 
 log = logging.getLogger(__name__)
 
@@ -70,7 +68,14 @@ class CheckedRun(NamedTuple):
             self.directory.write_history(self.history)
 
 
-def run_check(
+def run_check(plan: Plan, **options: Any) -> CheckedRun:
+    """Return the result of `checked_run` after its cleanup."""
+    with checked_run(plan, **options) as checked:
+        return checked
+
+
+@contextmanager
+def checked_run(
     plan: Plan,
     *,
     cluster: str | None = None,
@@ -79,8 +84,10 @@ def run_check(
     on_progress: OnProgress = lambda progress, violations: None,
     should_stop_load: Callable[[], bool] = lambda: False,
     on_warning: Callable[[str], None] = log.warning,
-) -> CheckedRun:
+) -> Iterator[CheckedRun]:
     """Run `plan` against the named cluster, the plan's target URL, or a temporary cluster.
+
+    An existing cluster or store is cleaned up when the block ends, so report the result inside it.
 
     `home` is the kvctl home directory and has the same default as in `kvctl.connect`.
     `should_stop_load` can end the workload early (see `Trial.run`). `on_warning` receives a message
@@ -101,36 +108,29 @@ def run_check(
     directory = None if out is None else RunDirectory(out)
     if directory is not None:
         directory.create(plan)
-    with _open_target(plan, cluster, home) as target:
+    is_temporary = cluster is None and not plan.target
+    with ExitStack() as cleanup:
+        target = cleanup.enter_context(_open_target(plan, cluster, home))
         # Reject the plan before creating the history, which would keep a new run out of `out`.
         select_workload(plan, target)
         with closing(_open_recorder(directory)) as recorder:
             monitor = ViolationMonitor(recorder, model, required or target.guarantees)
             trial = Trial(plan, target, recorder)
-            try:
-                trial.run(lambda progress: on_progress(progress, monitor.poll), should_stop_load)
-            finally:
-                if cluster is not None or plan.target:
-                    finish_cleanup(lambda: _clean_up(plan, trial, target, on_warning))
+            if not is_temporary:
+                cleanup.callback(trial.clean_up, on_warning)
+            trial.run(lambda progress: on_progress(progress, monitor.poll), should_stop_load)
         # The run may have found a guarantee untestable.
         offered = always if required else always | target.guarantees
-    history = History(recorder.lines)
-    verdict = build_verdict(
-        history, run_checkers(history, model), demanded=required, offered=offered
-    )
-    is_recorded = directory is not None and recorder.failure is None
-    if directory is None and verdict.result is not Result.VALID:
-        directory = _new_directory(plan)
-    return CheckedRun(plan, history, verdict, directory, is_recorded)
-
-
-def _clean_up(plan: Plan, trial: Trial, target: Target, on_warning: Callable[[str], None]) -> None:
-    """Remove the run's temporary nodes and keys from an existing cluster or store."""
-    try:
-        target.undo_topology_changes(plan.settle_s)
-    except StoreError as error:
-        on_warning(f"could not decommission the check's temporary nodes: {error.message}")
-    trial.delete_keys(on_warning)
+        if is_temporary:
+            cleanup.close()  # The nodes would take CPU time from the checkers.
+        history = History(recorder.lines)
+        verdict = build_verdict(
+            history, run_checkers(history, model), demanded=required, offered=offered
+        )
+        is_recorded = directory is not None and recorder.failure is None
+        if directory is None and verdict.result is not Result.VALID:
+            directory = _new_directory(plan)
+        yield CheckedRun(plan, history, verdict, directory, is_recorded)
 
 
 @contextmanager
@@ -149,7 +149,7 @@ def _open_target(plan: Plan, cluster: str | None, home: Path | None) -> Iterator
             yield target
         return
     with _temporary_cluster(plan) as engine:
-        yield KvctlTarget(engine)
+        yield KvctlTarget(engine, is_temporary=True)
 
 
 @contextmanager

@@ -14,7 +14,8 @@ or may still be applied. Any other `StoreError` means that it definitely was not
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from queue import SimpleQueue
 from typing import Any, NamedTuple
 
 from kvctl.client.results import Version, make_version
@@ -130,6 +131,16 @@ class Store(ABC):
         except StoreError as error:
             response = error
         on_response(response)
+
+    def delete_keys(self, keys: Sequence[str]) -> None:
+        """Delete a few keys, concurrently if possible. Raise the first `StoreError`."""
+        responses: SimpleQueue[ReadResult | StoreError] = SimpleQueue()
+        unsent = list(keys)
+        for _ in keys:
+            while unsent and responses.empty():
+                self.submit(StoreRequest(unsent.pop()), responses.put)
+            if isinstance(response := responses.get(), StoreError):
+                raise response
 
     @abstractmethod
     def keys(self, prefix: str) -> Iterator[bytes]:

@@ -286,9 +286,13 @@ class EtcdTarget(ExternalTarget):
         return EtcdStore(self._url, self._opened)
 
     def convergence_blocker(self) -> str:
-        """Check that every server responds and has the same Raft applied index."""
-        applied = {self._applied_index(server) for server in self.nodes}
-        return "the servers have different Raft applied indexes" if len(applied) > 1 else ""
+        """Check that every server responds, and has applied what any had applied a moment ago.
+
+        The indexes need not be equal, because other clients may still be writing.
+        """
+        newest = max(map(self._applied_index, self.nodes))
+        is_behind = any(self._applied_index(server) < newest for server in self.nodes)
+        return "the servers have different Raft applied indexes" if is_behind else ""
 
     def _applied_index(self, server: str) -> int:
         """Return the index of the last Raft log entry that `server` has applied."""

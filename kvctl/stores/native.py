@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from kvctl.check.guarantees import Guarantee
-from kvctl.client import Client
+from kvctl.client import Client, ClusterMap
 from kvctl.client.results import GetResult, PutResult
 from kvctl.cluster.config.explain import explain
 from kvctl.cluster.engine import BuiltinEngine
+from kvctl.cluster.monitoring.wait import Condition, wait_for
 from kvctl.engine.base import STATUS_TIMEOUT_S
 from kvctl.engine.reports import STOPPED
-from kvctl.errors import UndecidedError, WaitTimeoutError
+from kvctl.errors import NodeStartError, UndecidedError, WaitTimeoutError
 from kvctl.stores.base import BLIND, ChangedError, DataTypeStore, ReadResult, Store
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.native_faults import TemporaryNodes, fault_lifecycle
+from kvctl.stores.native_convergence import KeysConverged
+from kvctl.stores.native_faults import LastCopyGuard, TemporaryNodes, fault_lifecycle
 from kvctl.stores.target import EVENTUAL_GUARANTEES, QUORUM_GUARANTEES, FaultLifecycle, Target
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConditionFailedError, InvalidRequestError
@@ -49,6 +51,12 @@ class KvctlStore(DataTypeStore):
             error.current = ReadResult(() if failure.value is None else (failure.value,))
             raise error from failure
         self._note_write(result)
+
+    def delete_keys(self, keys: Sequence[str]) -> None:
+        with self._client.batch() as batch:
+            deletes = [batch.delete(key) for key in keys]
+        for delete in deletes:
+            delete.result()
 
     def increment(self, key: str, by: int) -> None:
         self._note_write(self._client.increment(key, by))
@@ -91,12 +99,17 @@ class KvctlTarget(Target):
     has_counters = True
     fault_kinds = frozenset(FaultKind)
 
-    def __init__(self, cluster: BuiltinEngine, *, linearizable: bool = False) -> None:
+    def __init__(
+        self, cluster: BuiltinEngine, *, linearizable: bool = False, is_temporary: bool = False
+    ) -> None:
         """With `linearizable`, test keys under the cluster's first linearizable prefix.
 
-        Raise `InvalidRequestError` if it has none.
+        Raise `InvalidRequestError` if it has none. Unless the cluster `is_temporary`, it may
+        have other clients, and data that must survive the run.
         """
         self._cluster = cluster
+        self._is_temporary = is_temporary
+        self._guard = LastCopyGuard(cluster)
         config = cluster.config
         if linearizable and not config.linearizable:
             raise InvalidRequestError(
@@ -120,19 +133,42 @@ class KvctlTarget(Target):
     def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
         if fault.kind is FaultKind.TOPOLOGY:
             return self._temporary_nodes.lifecycle()
-        return fault_lifecycle(self._cluster, fault)
+        return fault_lifecycle(self._cluster, fault, None if self._is_temporary else self._guard)
+
+    def skipped_step(self, fault: PlannedFault) -> str | None:
+        return self._guard.skipped.get(fault.id)
 
     def undo_topology_changes(self, timeout_s: float) -> None:
         self._temporary_nodes.decommission_all(timeout_s)
 
     def wait_for_convergence(self, timeout_s: float) -> None:
+        self._converge(None, timeout_s)
+
+    def wait_for_keys(self, keys: Sequence[str], timeout_s: float) -> None:
+        if self._is_temporary:
+            self.wait_for_convergence(timeout_s)
+        else:
+            self._converge(KeysConverged(keys, self._describe), timeout_s)
+
+    def _describe(self) -> ClusterMap:
+        with self._cluster.connect(timeout_s=REQUEST_TIMEOUT_S) as client:
+            return client.describe()
+
+    def _converge(self, condition: Condition | None, timeout_s: float) -> None:
         self._require_no_stopped_nodes()
         began_s = time.monotonic()
-        BuiltinEngine(self._cluster.options._replace(timeout_s=timeout_s)).start()
+        try:
+            BuiltinEngine(self._cluster.options._replace(timeout_s=timeout_s)).start()
+        except NodeStartError as error:
+            if self._guard.has_skipped_wipe:
+                raise UndecidedError(f"a corrupt disk was not replaced; {error.message}") from error
+            raise
         self.undo_topology_changes(timeout_s)
         remaining_s = max(1.0, began_s + timeout_s - time.monotonic())
         try:
-            self._cluster.wait("converged", timeout_s=remaining_s)
+            wait_for(
+                *self._cluster.open(), "converged", timeout_s=remaining_s, replacement=condition
+            )
         except WaitTimeoutError as error:
             if others := self._cluster.faults():
                 raise UndecidedError(
@@ -147,8 +183,7 @@ class KvctlTarget(Target):
         Raise `ClusterUnreachableError` if no node is running, or `UndecidedError` if a node is
         stopped.
         """
-        with self._cluster.connect(timeout_s=REQUEST_TIMEOUT_S) as client:
-            client.describe()
+        self._describe()
         self._require_no_stopped_nodes()
 
     def _require_no_stopped_nodes(self) -> None:

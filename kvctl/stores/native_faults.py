@@ -6,7 +6,8 @@ then.
 
 Clock skew, a slow disk and a full disk are simulated inside the node. Corruption is real: the
 process crashes right after a commit, and then a bit in its files is flipped or its log is
-truncated.
+truncated. On a user's cluster, a `LastCopyGuard` spares a disk that may hold the last copy of a
+record. The fault is then only a crash.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 from pathlib import Path
+from typing import Literal
 
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.membership.manager import Members
@@ -39,7 +41,30 @@ OPEN_TIMEOUT_S = 15.0
 POLL_INTERVAL_S = 0.05
 
 
-def fault_lifecycle(cluster: BuiltinEngine, fault: PlannedFault) -> FaultLifecycle:
+class LastCopyGuard:
+    """The check that precedes each step of a disk fault that could destroy a user's data."""
+
+    def __init__(self, cluster: BuiltinEngine) -> None:
+        self._cluster = cluster
+        self.skipped: dict[int, str] = {}
+        """A description of the step that was skipped, by fault ID."""
+        self.has_skipped_wipe = False
+
+    def allows(self, step: Literal["corrupt", "wipe"], fault: PlannedFault) -> bool:
+        """Return whether the step is safe. The node must be down, so that it gets no new writes."""
+        [node] = fault.nodes
+        if not self._cluster.has_last_copies(node):
+            return True
+        self.skipped[fault.id] = (
+            f"did not {step} the disk of {node}, which may hold the last copy of some data"
+        )
+        self.has_skipped_wipe |= step == "wipe"
+        return False
+
+
+def fault_lifecycle(
+    cluster: BuiltinEngine, fault: PlannedFault, guard: LastCopyGuard | None = None
+) -> FaultLifecycle:
     """Inject and then heal any fault except `topology`. Raise `StoreError` on failure."""
     match fault.kind:
         case FaultKind.PAUSE:
@@ -73,7 +98,7 @@ def fault_lifecycle(cluster: BuiltinEngine, fault: PlannedFault) -> FaultLifecyc
             yield 0
             yield sum(healed.hits for healed in cluster.heal(injected))
         case FaultKind.DISK if DiskFault(fault.disk_fault).corrupts_data:
-            yield from _corrupt_disk(cluster, fault)
+            yield from _corrupt_disk(cluster, fault, guard)
         case _:
             yield from _simulate(cluster, fault)
 
@@ -137,7 +162,9 @@ def _crash_after_next_commit(cluster: BuiltinEngine, node: str) -> None:
         nodes.query_one(node, MACHINE_FAULT, MachineFault(dies_at=AFTER_COMMIT_CRASH_POINT))
 
 
-def _corrupt_disk(cluster: BuiltinEngine, fault: PlannedFault) -> FaultLifecycle:
+def _corrupt_disk(
+    cluster: BuiltinEngine, fault: PlannedFault, guard: LastCopyGuard | None
+) -> FaultLifecycle:
     [node] = fault.nodes
     with suppress(ClusterUnreachableError):  # A busy node can crash before it replies.
         _crash_after_next_commit(cluster, node)
@@ -145,6 +172,11 @@ def _corrupt_disk(cluster: BuiltinEngine, fault: PlannedFault) -> FaultLifecycle
         if not cluster.status(timeout_s=STATUS_TIMEOUT_S).node(node).pid:
             break
     cluster.kill(node)
+    if guard is not None and not guard.allows("corrupt", fault):
+        yield 0
+        cluster.start(node, wait=False)
+        yield 1  # The crash affected one process.
+        return
     corrupt = flip_bit if fault.disk_fault == DiskFault.BIT else truncate_log
     hits = corrupt(cluster.directory.node(node), fault.id)
     yield 0
@@ -153,7 +185,7 @@ def _corrupt_disk(cluster: BuiltinEngine, fault: PlannedFault) -> FaultLifecycle
     cluster.start(node, wait=False)
     for _ in poll(OPEN_TIMEOUT_S, every_s=POLL_INTERVAL_S):
         status = cluster.status(timeout_s=STATUS_TIMEOUT_S).node(node)
-        if not status.pid:
+        if not status.pid and (guard is None or guard.allows("wipe", fault)):
             # The node cannot start from the corrupt disk, so replace the disk.
             cluster.wipe(node)
             cluster.start(node, wait=False)

@@ -94,6 +94,17 @@ class Target(ABC):
         """Return the number of keys in each other database, if the URL did not select one."""
         return {}
 
+    def wait_for_keys(self, keys: Sequence[str], timeout_s: float) -> None:
+        """Like `wait_for_convergence`, but only the replicas of `keys` have to agree.
+
+        A store overrides this if the writes of other clients could prolong the wait.
+        """
+        self.wait_for_convergence(timeout_s)
+
+    def skipped_step(self, fault: PlannedFault) -> str | None:
+        """Describe the step of a healed fault that was skipped as unsafe, if there was one."""
+        return None
+
     def missing_schema(self) -> Sequence[str]:
         """Return the statements that `create_schema` would execute, or () if none are needed."""
         return ()

@@ -39,7 +39,7 @@ class Run(NamedTuple):
 
 def run_once(defect: Defect, rate_hz: float, arguments: argparse.Namespace, seed: int) -> Run:
     """Check a new store, which either the nemesis or a timer crashes."""
-    url = f"memory://{seed}"
+    url = f"redis://memory{seed}.invalid:1"
     targets[url] = target = DefectiveTarget(defect, latency_s=LATENCY_S)
     plan = Plan(
         workload="recreate" if defect is Defect.RESURRECTION else "register",

@@ -17,7 +17,7 @@ from itertools import accumulate
 
 from kvctl.check.checkers.supersession import Subhistory
 from kvctl.check.guarantees import Guarantee
-from kvctl.check.history.operation import Operation
+from kvctl.check.history.operation import Operation, describe_key_and_time
 from kvctl.check.verdict import Finding
 
 
@@ -54,8 +54,8 @@ def check_counters(subhistories: Iterable[Subhistory]) -> list[Finding]:
                 finding.looked_at += 1
                 if total < lower:
                     message = (
-                        f"process {read.process} read {total} after increments totaling {lower} "
-                        "were acknowledged."
+                        f"process {read.process} read {total}{describe_key_and_time(read)} after "
+                        f"increments totaling {lower} were acknowledged."
                     )
                     finding.add(subhistory.key, message, read)
             excess.looked_at += 1

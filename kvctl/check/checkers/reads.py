@@ -18,7 +18,13 @@ from collections.abc import Hashable, Iterable, Iterator
 from kvctl.check.checkers.supersession import Subhistory
 from kvctl.check.guarantees import Guarantee
 from kvctl.check.history.history import History
-from kvctl.check.history.operation import Operation, Outcome, format_value, parse_fault_note
+from kvctl.check.history.operation import (
+    Operation,
+    Outcome,
+    describe_key_and_time,
+    format_value,
+    parse_fault_note,
+)
 from kvctl.check.verdict import Finding
 
 _NOUNS = {"add": "addition", "remove": "removal", "cas": "compare-and-set"}
@@ -127,9 +133,8 @@ def check_durability(subhistories: Iterable[Subhistory]) -> Finding:
                 if lost.invoked not in reported:
                     reported.add(lost.invoked)
                     message = (
-                        f"{_describe_operation(lost)} was acknowledged and then lost; the "
-                        "final read "
-                        f"returned {read.shown}."
+                        f"{_describe_operation(lost)}{describe_key_and_time(lost)} was "
+                        f"acknowledged and then lost; the final read returned {read.shown}."
                     )
                     finding.add(subhistory.key, message, lost, read)
     return finding

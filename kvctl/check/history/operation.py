@@ -210,9 +210,18 @@ class Fault(msgspec.Struct, frozen=True):
     ended_ns: int | None
     """The end time, or None if the fault lasted until the end of the history."""
     error: str | None
-    """The reason that the fault had no effect, if known."""
+    """The reason that the fault had no effect, or that a step of it was skipped, if known."""
     hits: int
     """The number of messages or processes that the fault affected."""
+
+
+def describe_key_and_time(operation: Operation) -> str:
+    """Return a suffix such as ` (key k, at 1.250 s)`, without what the history lacks."""
+    details = [] if operation.key is None else [f"key {operation.key}"]
+    # An entry without a time has its position instead.
+    if operation.completed_ns and operation.completed_ns != operation.completed:
+        details.append(f"at {operation.completed_ns / 1e9:.3f} s")
+    return f" ({', '.join(details)})" if details else ""
 
 
 def format_value(value: Any) -> str:

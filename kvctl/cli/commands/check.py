@@ -2,13 +2,15 @@
 
 The exit code is the verdict: 0 for valid, 1 for invalid and 7 for unknown. The first Ctrl-C stops
 the workload and still produces a verdict. A second Ctrl-C aborts the check, as do SIGTERM and
-SIGHUP. An aborted check heals its faults and deletes its keys.
+SIGHUP. An aborted check heals its faults and deletes its keys. The verdict is printed and saved
+before the keys are deleted, so that interrupting the cleanup cannot lose it.
 """
 
 from __future__ import annotations
 
 import signal
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from operator import itemgetter
 from pathlib import Path
 from random import SystemRandom
@@ -21,8 +23,15 @@ from msgspec.structs import asdict
 
 from kvctl.check import History, Result, Verdict
 from kvctl.check import check as check_history
-from kvctl.check.guarantees import GUARANTEES
-from kvctl.check.verdict import result_labels, summary_lines, tolerated_note
+from kvctl.check.guarantees import GUARANTEES, Guarantee
+from kvctl.check.verdict import (
+    build_verdict,
+    coverage_warnings,
+    result_labels,
+    summary_lines,
+    tolerated_note,
+    unknown_reasons,
+)
 from kvctl.cli.context import Invocation, command, group_parameters
 from kvctl.cli.options import (
     Level,
@@ -41,7 +50,7 @@ from kvctl.errors import ExitCode
 from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import DEFAULT_NODES, Plan, default_workload
 from kvctl.harness.run_phases import TrialProgress
-from kvctl.harness.runner import run_check
+from kvctl.harness.runner import checked_run
 from kvctl.harness.workloads import WORKLOADS, get_workload
 from kvctl.stores.fault_schedule import FAULT_CHOICES, FaultKind, parse_fault_kinds
 from kvctl.terminal.output import Columns, OutputFormat, Table
@@ -228,10 +237,10 @@ def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCod
                 plan.seconds - snapshot.remaining_s,
             )
 
-    with interrupt_on_termination(), GracefulInterrupt() as interrupt:
+    with interrupt_on_termination(), GracefulInterrupt() as interrupt, ExitStack() as cleanup:
         with progress:
             progress.show("starting a cluster", 0)
-            checked = run_check(
+            running = checked_run(
                 plan,
                 cluster=run.options.cluster,
                 out=out,
@@ -239,8 +248,9 @@ def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCod
                 should_stop_load=interrupt.should_stop,
                 on_warning=run.out.warn,
             )
+            checked = cleanup.enter_context(running)
         # Print the verdict before saving, so that a full disk or an interrupt cannot lose it.
-        code = show_verdict(run, checked.verdict)
+        code = show_verdict(run, checked.history, checked.verdict)
         if checked.directory is not None:
             checked.write_history()
             path = quote(str(checked.directory.path))
@@ -308,10 +318,7 @@ def _check_recorded(
     if run_path is not None:
         directory = RunDirectory(run_path)
         plan, file = directory.read_plan(), directory.history_path
-        workload, required = (
-            workload or plan.workload,
-            demand or directory.read_required_guarantees(),
-        )
+        workload, required = workload or plan.workload, demand or _required_by(plan, directory)
         title, commands = str(plan), [f"kvctl check --replay {quote(str(run_path))}", plan.command]
     else:
         assert file is not None
@@ -324,7 +331,11 @@ def _check_recorded(
         commands = [f"kvctl check {workload} --import {quote(str(saved))}{demanded}"]
     history = _read_history(file)
     verdict = check_history(history, get_workload(workload).model, promised=required or None)
-    code = show_verdict(run, verdict)
+    if run_path is not None and not required:
+        # The run was aborted before it saved its store's guarantees, but all offer durability.
+        offered = verdict.promised | {Guarantee.DURABILITY}
+        verdict = build_verdict(history, verdict.findings, offered=offered)
+    code = show_verdict(run, history, verdict)
     if out is not None:
         directory = RunDirectory(out)
         directory.create(None)
@@ -334,6 +345,13 @@ def _check_recorded(
     if directory is not None and edn:
         directory.write_edn(history)
     return code
+
+
+def _required_by(plan: Plan, directory: RunDirectory) -> Sequence[str]:
+    """Return the guarantees that a saved run required, or none if they are unknown."""
+    if not plan.demand:
+        return directory.read_required_guarantees()
+    return (*plan.demand, Guarantee.LINEARIZABILITY) if plan.linearizable else plan.demand
 
 
 def _read_history(file: Path) -> History:
@@ -346,7 +364,7 @@ def _read_history(file: Path) -> History:
     return History.parse(stream.read())
 
 
-def show_verdict(run: Invocation, verdict: Verdict) -> ExitCode:
+def show_verdict(run: Invocation, history: History, verdict: Verdict) -> ExitCode:
     """Print the verdict and return the matching exit code."""
     document = verdict.to_json()
     is_table = run.out.format is OutputFormat.TABLE
@@ -361,10 +379,14 @@ def show_verdict(run: Invocation, verdict: Verdict) -> ExitCode:
     run.out.result(document, Table.from_items(document["guarantees"], columns))
     if note := tolerated_note(verdict):
         run.out.note_if_table(f"note: {note}")
+    for reason in unknown_reasons(verdict):
+        run.out.note(f"note: {reason}")
     for line in summary_lines(verdict):
         run.out.note(line)
     for name in verdict.unchecked:
         run.out.warn(f"{name} was not checked: it does not apply to this workload")
+    for warning in coverage_warnings(history):
+        run.out.warn(warning)
     return EXIT_CODES[verdict.result]
 
 

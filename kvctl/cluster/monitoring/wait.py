@@ -60,16 +60,18 @@ def wait_for(
     *,
     timeout_s: float,
     show_progress: Callable[[str, float], None] = ignore_progress,
+    replacement: Condition | None = None,
 ) -> float:
     """Poll until the condition in `text` holds, and return the seconds waited.
 
     The set of nodes follows membership changes during the wait. Raises `InvalidRequestError` for an
-    invalid condition, and `WaitTimeoutError` with the reason that it was unmet.
+    invalid condition, and `WaitTimeoutError` with the reason that it was unmet. If `replacement`
+    is given, it is polled instead of the condition's usual check.
     """
     started_s = time.monotonic()
     awaits_probes = text.strip() in ("ready", "converged")
     while True:
-        condition = parse_condition(text, config.names)
+        condition = replacement or parse_condition(text, config.names)
         with AdminClient(directory, config, timeout_s=min(_REQUEST_TIMEOUT_S, timeout_s)) as nodes:
             while True:
                 age_s = time.monotonic() - started_s
@@ -137,7 +139,7 @@ def _has_old_probe(nodes: AdminClient, age_s: float) -> bool:
 def check_ready(nodes: AdminClient) -> str:
     """Check that every node responds and can reach every other node."""
     snapshots = nodes.connections.query_status(nodes.names, timeout_s=_REQUEST_TIMEOUT_S)
-    if missing := _describe_unresponsive(nodes, snapshots):
+    if missing := describe_unresponsive(nodes, snapshots):
         return missing
     for node in nodes.names:
         for peer in nodes.names:
@@ -149,7 +151,7 @@ def check_ready(nodes: AdminClient) -> str:
 def check_no_hints(nodes: AdminClient) -> str:
     """Check that no node has pending hints."""
     responses = nodes.broadcast(HINTS)
-    if missing := _describe_unresponsive(nodes, responses):
+    if missing := describe_unresponsive(nodes, responses):
         return missing
     queues = (
         f"{holder} has {pluralize(queue.count, 'hint')} for {queue.target}"
@@ -213,7 +215,7 @@ def check_converged(nodes: AdminClient) -> str:
 
 def check_membership_stable(responses: Mapping[str, ChangesAnswer], nodes: AdminClient) -> str:
     """Check that no membership change is in progress and no node holds data it does not own."""
-    if missing := _describe_unresponsive(nodes, responses):
+    if missing := describe_unresponsive(nodes, responses):
         return missing
     if any(response.pending for response in responses.values()):
         return _CHANGING
@@ -225,7 +227,7 @@ def check_membership_stable(responses: Mapping[str, ChangesAnswer], nodes: Admin
 
 def check_views_agree(rows: Mapping[str, LivenessView], nodes: AdminClient) -> str:
     """Check that all nodes respond and agree on the liveness of every member."""
-    if missing := _describe_unresponsive(nodes, rows):
+    if missing := describe_unresponsive(nodes, rows):
         return missing
     for member in nodes.names:
         views = {name: _liveness_state(rows[name], member) for name in nodes.names}
@@ -238,13 +240,20 @@ def check_views_agree(rows: Mapping[str, LivenessView], nodes: AdminClient) -> s
     return ""
 
 
-def check_roots_equal(responses: Mapping[str, RootsAnswer], nodes: AdminClient) -> str:
-    """Check that no node is rebuilding, and that each pair of nodes has equal Merkle roots."""
-    if missing := _describe_unresponsive(nodes, responses):
+def check_rebuilt(responses: Mapping[str, RootsAnswer], nodes: AdminClient) -> str:
+    """Check that all nodes respond, and that none is rebuilding."""
+    if missing := describe_unresponsive(nodes, responses):
         return missing
     for name, response in responses.items():
         if response.rebuilding:
             return f"{name} {_REBUILDING}: {response.rebuilding}"
+    return ""
+
+
+def check_roots_equal(responses: Mapping[str, RootsAnswer], nodes: AdminClient) -> str:
+    """Check that no node is rebuilding, and that each pair of nodes has equal Merkle roots."""
+    if missing := check_rebuilt(responses, nodes):
+        return missing
     for node, peer in combinations(nodes.names, 2):
         roots = (responses[node].roots.get(peer), responses[peer].roots.get(node))
         for name, root in zip((node, peer), roots, strict=True):
@@ -259,7 +268,8 @@ def _liveness_state(view: LivenessView, member: str) -> str:
     return view[member].state if member in view else "unknown"
 
 
-def _describe_unresponsive(nodes: AdminClient, responses: Iterable[str]) -> str:
+def describe_unresponsive(nodes: AdminClient, responses: Iterable[str]) -> str:
+    """Name the nodes that are missing from `responses`, or return "" if there are none."""
     unresponsive = nodes.unresponsive(responses)
     if not unresponsive:
         return ""

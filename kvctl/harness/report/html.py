@@ -9,7 +9,13 @@ from jinja2 import Environment, StrictUndefined
 
 from kvctl.check.guarantees import GUARANTEES
 from kvctl.check.history.history import History
-from kvctl.check.verdict import Verdict, result_labels, tolerated_note
+from kvctl.check.verdict import (
+    Verdict,
+    coverage_warnings,
+    result_labels,
+    tolerated_note,
+    unknown_reasons,
+)
 from kvctl.harness.report.plots import plot_run
 from kvctl.harness.report.violation_timeline import draw_violation
 
@@ -35,6 +41,7 @@ def render_report(
         definitions=GUARANTEES,
         results=result_labels(verdict),
         tolerated_note=tolerated_note(verdict),
+        caveats=[*unknown_reasons(verdict), *coverage_warnings(history)],
         plot=plot_run(history),
         faults=verdict.faults,
         has_replicas=any(op.replicas for op in history.operations),

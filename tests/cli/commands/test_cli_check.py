@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import pickle
 import re
 import signal
 import sys
@@ -97,6 +98,58 @@ def test_demand_option_does_not_change_the_recorded_guarantees(
     assert kvctl(*arguments, "--demand", "recency", "--edn").code == 1
     assert (recorded / "history.edn").exists()
     assert kvctl(*arguments).code == 0
+
+
+@pytest.mark.parametrize(("demand", "code"), [((), 7), (("durability",), 7), (("refusals",), 0)])
+def test_an_aborted_run_does_not_show_durability(
+    demand: tuple[str, ...], code: int, kvctl: Command, tmp_path: Path
+) -> None:
+    directory = RunDirectory(tmp_path / "run")
+    directory.create(Plan(workload="register", seed=1, demand=demand))
+    directory.write_history(make_history(*STALE[:3], "1 ok read a"))
+    for _ in range(2):  # The second analysis finds the verdict of the first.
+        assert kvctl("check", "--analyse", str(directory.path)).code == code
+
+
+def history_of(*operations: dict[str, object]) -> bytes:
+    """Return a JSON history in which the operations run in turn, with a second between lines."""
+    lines = [line for op in operations for line in (op | {"type": "invoke"}, {"type": "ok"} | op)]
+    return msgspec.json.encode(
+        [{"process": 0, "key": "cart", "time": at * 10**9} | line for at, line in enumerate(lines)]
+    )
+
+
+@pytest.mark.parametrize(
+    ("workload", "f", "second"), [("register", "write", 1), ("counter", "add", 3)]
+)
+def test_a_lost_write_has_a_key_and_a_time(
+    workload: str, f: str, second: int, kvctl: Command
+) -> None:
+    history = history_of({"f": f, "value": 1}, {"f": "read", "final": True})
+    outcome = kvctl("check", workload, "--import", "-", "--demand", "durability", stdin=history)
+    assert f"key cart, at {second}.000 s" in outcome.stderr
+
+
+def test_the_reason_for_an_unknown_guarantee_is_printed(kvctl: Command) -> None:
+    history = history_of(*[{"f": "write", "value": 1}] * 2, {"f": "read", "value": 1})
+    outcome = kvctl("check", "--import", "-", stdin=history)
+    assert (outcome.code, outcome.stderr.count("written twice")) == (0, 1)
+
+
+@pytest.mark.parametrize("last", ["fail", "ok"])
+def test_a_kind_of_operation_that_always_failed_gets_a_warning(last: str, kvctl: Command) -> None:
+    cas = {"f": "cas", "value": [1, 2], "type": "fail", "error": "NOPERM"}
+    history = history_of(
+        {"f": "write", "value": 1}, {"f": "read", "value": 1}, cas, cas | {"type": last}
+    )
+    outcome = kvctl("check", "--import", "-", stdin=history)
+    assert (outcome.code, "NOPERM" in outcome.stderr) == (0, last == "fail")
+
+
+def test_copies_of_a_verdict_keep_its_unchecked_guarantees() -> None:
+    verdict = check(make_history(*STALE), "register", promised=["recency", "serializability"])
+    for clone in (verdict._replace(why=""), pickle.loads(pickle.dumps(verdict))):
+        assert clone.unchecked == ("serializability",)
 
 
 def test_the_table_explains_a_violation_that_does_not_affect_the_verdict(

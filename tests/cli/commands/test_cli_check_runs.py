@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,7 +17,7 @@ from tests.unit.harness.memory_target import MemoryTarget
 
 pytestmark = pytest.mark.ci
 
-TARGET = "memory://"
+TARGET = "redis://memory.invalid:1"
 RUN = ("check", "set", "--target", TARGET, "--seed", "1", "--time", "10m", "--rate", "2000")
 WRITES = 40
 
@@ -70,3 +71,14 @@ def test_the_python_api_saves_the_files_of_a_run(kvctl: Command, tmp_path: Path)
     verdict = check_cluster("set", cluster=None, home=None, target=TARGET, out=out, **options)
     assert json.loads((out / "verdict.json").read_bytes())["why"] == verdict.why
     assert kvctl("check", "--analyse", str(out), "-o", "json").document["why"] == verdict.why
+
+
+def test_an_interrupted_cleanup_keeps_the_verdict_and_names_the_remaining_keys(
+    kvctl: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(MemoryTarget, "undo_topology_changes", Mock(side_effect=KeyboardInterrupt))
+    outcome = kvctl(*RUN, "--out", str(tmp_path / "run"), "-o", "json")
+    assert outcome.code == 130
+    assert json.loads((tmp_path / "run" / "verdict.json").read_bytes()) == outcome.document
+    prefix = outcome.document["violations"][0]["key"][: len("check-000000-")]
+    assert repr(prefix) in outcome.stderr

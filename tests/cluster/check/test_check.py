@@ -6,7 +6,9 @@ import json
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -129,6 +131,42 @@ def test_node_recovers_writes_lost_from_the_tail_of_its_disk(three_nodes: Cluste
     assert client.status("n2").actor_epoch > 1, "the data loss was not detected"
     for key in keys:
         assert client.get(key, via="n2", r=1).value
+
+
+@pytest.mark.ci
+def test_a_disk_fault_spares_the_only_copy_of_existing_data(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    with Cluster(1) as cluster:
+        cluster.client().put("precious", b"v")
+        cluster.flush()
+        [table] = cluster.directory.node("n1").glob("sstables/*.sqlite")
+        content = table.read_bytes()
+        verdict = cluster.check(faults="disk", time="1s", seed=0)
+        assert table.read_bytes() == content
+    [fault] = verdict.faults
+    assert DiskFault.BIT in fault.what
+    assert fault.hits and fault.error in caplog.text
+
+
+@pytest.mark.ci
+def test_the_writes_of_another_client_do_not_prevent_convergence(three_nodes: Cluster) -> None:
+    stop = threading.Event()
+
+    def write() -> None:
+        with three_nodes.client() as client:
+            while not stop.wait(0.01):
+                client.put("busy", "v", via="n1")
+
+    # The delay keeps n3 behind, so the Merkle roots are never equal.
+    with three_nodes.link("n1>n3", delay="200ms"), ThreadPoolExecutor(1) as threads:
+        writer = threads.submit(write)
+        try:
+            verdict = three_nodes.check(time="1s", demand="convergence")
+        finally:
+            stop.set()
+        writer.result()
+    assert verdict.result is Result.VALID, verdict.why
 
 
 @pytest.mark.ci

@@ -80,7 +80,14 @@ def check(monkeypatch: pytest.MonkeyPatch) -> Callable[..., runner.CheckedRun]:
 
     def run(target: ScriptedTarget, workload: str, stop_at: int = STOP_AT) -> runner.CheckedRun:
         monkeypatch.setattr(runner, "open_target", lambda url, options: target)
-        plan = Plan(workload=workload, seed=1, seconds=1e6, clients=1, rate_hz=8000, target="x")
+        plan = Plan(
+            workload=workload,
+            seed=1,
+            seconds=1e6,
+            clients=1,
+            rate_hz=8000,
+            target="redis://memory.invalid:1",
+        )
         return runner.run_check(plan, should_stop_load=lambda: target.sentinel_writes >= stop_at)
 
     return run

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import signal
+import threading
 from collections.abc import Callable, Sequence
+from itertools import chain, repeat
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -13,10 +15,11 @@ from kvctl.check import Guarantee, Result
 from kvctl.check.verdict import Verdict
 from kvctl.errors import Terminated
 from kvctl.harness import run_phases, runner
+from kvctl.harness.key_cleanup import GROUP_KEYS, KeyCleanup
 from kvctl.harness.options import Plan
 from kvctl.stores.fault_schedule import FaultKind
 from kvctl_node.errors import UnavailableError
-from tests.unit.harness.memory_target import MemoryTarget
+from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
 
 Check = Callable[..., Verdict]
 
@@ -33,7 +36,14 @@ def check(target: MemoryTarget, monkeypatch: pytest.MonkeyPatch, tmp_path: Path)
     """Return a function that runs a short check on `target` as if it were an external store."""
     monkeypatch.setattr(run_phases, "POLL_INTERVAL_S", 0.01)
     monkeypatch.setattr(runner, "open_target", lambda url, asked: target)
-    plan = Plan(workload="set", seed=1, seconds=600, clients=2, rate_hz=2000, target="memory")
+    plan = Plan(
+        workload="set",
+        seed=1,
+        seconds=600,
+        clients=2,
+        rate_hz=2000,
+        target="redis://memory.invalid:1",
+    )
     return lambda **options: (
         runner.run_check(
             plan, out=tmp_path / "run", should_stop_load=lambda: target.writes > 20, **options
@@ -95,7 +105,12 @@ def test_a_hinted_write_does_not_outlive_the_cleanup_of_an_aborted_run(
     monkeypatch.setattr(run_phases, "POLL_INTERVAL_S", 0.01)
     monkeypatch.setattr(runner, "open_target", lambda url, asked: target)
     plan = Plan(
-        workload="set", seed=1, seconds=600, rate_hz=2000, faults=(FaultKind.KILL,), target="memory"
+        workload="set",
+        seed=1,
+        seconds=600,
+        rate_hz=2000,
+        faults=(FaultKind.KILL,),
+        target="redis://memory.invalid:1",
     )
     with pytest.raises(Terminated):
         runner.run_check(plan, should_stop_load=terminate_after_some_writes)
@@ -126,10 +141,33 @@ def test_a_signal_during_healing_does_not_end_the_wait_for_the_nemesis(
 def test_keys_that_cannot_be_deleted_are_reported_without_changing_the_verdict(
     target: MemoryTarget, check: Check
 ) -> None:
-    refusals = [UnavailableError("connection refused")] * run_phases.DELETE_ATTEMPTS
-    target.open_auxiliary_store = Mock(side_effect=[target.open_store(), *refusals])
+    refusals = repeat(UnavailableError("connection refused"))
+    target.open_auxiliary_store = Mock(side_effect=chain([target.open_store()], refusals))
     warnings: list[str] = []
     assert check(on_warning=warnings.append).result is Result.VALID
     [warning] = warnings
     assert repr(live_keys(target)[0][: len("check-000000-")]) in warning
     assert warning.endswith("connection refused")
+
+
+def test_keys_are_deleted_concurrently(target: MemoryTarget) -> None:
+    in_flight = threading.Barrier(3, timeout=60)
+
+    class DistantStore(MemoryStore):
+        def write(self, key: str, value: bytes | None) -> None:
+            in_flight.wait()
+            super().write(key, value)
+
+    target.versions = {f"k{number}": {0: b"v"} for number in range(3 * GROUP_KEYS)}
+    target.open_auxiliary_store = lambda: DistantStore(target)
+    cleanup = KeyCleanup(target, live_keys(target), "k")
+    cleanup.run()
+    assert (live_keys(target), cleanup.describe_remaining()) == ([], "")
+
+
+def test_the_cleanup_gives_up_early_on_a_store_that_is_down(target: MemoryTarget) -> None:
+    target.is_down = True
+    cleanup = KeyCleanup(target, [f"k{number}" for number in range(2000)], "k")
+    cleanup.run()
+    assert target.writes < 50
+    assert "2,000 test keys" in cleanup.describe_remaining()

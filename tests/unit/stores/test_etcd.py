@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from itertools import count
 from threading import Thread
+from unittest.mock import Mock
 
 import pytest
 
@@ -88,3 +90,10 @@ def test_a_server_that_is_not_etcd_is_reported_as_unavailable(monkeypatch, statu
     assert result.code == ExitCode.UNAVAILABLE, result.stderr
     assert address in result.error["message"]
     assert "UnavailableError" not in result.error["message"]
+
+
+@pytest.mark.parametrize("is_stuck", [False, True])
+def test_convergence_waits_for_a_stuck_server_but_not_for_new_writes(is_stuck: bool) -> None:
+    indexes = {"a": count(10, 5), "b": count(8, 0 if is_stuck else 5)}
+    target = Mock(nodes=("a", "b"), _applied_index=lambda server: next(indexes[server]))
+    assert bool(etcd.EtcdTarget.convergence_blocker(target)) == is_stuck

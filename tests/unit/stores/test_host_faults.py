@@ -142,6 +142,33 @@ def test_corrupted_node_is_restarted_or_wiped_without_waiting_for_readiness(
     assert cluster.wipe.called == (not opens)
 
 
+@pytest.mark.parametrize(
+    ("last_copies", "is_corrupted", "is_wiped"),
+    [([True], False, False), ([False, True], True, False), ([False, False], True, True)],
+)
+def test_a_last_copy_is_neither_corrupted_nor_wiped(
+    last_copies: list[bool],
+    is_corrupted: bool,
+    is_wiped: bool,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    log = tmp_path / f"{DATABASE_FILE}-wal"
+    log.write_bytes(bytes(100))
+    monkeypatch.setattr(native_faults, "_crash_after_next_commit", Mock())
+    cluster = Mock()
+    cluster.directory.node = lambda _: tmp_path
+    cluster.status().node().pid = None
+    answers = iter(last_copies)
+    cluster.has_last_copies = lambda _: cluster.kill.called and next(answers)
+    guard = native_faults.LastCopyGuard(cluster)
+    bit = PlannedFault(0, FaultKind.DISK, 0.0, 1.0, ("n1",), disk_fault=DiskFault.BIT)
+    assert [*fault_lifecycle(cluster, bit, guard)] == [0, 1]
+    assert (any(log.read_bytes()), cluster.wipe.called) == (is_corrupted, is_wiped)
+    assert bool(guard.skipped) != is_wiped
+    assert cluster.start.called
+
+
 @pytest.mark.parametrize("damage", [flip_bit, truncate_log])
 def test_cleanly_stopped_node_has_no_log_to_corrupt(
     damage: Callable[[Path, int], int], tmp_path: Path

@@ -1,0 +1,31 @@
+"""Tests that a check waits for its own keys to converge, and for no others."""
+
+from __future__ import annotations
+
+from kvctl.cluster.monitoring.wait import check_converged
+from kvctl.stores.native_convergence import KeysConverged
+from kvctl_node.protocol.admin_messages import HINTS_HOLD, HoldHints
+from tests.support.simulated_store import SimulatedStore
+
+
+def test_only_earlier_hints_and_the_given_keys_prolong_the_wait(tmp_path) -> None:
+    store = SimulatedStore(tmp_path)
+    client, nodes = store.client, store.admin_client()
+    for key in ("idle", "busy"):
+        client.put(key, "old", w="all")
+    store.nodes.run_for(3)
+    idle = KeysConverged(["idle", "never written"], client.describe)
+    both = KeysConverged(["busy", "idle"], client.describe)
+    assert idle(nodes) == both(nodes) == ""
+
+    nodes.query(dict.fromkeys(nodes.names, HoldHints(True)), HINTS_HOLD)
+    store.nodes.isolate(["n3"])
+    store.nodes.run_for(6)
+    client.put("busy", "new", via="n1")
+    store.nodes.heal()
+    store.nodes.run_for(6)
+
+    assert check_converged(nodes)
+    assert idle(nodes) == ""
+    assert "busy" in both(nodes)
+    assert "hints" in KeysConverged(["idle"], client.describe)(nodes)
