@@ -19,7 +19,7 @@ from kvctl.cli.context import (
 )
 from kvctl.cli.error_handler import report_exception
 from kvctl.cli.parameters import RawValues
-from kvctl.cli.registry import ALIASES, COMMANDS
+from kvctl.cli.registry import ALIASES, COMMANDS, IMPLIED_SUBCOMMANDS
 from kvctl.cli.suggestions import hint_for_command, hint_for_subcommand
 from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode, Terminated
@@ -117,6 +117,8 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
     rest = extract_options(name, rest, options, given, interspersed=False)
     if not rest:
         return name, []
+    if implied := IMPLIED_SUBCOMMANDS.get((name, rest[0])):
+        return commands[implied], rest
     if rest[0] not in commands:
         _reject_dash(rest[0])
         raise InvalidRequestError(

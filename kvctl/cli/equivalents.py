@@ -156,9 +156,6 @@ _CONTAINER_TOOLS = (
     Equivalent(["scale"], "`node add --count`"),
     Equivalent(["unpause"], "`resume`"),
     Equivalent(["config view"], "`config show`"),
-    Equivalent(["completion bash"], "`completion show bash`"),
-    Equivalent(["completion zsh"], "`completion show zsh`"),
-    Equivalent(["completion fish"], "`completion show fish`"),
     Equivalent(
         ["up --detach", "up -d"],
         "omit the option: the cluster runs in the background unless you pass `--fg`",

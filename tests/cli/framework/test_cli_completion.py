@@ -268,3 +268,9 @@ def test_every_enumerable_parameter_has_a_completer() -> None:
                 and command.path != "node add"
             ):
                 assert parameter.completer, (command.path, parameter.name)
+
+
+@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
+def test_a_shell_name_alone_prints_its_script(shell: str, kvctl: Command) -> None:
+    outcome = kvctl("completion", shell)
+    assert (outcome.code, outcome.stdout) == (0, kvctl("completion", "show", shell).stdout)
