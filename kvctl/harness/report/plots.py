@@ -112,7 +112,9 @@ def _plot_latency(axes: Axes, completed: list[Operation], width_s: float) -> Non
     axes.set_yscale("log")
     axes.set_ylabel("latency (ms)")
     if axes.get_legend_handles_labels()[0]:
-        axes.legend(loc="upper left", bbox_to_anchor=(1.0, 1.0), frameon=False)
+        # A fault's name is not math markup, although the labels of the logarithmic axis are.
+        with rc_context({"text.parse_math": False}):
+            axes.legend(loc="upper left", bbox_to_anchor=(1.0, 1.0), frameon=False)
 
 
 def _end_s(operation: Operation) -> float:

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from kvctl.check import History, check
-from kvctl.check.history.operation import NEMESIS, LineType
+from kvctl.check.history.operation import NEMESIS, HistoryLine, LineType
 from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.check.verdict import summary_lines
 from kvctl.harness.artifacts import RunDirectory
@@ -84,6 +84,19 @@ def test_diagram_shows_the_replicas_of_each_operation() -> None:
 def test_diagram_shows_values_literally(value: str) -> None:
     history = make_history(*sequential(f"0 read {value}"))
     assert f">read {value}<" in draw_violation(history, check(history, "register").violations[0])
+
+
+def test_plot_shows_the_name_of_a_fault_literally() -> None:
+    fault = HistoryLine(
+        index=0,
+        time=0,
+        process=NEMESIS,
+        type=LineType.INFO,
+        f="$x^$",
+        key=None,
+        value={"id": 1, "what": ""},
+    )
+    assert ">$x^$<" in plot_run(followed_by(History([fault]), *sequential("0 write a")))
 
 
 def test_diagram_starts_at_the_violation_rather_than_the_earliest_write() -> None:
