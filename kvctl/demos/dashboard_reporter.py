@@ -6,7 +6,6 @@ one page of the pane, and the user decides when to advance.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from itertools import pairwise, takewhile
@@ -31,6 +30,7 @@ from kvctl.demos.scenario import Scenario
 from kvctl.demos.signals import defer_signals
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
+from kvctl.text.shell_split import split_posix
 
 _STYLES = {Verdict.HOLDS: OK, Verdict.NO: BAD, Verdict.UNDECIDED: WARN}
 
@@ -67,7 +67,7 @@ class DashboardReporter(ScenarioReporter):
             self._narration.subject = subject
 
     def on_command(self, line: str, waits_s: float) -> None:
-        _, command, *arguments = shlex.split(line)
+        _, command, *arguments = split_posix(line)
         if not self._is_view_named and (view := COMMAND_VIEWS.get(command)):
             self._show(_command_subject(view, command, arguments))
         self._narration.add_lines(Text(f"$ {line}", "bold"))

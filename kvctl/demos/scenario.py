@@ -28,7 +28,6 @@ to an existing cluster.
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import chain
@@ -49,6 +48,7 @@ from kvctl.engine.up_options import UpOptions
 from kvctl.text.command_hints import wants_json
 from kvctl.text.durations import parse_duration
 from kvctl.text.escaping import escape_unprintable
+from kvctl.text.shell_split import split_posix
 from kvctl_node.config import ClusterConfig, LimitsConfig, RepairConfig, StorageConfig, TimingConfig
 from kvctl_node.config.loader import load_config
 from kvctl_node.config.parsing import (
@@ -156,7 +156,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def arguments(self) -> list[str]:
         """The unexpanded arguments after `kvctl`. Raises `ConfigError` if `run` is invalid."""
         try:
-            tokens = shlex.split(self.run)
+            tokens = split_posix(self.run)
         except ValueError as error:
             raise ConfigError(
                 f"cannot parse command {self.run!r}: {_lower_first(str(error))}"

@@ -1,6 +1,7 @@
 """Shell-style splitting of a command line, without running a shell.
 
-This extends `shlex` with `$'...'` quoting, which suggested commands use for unprintable characters
+`split_posix` follows the rules of `shlex.split`, whose time is quadratic in the length of a word.
+`split_command_line` adds `$'...'` quoting, which suggested commands use for unprintable characters
 (see `kvctl.text.command_hints`). Nothing is expanded: `$(...)`, `*` and `~` are literal text.
 """
 
@@ -14,11 +15,44 @@ _QUOTED = re.compile(
 )
 _ANSI = re.compile(rb"\\([0-7]{1,3}|x[0-9a-fA-F]{1,2}|.)", re.DOTALL)
 _ANSI_NAMED = {b"n": b"\n", b"t": b"\t", b"r": b"\r"}
+_WORD_PART = re.compile(
+    r"""(?P<plain>[^ \t\r\n'"\\#]+|\#)
+    | '(?P<single_quoted>[^']*)'
+    | "(?P<double_quoted>(?:[^"\\]+|\\.)*+)"
+    | \\(?P<escaped>.)""",
+    re.VERBOSE | re.DOTALL,
+)
+_DOUBLE_QUOTED_ESCAPE = re.compile(r'\\(["\\])')
+_SPACE = re.compile(r"[ \t\r\n]+")
+_SPACE_OR_COMMENT = re.compile(r"[ \t\r\n]+|#.*")
+
+
+def split_posix(line: str, *, comments: bool = False) -> list[str]:
+    """Split a line into words. Raises `ValueError` if a quote or an escape is not complete."""
+    separator = _SPACE_OR_COMMENT if comments else _SPACE
+    words: list[list[str]] = [[]]
+    position = 0
+    while position < len(line):
+        if match := separator.match(line, position):
+            words.append([])
+        elif match := _WORD_PART.match(line, position):
+            words[-1].append(_unquote(match))
+        else:
+            is_escape = line[position] == "\\"
+            raise ValueError("No escaped character" if is_escape else "No closing quotation")
+        position = match.end()
+    return ["".join(parts) for parts in words if parts]
+
+
+def _unquote(part: re.Match[str]) -> str:
+    if part["double_quoted"]:
+        return _DOUBLE_QUOTED_ESCAPE.sub(r"\1", part["double_quoted"])
+    return part["plain"] or part["single_quoted"] or part["escaped"] or ""
 
 
 def split_command_line(line: str) -> list[str]:
     """Split a command line into arguments. Raises `ValueError` if a quote is not closed."""
-    return shlex.split(_QUOTED.sub(_requote_ansi_c, line))
+    return split_posix(_QUOTED.sub(_requote_ansi_c, line))
 
 
 def _requote_ansi_c(quoted: re.Match[str]) -> str:

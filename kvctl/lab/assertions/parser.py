@@ -26,6 +26,7 @@ _CONDITION = re.compile(
     r"(?:\s+by\s+(?P<witness>[\w-]+))?"
     r"(?:\s*(?P<sign>>=|<=|=|>|<)\s*(?P<number>-?\d{1,100}))?"
 )
+_AND = re.compile(r"\sand\s")
 _OPERATORS: Final[dict[str, Callable[[float, float], bool]]] = {
     ">": operator.gt,
     "<": operator.lt,
@@ -120,12 +121,12 @@ class Assertion(NamedTuple):
 
 def parse_assertion(text: str) -> Assertion:
     """Parse an assertion. Raise `ClaimError` if it is invalid."""
-    parts = [_parse_condition(part) for part in re.split(r"\s+and\s+", text.strip())]
+    parts = [_parse_condition(part.strip()) for part in _AND.split(text.strip())]
     return Assertion(" ".join(text.split()), tuple(parts))
 
 
 def _parse_condition(text: str) -> MetricCondition:
-    match = _CONDITION.fullmatch(text.strip())
+    match = _CONDITION.fullmatch(text)
     if match is None:
         raise ClaimError(f"invalid assertion {text!r}", hint=_syntax_hint())
     metric = METRICS.get(match["word"])

@@ -40,7 +40,7 @@ def _standard_name(word: str) -> str:
 
 def resembles_rules(text: str) -> bool:
     """Return whether text is a list of steps and options, possibly with typos, instead of prose."""
-    words = _RULE.findall(re.sub(r"\(.*\)|[`.;]", "", text))
+    words = _RULE.findall(re.sub(r"\([^(]*\)|[`.;]", "", text))
     names = [_standard_name(word) for word in words if word not in ("and", "or", "-", "*")]
     known = [name for name in names if name.islower() and get_close_matches(name, _NAMES, 1, 0.75)]
     return len(known) > len(names) / 2 and names[0] in known

@@ -12,7 +12,6 @@ For example:
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Callable
 from functools import cache
 from typing import Final, NamedTuple
@@ -21,6 +20,7 @@ from kvctl.lab.steps import handlers, request_handlers
 from kvctl.lab.steps.args import ParsedArgs, StepError, parse_args
 from kvctl.lab.steps.settings import CLUSTER
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.text.shell_split import split_posix
 from kvctl_node.config.suggestions import did_you_mean
 
 
@@ -44,7 +44,7 @@ def parse_step(line: str) -> tuple[StepKind, ParsedArgs]:
     Results are cached because undo replays the same lines.
     """
     try:
-        words = shlex.split(line, comments=True)
+        words = split_posix(line, comments=True)
     except ValueError as error:
         raise StepError("unterminated quoted string") from error
     if not words:

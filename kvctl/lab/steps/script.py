@@ -15,7 +15,6 @@ the user.
 
 from __future__ import annotations
 
-import shlex
 from bisect import bisect
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -25,6 +24,7 @@ from kvctl.lab.steps.args import StepError
 from kvctl.lab.steps.grammar import parse_step
 from kvctl.lab.steps.session import HERE, Run, StepResult
 from kvctl.lab.steps.settings import CLUSTER, Settings, parse_settings
+from kvctl.text.shell_split import split_posix
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 SUGGESTED_STEPS_MAX = 8
@@ -54,7 +54,7 @@ def numbered_lines(text: str) -> list[NumberedLine]:
 def split_words(line: str) -> list[str]:
     """Split a line as a shell does, without its comment. Raise `StepError` if a quote is open."""
     try:
-        return shlex.split(line, comments=True)
+        return split_posix(line, comments=True)
     except ValueError as error:
         raise StepError("unterminated quoted string", hint="close the quote") from error
 

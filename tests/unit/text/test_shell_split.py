@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.text.escaping import shell_join
-from kvctl.text.shell_split import split_command_line
+from kvctl.text.shell_split import split_command_line, split_posix
 
 
 @given(st.lists(st.text(st.characters(codec="utf-8")), min_size=1))
@@ -42,3 +42,14 @@ def test_quotes_and_escapes_follow_shell_rules(line: str, words: list[str]) -> N
 def test_unterminated_quote_is_rejected(line: str) -> None:
     with pytest.raises(ValueError, match="No "):
         split_command_line(line)
+
+
+@given(st.text("ab #\\'\"\n\r\t\x0b", max_size=12), st.booleans())
+def test_split_agrees_with_shlex(line: str, comments: bool) -> None:
+    try:
+        expected = shlex.split(line, comments=comments)
+    except ValueError:
+        with pytest.raises(ValueError, match="No "):
+            split_posix(line, comments=comments)
+    else:
+        assert split_posix(line, comments=comments) == expected
