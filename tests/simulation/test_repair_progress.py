@@ -15,6 +15,7 @@ from kvctl.dashboard.model.repairs import current_repairs
 from kvctl.engine.repair_progress import RepairProgress
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.admin_messages import REPAIR
+from kvctl_node.replication.anti_entropy.exchange import Exchange
 from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
 from tests.scenarios.repair.helpers import fill, restart, wipe
 from tests.support.observed_cluster import ObservedCluster
@@ -239,3 +240,20 @@ def test_tree_turns_green_and_agrees_with_itself_while_keys_arrive() -> None:
     assert equal_ranges == sorted(equal_ranges) and len(set(equal_ranges)) > 3
     assert tree.roots_match[pair]
     assert tree.levels == tuple(fetch_level(nodes, level.position) for level in tree.levels)
+
+
+def test_stalled_join_has_no_time_left_although_clients_write(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = loaded_cluster(0)
+    cluster.change_members("n1", add=[cluster.add_host("n6")])
+    [shown] = current_repairs(cluster.watch(3))
+    assert shown.left_s
+    monkeypatch.setattr(Exchange, "on_reply", lambda *_: None)
+    cluster.watch(3)
+    for second in range(6):
+        for number in range(10):
+            cluster.put("n1", f"new{second}-{number}", "v")
+        before, [shown] = shown, current_repairs(cluster.watch(1))
+        assert shown.done > before.done
+        assert shown.left_s is None, shown

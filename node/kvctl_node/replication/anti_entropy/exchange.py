@@ -112,6 +112,8 @@ class Exchange:
             pair.partitions if plan.partition is None else (plan.partition,)
         )
         self._speed = Speedometer()
+        self.is_advancing = False
+        """Whether the peer has responded since the exchange began or last timed out."""
         self._runner = TaskRunner(context.outbox, context.config.timing.replica_timeout_ms)
         self._runner.start(self._run())
 
@@ -182,7 +184,7 @@ class Exchange:
             read_only=plan.mode is ExchangeMode.READ_ONLY,
             partitions_left=self._progress.partitions_left,
             keys_left=None if is_stuck else self._progress.estimate_keys_left(self._keys_done),
-            keys_per_s=0 if self.finished else self._speed.per_s,
+            keys_per_s=self._speed.per_s if self.is_advancing and not self.finished else 0,
             started_ms=self._speed.started_ms,
             elapsed_ms=self._speed.elapsed_ms,
         )
@@ -436,6 +438,7 @@ class Exchange:
             received: Mapping[Awaited, A] = yield from runner.wait_for(
                 {(peer, message.id) for message in pending}, expected
             )
+            self.is_advancing = bool(received)
             responses.update(
                 {message_id: response for (_, message_id), response in received.items()}
             )

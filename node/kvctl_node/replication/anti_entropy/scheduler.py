@@ -370,6 +370,8 @@ class AntiEntropyScheduler:
         if status is None or not status.partitions_left:
             return status
         exchange = self._streaming_exchange()
+        if exchange is None or not exchange.is_advancing:
+            status = replace(status, keys_per_s=0)  # Client writes still add to `keys_done`.
         source = "" if exchange is None else exchange.plan.peer
         return replace(status, source=source, waiting=self._streaming_obstacle(source))
 
