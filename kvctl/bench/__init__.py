@@ -5,6 +5,7 @@
 * `schedule`: when the requests are due, if the rate is fixed.
 * `read_back`: the final check for lost keys.
 * `cleanup`: deletes the keys that benchmarks wrote, and no others.
+* `bulk_writes`: retries the writes of the preload and the cleanup under backpressure.
 * `worker`: runs a client in a separate process.
 * `histogram`: stores latencies in bounded memory, with an error of at most 1%.
 * `echo_baseline`: measures similar traffic without a store, to show the cost of sockets and Python

@@ -15,10 +15,12 @@ import re
 import zlib
 from collections.abc import Iterable, Sequence
 
+from kvctl.bench.bulk_writes import write_all
 from kvctl.bench.workload import KEY_PREFIX, PADDING, VALUE_BYTES_MIN, key_checksum
 from kvctl.client import GetResult, KeyValueClient
 from kvctl.client.batch_protocols import KeyRecord
 from kvctl.stores.client_adapter import StoreClient
+from kvctl_node.errors import StoreError
 
 _KEY = re.compile(
     KEY_PREFIX.encode() + rb"(?P<run>[0-9a-f]{1,8})/[1-9][0-9]*/(?P<blind>b?)(0|[1-9][0-9]*)"
@@ -41,11 +43,13 @@ def remove_keys(client: KeyValueClient | StoreClient, run: int | None = None) ->
 
 
 def _delete(client: KeyValueClient | StoreClient, keys: Sequence[bytes]) -> None:
-    with client.batch() as batch:
-        deletes = [batch.delete(key) for key in keys]
-    for pending in deletes:
-        if pending.error is not None:
-            raise pending.error
+    def delete_round(round_keys: Sequence[bytes]) -> dict[bytes, StoreError]:
+        with client.batch() as batch:
+            deletes = {key: batch.delete(key) for key in round_keys}
+        return {key: delete.error for key, delete in deletes.items() if delete.error is not None}
+
+    if error := write_all(keys, delete_round):
+        raise error
 
 
 def _benchmark_keys(records: Iterable[KeyRecord]) -> list[bytes]:

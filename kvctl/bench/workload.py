@@ -28,20 +28,21 @@ from __future__ import annotations
 
 import time
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import count, cycle, takewhile
 from random import Random
 from typing import Protocol, cast, runtime_checkable
 
 import msgspec
 
+from kvctl.bench.bulk_writes import write_all
 from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.read_back import INTERRUPTED, BenchClient, ReadBack
 from kvctl.bench.schedule import Schedule
 from kvctl.client.batch import Batch
 from kvctl.client.batch_protocols import KeyRecord, ReadWriteBatch, TimedRequest
 from kvctl.client.client import Client
-from kvctl_node.errors import InvalidRequestError, ProtocolError
+from kvctl_node.errors import InvalidRequestError, ProtocolError, StoreError
 from kvctl_node.protocol.client_messages import GetDone, PutDone
 
 KEY_PREFIX = "bench/"
@@ -209,22 +210,45 @@ class WorkloadClient:
         self._reads_see_acks = quorum.r + quorum.w > quorum.n
         self._may_miss_when_degraded = quorum.mode == "sloppy"
 
-    def preload(self) -> None:
-        """Write every key once, and raise the error of the first write that fails."""
+    def preload(self, *, retry: bool = True) -> None:
+        """Write every key, and raise `ProtocolError` if one cannot be written.
+
+        Pass `retry=False` for a simulated cluster, which does not change while this waits.
+        """
         if not self._options.preloads:
             return
-        blind = not self._is_linearizable
         try:
-            with self._client.batch(on_done=self._on_put) as batch:
-                for owned in self._keys:
-                    if self._options.workload == "incr":
-                        self._increment(batch, owned)
-                    else:
-                        batch.put(owned.key, self._next_value(owned), blind=blind)
+            if error := write_all(self._by_key, self._preload_keys, retry=retry):
+                self._count_error(error.message)
         except KeyboardInterrupt:
             self._measured.interrupted = True  # This makes `run` return immediately.
         for sample in self._measured.samples:
             raise ProtocolError(f"cannot preload the benchmark keys: {sample}")
+
+    def _preload_keys(self, keys: Sequence[bytes]) -> dict[bytes, StoreError]:
+        """Write the keys, and return the failures instead of counting them as errors."""
+        errors = {}
+        is_counter = self._options.workload == "incr"
+
+        def on_done(pending: TimedRequest) -> None:
+            if pending.error is not None:
+                errors[pending.key] = pending.error
+            elif is_counter:
+                self._on_increment(pending)
+            else:
+                self._on_put(pending)
+
+        with self._client.batch(on_done=on_done) as batch:
+            for key in keys:
+                owned = self._by_key[key]
+                if is_counter:
+                    owned.sent += 1
+                    cast("Batch", batch).increment(key)
+                else:
+                    # A retry must supersede the earlier attempt, which may have been stored.
+                    blind = not (self._is_linearizable or owned.sent)
+                    batch.put(key, self._next_value(owned), blind=blind)
+        return errors
 
     def run(self) -> Measurement:
         """Warm up, measure for the configured duration, and drain the requests in flight."""

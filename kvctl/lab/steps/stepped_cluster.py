@@ -232,7 +232,7 @@ class SteppedCluster(TracedCluster):
         with self._auto_deliver():
             client = SimulatedClient(self)
             load = WorkloadClient(client, options, 1, clock=lambda: self.time_s)
-            load.preload()
+            load.preload(retry=False)
             measurement = load.run()
             self.last_bench = options, [measurement]
             with client.batch() as batch:

@@ -199,6 +199,13 @@ def open_reader(page: str, folder: Path) -> Iterator[Reader]:
             cluster.wait("converged", timeout_s=DEADLINE_S)
             yield Reader(cluster.home, folder, cluster.name)
         return
+    with open_new_home(folder) as reader:
+        yield reader
+
+
+@contextmanager
+def open_new_home(folder: Path) -> Iterator[Reader]:
+    """Yield a reader with an empty home, and delete the reader's clusters afterward."""
     home = folder / "home"
     try:
         yield Reader(home, folder)

@@ -7,10 +7,12 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from itertools import chain, repeat
+from unittest.mock import Mock
 
 import msgspec
 import pytest
 
+from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl_node.errors import FailureKind, InvalidRequestError, ProtocolError
@@ -117,6 +119,33 @@ def test_rejections_are_counted_as_errors(cluster: ScriptedCluster) -> None:
     assert measured.ops == 0
     assert measured.errors > 0
     assert measured.samples[0] == "no."
+
+
+@pytest.mark.parametrize("kind", [FailureKind.OVERLOADED, FailureKind.INDETERMINATE])
+def test_preload_and_cleanup_wait_out_backpressure(
+    cluster: ScriptedCluster, kind: FailureKind, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def recover(_: float) -> None:
+        cluster.script(ScriptedNode.respond)
+
+    monkeypatch.setattr("kvctl.bench.bulk_writes.time", Mock(sleep=recover, monotonic=lambda: 0))
+    cluster.reject(kind)
+    measured = preloaded_workload(cluster, workload="get").run()
+    assert measured.ops and not measured.errors
+
+    client = cluster.client()
+    monkeypatch.setattr(client, "scan", lambda *_, **__: [Mock(key=b"bench/2a/1/5")])
+    cluster.reject(kind)
+    assert remove_keys(client, SMALL.run) == 1
+
+
+def test_preload_gives_up_if_no_write_succeeds(
+    cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl.bench.bulk_writes.STALL_TIMEOUT_S", 0)
+    cluster.reject(FailureKind.OVERLOADED, "the disk is full.")
+    with pytest.raises(ProtocolError, match="the disk is full"):
+        preloaded_workload(cluster)
 
 
 def test_preload_failure_aborts_the_run(cluster: ScriptedCluster) -> None:
