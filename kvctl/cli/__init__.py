@@ -22,6 +22,7 @@ Other modules:
 
 * `options`: options that several commands share, and their shell completions.
 * `confirm`: the prompts of commands that erase data.
+* `merge_command`: runs the user's `--merge` command.
 * `help_text`: `--help` output, generated from the same signatures.
 * `suggestions`: hints for typos and for commands from other tools.
 * `equivalents`: the tables of those commands, and of common mistakes.

@@ -47,6 +47,8 @@ def report_exception(
         import traceback  # noqa: PLC0415 - keeps startup fast
 
         print_error_lines("".join(traceback.format_exception(error)))
+    if isinstance(error, MemoryError):
+        error.__traceback__ = error.__context__ = None  # This frees the data in their frames.
     kind, message, hint = _describe_error(error, debug=debug)
     message, hint = _redact_arguments(message, arguments), _redact_arguments(hint, arguments)
     hint = hint_with_cluster(hint, cluster)
@@ -87,6 +89,8 @@ def _describe_error(error: Exception, *, debug: bool) -> tuple[str, str, str]:
         prefix = f"{error.filename}: " if error.filename else ""
         reason = f"system error: {prefix}{error.strerror or error}"
         return "system", reason, _HINTS.get(error.errno or 0, "")
+    if isinstance(error, MemoryError):
+        return "system", "out of memory", "use a smaller input, or make more memory available"
     hint = "" if debug else "run the command again with --debug to see the traceback"
     summary = " ".join(f"{type(error).__name__}: {error}".split())
     return "defect", f"internal error: {summary}", hint

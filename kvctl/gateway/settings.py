@@ -12,6 +12,7 @@ from typing import Final, Literal, TypeVar
 import msgspec
 
 from kvctl.paths import ClusterDirectory, write_private_file
+from kvctl.text.sizes import format_size
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ConfigError
 from kvctl_node.storage.disk import durable_file
@@ -19,6 +20,7 @@ from kvctl_node.storage.disk import durable_file
 SETTINGS_FILE: Final = "gateway.json"
 HOST: Final = "127.0.0.1"
 REDIS_PORT: Final = 6379
+SECRET_BYTES_MAX = 1024 * 1024
 BACKLOG: Final = 511
 
 TransactionMode = Literal["reject", "batch"]
@@ -86,9 +88,15 @@ def listen(port: int) -> socket.socket:
 def read_secret(path: Path, noun: str) -> bytes:
     """Return the first line of a password or token file. Raise `ConfigError` if it has none."""
     try:
-        [first_line, *_] = path.read_bytes().splitlines() or [b""]
+        with path.open("rb") as file:
+            [first_line, *_] = file.readline(SECRET_BYTES_MAX + 1).splitlines() or [b""]
     except OSError as error:
         raise ConfigError(f"cannot read {noun} file {path}: {error.strerror}") from error
     if not first_line:
         raise ConfigError(f"the first line of {noun} file {path} is empty")
+    if len(first_line) > SECRET_BYTES_MAX:
+        raise ConfigError(
+            f"the first line of {noun} file {path} is longer than {format_size(SECRET_BYTES_MAX)}",
+            hint=f"specify a file whose first line is the {noun}",
+        )
     return first_line

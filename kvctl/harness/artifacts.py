@@ -27,8 +27,11 @@ from kvctl.check.verdict import Verdict
 from kvctl.errors import OutputError
 from kvctl.harness.options import Plan
 from kvctl.stores.url import without_password
+from kvctl.text.sizes import format_size
 from kvctl_node.errors import ConfigError
 
+DOCUMENT_BYTES_MAX = 64 * 1024 * 1024
+"""The size limit of `plan.json` and `verdict.json`."""
 NAME_BYTES_MAX = 200
 """The maximum length of a directory name that is derived from a key."""
 
@@ -79,7 +82,7 @@ class RunDirectory:
             path = quote(str(self.history_path))
             hint = f"name the workload and pass `--import {path}` instead, which needs no plan"
         try:
-            return msgspec.json.decode(self._plan_path.read_bytes(), type=Plan)
+            return msgspec.json.decode(_read_document(self._plan_path, hint), type=Plan)
         except OSError as error:
             message = f"cannot read {self._plan_path}: {error.strerror}"
             raise ConfigError(message, hint=hint) from error
@@ -93,15 +96,15 @@ class RunDirectory:
 
     def read_required_guarantees(self) -> list[str]:
         """Return the guarantees that the saved verdict required, or [] if there is no verdict."""
+        hint = "list the required guarantees with --demand"
         try:
-            content = (self.path / "verdict.json").read_bytes()
+            content = _read_document(self.path / "verdict.json", hint)
             document = msgspec.json.decode(content, type=_SavedVerdict)
         except FileNotFoundError:
             return []
         except (OSError, msgspec.DecodeError) as error:
             raise ConfigError(
-                f"cannot read the verdict in {self.path}: {error}",
-                hint="list the required guarantees with --demand",
+                f"cannot read the verdict in {self.path}: {error}", hint=hint
             ) from error
         checked = [guarantee.name for guarantee in document.guarantees if guarantee.promised]
         return [*checked, *document.unchecked]
@@ -139,6 +142,15 @@ def _make_folder(path: Path) -> None:
         path.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise OutputError(f"cannot create {path}: {error.strerror}") from error
+
+
+def _read_document(path: Path, hint: str) -> bytes:
+    """Return a file's content. Raise `OSError`, or `ConfigError` with `hint` if it is too large."""
+    with path.open("rb") as file:
+        content = file.read(DOCUMENT_BYTES_MAX + 1)
+    if len(content) > DOCUMENT_BYTES_MAX:
+        raise ConfigError(f"{path} is larger than {format_size(DOCUMENT_BYTES_MAX)}", hint=hint)
+    return content
 
 
 def _write(path: Path, content: bytes) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from io import BytesIO
-from typing import Any
+from typing import IO, Any
 
 import msgspec
 
@@ -16,10 +16,14 @@ from kvctl.check.history.edn import EdnError, read_edn_entries
 from kvctl.check.history.operation import HistoryLine
 from kvctl.check.history.validation import HistoryError, Problem
 from kvctl.text.json_stream import split_json_stream
+from kvctl.text.sizes import format_size
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 
 Entry = tuple[int, Any]
 """The line on which an entry starts, and its content: plain data or a complete `HistoryLine`."""
+
+ENTRY_BYTES_MAX = 256 * 1024 * 1024
+_READ_BYTES = 64 * 1024
 
 FORMAT_HINT = (
     'record each operation as {"process": 0, "type": "invoke", "f": "write", "key": "k1", '
@@ -33,6 +37,23 @@ _FIRST_KEY = re.compile(
 )
 """An EDN comment, or the start of a JSON object or an EDN map."""
 _EMPTY = re.compile(rb"(?:\s|;.*|\[\s*\]|\(\s*\))*+")
+
+
+def read_content(stream: IO[bytes]) -> bytes:
+    """Read a history of any length, but raise `HistoryError` at an entry that does not end.
+
+    An entire history may be on one line, so the limit applies to the distance between closing
+    braces, which end the entries in both formats.
+    """
+    content = BytesIO()
+    unclosed_bytes = 0
+    while chunk := stream.read(_READ_BYTES):
+        unclosed_bytes = 0 if b"}" in chunk else unclosed_bytes + len(chunk)
+        if unclosed_bytes > ENTRY_BYTES_MAX:
+            problem = f"an entry in the history is larger than {format_size(ENTRY_BYTES_MAX)}"
+            raise HistoryError([problem], hint=FORMAT_HINT)
+        content.write(chunk)
+    return content.getvalue()
 
 
 def read_entries(content: bytes) -> tuple[list[Entry], list[Problem]]:

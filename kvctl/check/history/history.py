@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 
 from kvctl.check.history.entry_parser import read_lines
+from kvctl.check.history.formats import read_content
 from kvctl.check.history.operation import (
     NEMESIS,
     Fault,
@@ -51,7 +52,8 @@ class History:
             HistoryError: The file cannot be read or is not a valid history.
         """
         try:
-            content = Path(path).read_bytes()
+            with Path(path).open("rb") as file:
+                content = read_content(file)
         except OSError as error:
             raise HistoryError([f"cannot read {path}: {error.strerror}"]) from error
         return cls.parse(content)

@@ -24,6 +24,7 @@ from msgspec.structs import asdict
 from kvctl.check import History, Result, Verdict
 from kvctl.check import check as check_history
 from kvctl.check.guarantees import GUARANTEES, Guarantee
+from kvctl.check.history.formats import read_content
 from kvctl.check.verdict import (
     build_verdict,
     coverage_warnings,
@@ -361,7 +362,7 @@ def _read_history(file: Path) -> History:
         "cannot read the history: standard input is a terminal",
         "pipe a history into the command, or pass a file to --import",
     )
-    return History.parse(stream.read())
+    return History.parse(read_content(stream))
 
 
 def show_verdict(run: Invocation, history: History, verdict: Verdict) -> ExitCode:

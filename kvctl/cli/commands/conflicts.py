@@ -7,15 +7,12 @@ survives as a sibling.
 
 from __future__ import annotations
 
-import subprocess
 import sys
-from collections.abc import Iterable, Mapping
 from contextlib import closing
 from typing import Annotated
 
-import msgspec
-
 from kvctl.cli.context import Invocation, command
+from kvctl.cli.merge_command import run_merge_command
 from kvctl.cli.options import DcOptions, Explain, Key, Limit, Prefix, Via, check_mutually_exclusive
 from kvctl.cli.render.explain import EXPLAINED_MAX, explain_siblings
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
@@ -32,19 +29,12 @@ from kvctl.client import GetResult, Version
 from kvctl.client.observing import observe_key
 from kvctl.client.resolution import keep_version
 from kvctl.engine.capabilities import Capability
-from kvctl.errors import ExitCode, KvctlError
+from kvctl.errors import ExitCode
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
-from kvctl.terminal.streams import print_error_lines
 from kvctl_node.errors import InvalidRequestError
 
 TABLE_ROWS_MAX = 1000
 """Rows to buffer before printing a table, so that a long listing streams in bounded memory."""
-
-
-class MergeFailedError(KvctlError):
-    """The `--merge` command failed to produce a value, so nothing was written."""
-
-    exit_code = ExitCode.NO
 
 
 @command("conflicts", needs=Capability.SIBLINGS)
@@ -201,27 +191,3 @@ def _picked_version(result: GetResult, pick: str) -> Version:
             hint=f"pick one of these versions: {known}",
         )
     return versions[pick]
-
-
-def run_merge_command(
-    key: str, versions: Iterable[Mapping[str, object]], command_line: str
-) -> bytes:
-    """Pipe the versions as JSON Lines to the user's shell command, and return its output."""
-    lines = b"".join(msgspec.json.encode({"key": key, **version}) + b"\n" for version in versions)
-    process = subprocess.run(
-        command_line, shell=True, input=lines, capture_output=True, check=False
-    )
-    if process.stderr:
-        print_error_lines(process.stderr.decode("utf-8", "surrogateescape"))
-    # A pipeline such as `mistyped | cat` exits with code 0, so empty output with an error message
-    # counts as a failure. Empty output alone may be intentional.
-    if process.returncode or (process.stderr and not process.stdout):
-        problem = (
-            f"exited with code {process.returncode}" if process.returncode else "printed no value"
-        )
-        raise MergeFailedError(
-            f"the merge command {problem}; nothing was written",
-            hint="use a command that reads one JSON object per version from stdin and prints the "
-            "merged value",
-        )
-    return process.stdout

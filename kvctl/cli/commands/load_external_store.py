@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvctl.cli.commands.conflicts import run_merge_command
 from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX, LoadVerifier
+from kvctl.cli.merge_command import run_merge_command
 from kvctl.client.results import encode_value
 from kvctl.schemas.data import DefinitionDocument
 from kvctl.stores.base import encode_key

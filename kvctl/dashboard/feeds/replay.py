@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
+from collections.abc import Iterator
 from enum import IntEnum
 from pathlib import Path
 
@@ -25,6 +26,7 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.feeds.base import Clock, FeedError, FeedKind, Sink
 from kvctl.dashboard.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
 from kvctl.errors import NewerFormatError
+from kvctl.text.sizes import format_size
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import ProtocolError
 
@@ -68,6 +70,7 @@ def detect_highlight(
     return max(found, default=None)
 
 
+ENTRY_BYTES_MAX = 128 * 1024 * 1024
 CHECKPOINT_EVERY = 256
 _TICK_S = 0.1
 _HOW_TO_RECORD = "run `kvctl dashboard --record FILE` to create a recording"
@@ -126,21 +129,19 @@ def read_recording(path: Path) -> Recording:
     Raise `NewerFormatError` if the format version is too new. Raise `FeedError` if the file is
     unreadable, has any other invalid line, or never describes its cluster.
     """
-    try:
-        lines = path.read_bytes().splitlines(keepends=True)
-    except OSError as error:
-        raise FeedError(f"cannot read {path}: {error.strerror}") from error
-    if not lines:
+    lines = _read_lines(path)
+    first_line = next(lines, None)
+    if first_line is None:
         raise FeedError(f"{path} is empty", hint=_HOW_TO_RECORD)
-    header = _parse_header(path, lines[0])
+    header = _parse_header(path, first_line)
     decoder = msgspec.json.Decoder(Observation)
     observations: list[Observation] = []
     is_truncated = False
-    for number, line in enumerate(lines[1:], 2):
+    for number, line in enumerate(lines, 2):
         try:
             observations.append(decoder.decode(line))
         except DECODE_ERRORS as error:
-            if number == len(lines) and not line.endswith(b"\n"):
+            if not line.endswith(b"\n") and next(lines, None) is None:
                 is_truncated = True
                 break
             reason = describe_decode_error(error, line)
@@ -152,6 +153,21 @@ def read_recording(path: Path) -> Recording:
         return Recording(header, observations, is_truncated=is_truncated)
     except ProtocolError as error:
         raise FeedError(f"{path} contains corrupt ring data: {error.message}") from error
+
+
+def _read_lines(path: Path) -> Iterator[bytes]:
+    """Yield a file's lines. Raise `FeedError` if it is unreadable or a line is too long."""
+    try:
+        with path.open("rb") as file:
+            while line := file.readline(ENTRY_BYTES_MAX + 1):
+                if len(line) > ENTRY_BYTES_MAX:
+                    raise FeedError(
+                        f"an entry in {path} is larger than {format_size(ENTRY_BYTES_MAX)}",
+                        hint=_HOW_TO_RECORD,
+                    )
+                yield from line.splitlines(keepends=True)  # A carriage return ends a line too.
+    except OSError as error:
+        raise FeedError(f"cannot read {path}: {error.strerror}") from error
 
 
 def _parse_header(path: Path, line: bytes) -> RecordingHeader:
