@@ -267,6 +267,9 @@ class MemoryStorageEngine:
         if holes is not None and holes <= set(partitions):
             self._pending.update(dict.fromkeys(self._unreadable))
 
+    def has_space(self) -> bool:
+        return not self.full
+
     def accepts_writes(self) -> bool:
         return not self.full
 

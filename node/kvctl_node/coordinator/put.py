@@ -142,7 +142,7 @@ class PutCoordinator(RequestCoordinator):
             self.reject(self.too_few_reachable())
             return
         if not here.storage.accepts_writes():
-            self.reject(put_responses.storage_backpressure(self.origin.request_id, here.name))
+            self.reject(put_responses.storage_backpressure(self.origin.request_id, here))
             return
         if request.kind in _WITH_CONTEXT:
             try:

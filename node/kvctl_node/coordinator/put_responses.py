@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from kvctl_node.causality.causal_context import fold_dot, fold_gaps, fold_version, highest_by_actor
 from kvctl_node.causality.dvvset import encode_context
+from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.errors import (
     READS,
     REPORTS,
@@ -150,14 +151,16 @@ def too_few_reachable(request_id: int, plan: ReplicaPlan, w: int) -> Failed:
     )
 
 
-def storage_backpressure(request_id: int, node: str) -> Failed:
+def storage_backpressure(request_id: int, here: CoordinatingNode) -> Failed:
     """Return the `overloaded` failure for a coordinator whose storage is not accepting writes."""
-    return Failed(
-        request_id,
-        FailureKind.OVERLOADED,
-        f"{node} is not accepting writes: its disk is full or its memtables are at their limit",
-        "free some disk space, or retry shortly; if the fault was injected, run `kvctl heal`",
-    )
+    if here.storage.has_space():
+        cause = "too many memtables are waiting to be flushed"
+        hint = "retry at a lower write rate; if this persists, run `kvctl status`"
+    else:
+        cause = "its disk is full"
+        hint = "free some disk space; if the fault was injected, run `kvctl heal`"
+    message = f"{here.name} is not accepting writes: {cause}"
+    return Failed(request_id, FailureKind.OVERLOADED, message, hint)
 
 
 def prior_read_failed(

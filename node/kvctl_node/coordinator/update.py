@@ -40,7 +40,7 @@ class UpdateCoordinator(PutCoordinator):
         elif self._quorum.is_missed:
             self.reject(self.too_few_reachable())
         elif not here.storage.accepts_writes():
-            self.reject(put_responses.storage_backpressure(self.origin.request_id, here.name))
+            self.reject(put_responses.storage_backpressure(self.origin.request_id, here))
         elif self.origin.applied is not None:
             self._replicate_applied(*self.origin.applied, now)
         else:
@@ -70,7 +70,7 @@ class UpdateCoordinator(PutCoordinator):
             self.reject(put_responses.expired_after_read(self.origin.request_id))
             return
         if not self.here.storage.accepts_writes():
-            self.reject(put_responses.storage_backpressure(self.origin.request_id, self.here.name))
+            self.reject(put_responses.storage_backpressure(self.origin.request_id, self.here))
             return
         if prior.merged.siblings and not prior.is_covered_locally():
             replica.adopt(self._partition, request.key, prior.merged, prior.idempotency_log)

@@ -271,6 +271,9 @@ class StorageEngine(InspectableStore, Protocol):
         includes any other partition. It is complete when `stats().corrupt_sstables` is empty.
         """
 
+    def has_space(self) -> bool:
+        """Return False if the disk is full, or the commit log has reached its size limit."""
+
     def accepts_writes(self) -> bool:
         """Return False if the disk is full or a flush backlog has exhausted the memory limit.
 

@@ -358,6 +358,10 @@ class SqliteStorageEngine:
         self._log.segment_bytes = 0
         self.maintenance.freeze(full)
 
+    def has_space(self) -> bool:
+        """Return the result of the latest check for free space."""
+        return self._has_space
+
     def accepts_writes(self) -> bool:
         """Return False to apply backpressure when space is low or flushes have fallen behind."""
         flush_backpressure = len(self._frozen) >= self._config.frozen_memtables_max

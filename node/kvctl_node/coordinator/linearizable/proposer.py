@@ -252,7 +252,7 @@ class Proposer(RequestCoordinator):
         elif record is None:
             self._fail(responses.may_not_vote(request_id, here.name))
         elif phase is not Phase.READING and not here.storage.accepts_writes():
-            self._fail(storage_backpressure(request_id, here.name))
+            self._fail(storage_backpressure(request_id, here))
         return None if self.done else record
 
     def _renew_deadline(self, now: Instant) -> None:

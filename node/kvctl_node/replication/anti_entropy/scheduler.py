@@ -377,8 +377,10 @@ class AntiEntropyScheduler:
 
     def _streaming_obstacle(self, source: str) -> str:
         """Return why streaming cannot continue, or "" if nothing prevents it."""
+        if not self._replica.storage.has_space():
+            return "its disk is full"
         if not self._replica.storage.accepts_writes():
-            return "its disk is full or too slow"
+            return "too many of its memtables are waiting to be flushed"
         if not self._authority.knows_ring:
             return "it has not learned the ring from its peers yet"
         if self._authority.needs_disk_check:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import errno
 from pathlib import Path
 from threading import Event
+from unittest.mock import Mock
 
 import pytest
 
 from kvctl_node.config import StorageConfig
+from kvctl_node.coordinator.put_responses import storage_backpressure
 from kvctl_node.storage.crash_points import CrashPoint
 from tests.support.waiting import DEADLINE_S, attempts
 from tests.unit.node.storage.stores import (
@@ -47,6 +49,7 @@ def test_failing_flush_rejects_writes_then_recovers(tmp_path: Path, point: Crash
         written += 1
         assert written < 1000
     assert engine.stats().frozen_memtables == CONFIG.frozen_memtables_max
+    assert "disk" not in storage_backpressure(1, Mock(storage=engine)).message
     for _ in attempts(lambda: f"the flush to fail: {engine.stats()}"):
         assert not maintain_for(engine, 0.2)
         if engine.stats().background_error:
@@ -102,6 +105,7 @@ def test_writes_require_free_space_reserve(tmp_path: Path) -> None:
     free = [0]
     engine = open_engine(tmp_path, free_bytes=lambda: free[0])
     assert not engine.accepts_writes()
+    assert storage_backpressure(1, Mock(storage=engine)).message.endswith("its disk is full")
     for room, accepts in ((0, True), (-1, False)):
         free[0] = CONFIG.disk_reserve_bytes + room
         engine.maintain()
