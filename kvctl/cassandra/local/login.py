@@ -75,6 +75,9 @@ def _can_log_in(cluster: LocalCluster) -> bool:
 
 
 def _create_role(cluster: LocalCluster) -> None:
+    if cluster.config.replicas and "auth_read_consistency_level" in cluster.state.settings:
+        # At a LOCAL level, a role cannot be read until each data center has a replica of it.
+        _replicate_roles(cluster, DEFAULT_LOGIN)
     password = secrets.token_hex(16)
     options = f"WITH SUPERUSER = true AND LOGIN = true AND PASSWORD = '{password}'"
     with cql_session(cluster, DEFAULT_LOGIN) as session:
@@ -87,11 +90,11 @@ def _create_role(cluster: LocalCluster) -> None:
     cluster.save()
 
 
-def _replicate_roles(cluster: LocalCluster) -> None:
+def _replicate_roles(cluster: LocalCluster, login: tuple[str, str] | None = None) -> None:
     counts = Counter(spec.dc or DEFAULT_DC for spec in cluster.config.nodes)
     factors = "".join(f", '{dc}': {count}" for dc, count in counts.items())
     replication = f"{{'class': 'NetworkTopologyStrategy'{factors}}}"
-    with cql_session(cluster) as session:
+    with cql_session(cluster, login) as session:
         from kvctl.stores.cassandra.connection import apply_schema  # noqa: PLC0415 - needs the driver
 
         apply_schema(session, [f"ALTER KEYSPACE system_auth WITH replication = {replication}"])
