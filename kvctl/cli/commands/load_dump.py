@@ -118,7 +118,9 @@ def load(
         if isinstance(client, StoreClient):
             ensure_schema(run, client, dry_run=dry_run)
         if dry_run:
-            _preview(run, file, options, has_merge=merge is not None)
+            is_cassandra = (target or "").startswith("cassandra://")
+            preview = LoadPreview(has_merge=merge is not None, is_cassandra=is_cassandra)
+            _preview(run, file, options, preview)
             return ExitCode.DONE
         reporter, in_flight = LoadReporter(run), in_flight or client.usual_in_flight
         loader = (
@@ -135,7 +137,7 @@ def load(
     return load_exit_code(loader)
 
 
-def _preview(run: Invocation, file: str, options: ReadOptions, *, has_merge: bool) -> None:
+def _preview(run: Invocation, file: str, options: ReadOptions, preview: LoadPreview) -> None:
     """Report the records that a load would reject, if the command names its input.
 
     The exit code of a dry run reflects only the target, so unreadable input is just a warning.
@@ -143,7 +145,7 @@ def _preview(run: Invocation, file: str, options: ReadOptions, *, has_merge: boo
     if not run.raw_values("file"):
         run.out.note("no records were checked; to check them, specify a file, or - for a pipe")
         return
-    preview, reporter = LoadPreview(has_merge=has_merge), LoadReporter(run)
+    reporter = LoadReporter(run)
     try:
         with ExitStack() as stack:
             stream, size = _open_input(file, stack)

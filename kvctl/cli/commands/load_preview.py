@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 
+from kvctl.stores.cassandra.ttl import PORTABLE_EXPIRY_MS_MAX, TTL_S_MAX
 from kvctl.terminal.output import Output
 from kvctl.text.plural import pluralize
 from kvctl.transfer.reader_types import InputEntry, LoadedRecord, quote_text
@@ -16,7 +18,10 @@ _SIBLINGS, _MIXED, _COUNTER, _SET, _INVALID = (
     "{} with a set",
     "{} that cannot be read",
 )
+_LONG_TTL = "{} with a TTL of more than 20 years"
+_EXPIRY_HINT = "lower the field `expires_ms`, or remove it to store the value permanently"
 _HINTS = {
+    _LONG_TTL: _EXPIRY_HINT,
     _SIBLINGS: "in the source cluster, list them with `kvctl conflicts` and run "
     "`kvctl resolve KEY` on each, or pass `--merge CMD` to merge them during the load",
     _MIXED: "in the source cluster, run `kvctl resolve KEY` on each; --merge does not apply",
@@ -30,9 +35,12 @@ _HINTS = {
 class LoadPreview:
     """A count of the input's records, by the reason that `ExternalLoader` would reject them."""
 
-    def __init__(self, *, has_merge: bool) -> None:
+    def __init__(self, *, has_merge: bool, is_cassandra: bool) -> None:
         self.records = 0
         self._has_merge = has_merge
+        self._is_cassandra = is_cassandra
+        self._late_expiries = 0
+        self._first_late_expiry = ""
         self._expired = 0
         self._to_merge = 0
         self._rejected: Counter[str] = Counter()
@@ -55,6 +63,17 @@ class LoadPreview:
             self._to_merge += 1
         elif len(record.versions) > 1:
             self._reject(_SIBLINGS, entry)
+        elif self._is_cassandra and record.expires_ms:
+            self._check_expiry(entry, record)
+
+    def _check_expiry(self, entry: InputEntry, record: LoadedRecord) -> None:
+        expires_ms = record.expires_ms[0] or 0
+        if expires_ms > (time.time() + TTL_S_MAX) * 1000:
+            self._reject(_LONG_TTL, entry)
+        elif expires_ms > PORTABLE_EXPIRY_MS_MAX:
+            if not self._late_expiries:
+                self._first_late_expiry = f"line {entry.line}: key {quote_text(record.key)}"
+            self._late_expiries += 1
 
     def _reject(self, reason: str, entry: InputEntry) -> None:
         self._rejected[reason] += 1
@@ -70,6 +89,13 @@ class LoadPreview:
                 example, hint = record.message, record.hint
             records = reason.format(pluralize(count, "record"))
             out.warn(f"would reject {records}, first on line {line}: {example}", hint)
+        if self._late_expiries:
+            out.warn(
+                f"Cassandra may reject {pluralize(self._late_expiries, 'record')} with an expiry "
+                f"after 2038-01-19, first on {self._first_late_expiry}",
+                "unless the cluster runs Cassandra 5.0 or later with `storage_compatibility_mode: "
+                f"NONE`, {_EXPIRY_HINT}",
+            )
         parts = [
             f"read {pluralize(self.records, 'record')}",
             f"{self._rejected.total():,} would be rejected",

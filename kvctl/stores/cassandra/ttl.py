@@ -11,6 +11,8 @@ import time
 from kvctl_node.errors import InvalidRequestError
 
 TTL_S_MAX = 20 * 365 * 86_400
+PORTABLE_EXPIRY_MS_MAX = (2**31 - 2) * 1000
+"""The last expiry, in January 2038, that the storage format of Cassandra 4 can represent."""
 TTL_COLUMNS = "ttl(value), toUnixTimestamp(now())"
 """The CQL selectors for the arguments of `expiry_from_ttl`."""
 

@@ -52,6 +52,19 @@ def test_each_kind_is_counted_and_nothing_is_written(kvctl: Command, target: Moc
     target.open_store.assert_not_called()
 
 
+@pytest.mark.parametrize("url", ["cassandra://127.0.0.1:1", "redis://127.0.0.1:1"])
+def test_only_cassandra_limits_an_expiry(kvctl: Command, url: str) -> None:
+    expiries_s = {"last": 2**31 - 2, "late": 2**31 - 1, "distant": 2**33}
+    records = "".join(
+        f'{{"key":"{key}","value":"v","expires_ms":{seconds * 1000}}}\n'
+        for key, seconds in expiries_s.items()
+    )
+    outcome = kvctl("load", "--target", url, "--dry-run", "-", stdin=records.encode())
+    warnings = re.findall(r"(would|may) reject 1 record .* line (\d)", outcome.stderr)
+    expected = [("would", "3"), ("may", "2")] if url.startswith("cassandra") else []
+    assert (outcome.code, warnings) == (0, expected)
+
+
 def test_the_merge_command_is_not_run(kvctl: Command, tmp_path: Path) -> None:
     file, marker = tmp_path / "records.jsonl", tmp_path / "merged"
     file.write_bytes(RECORDS)
