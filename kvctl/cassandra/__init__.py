@@ -2,6 +2,7 @@
 
 * `engine`: `CassandraEngine`, for any cluster by URL. It uses CQL alone.
 * `connection`: the driver session, the node names and the keyspace's replication.
+* `process_owner`: rejects a client that was inherited across a fork.
 * `names`: resolves the keyspace or table that a user names.
 * `client`, `async_client` and `batch`: reads and writes, which run the steps in `key_requests` and
   `record_scan`.

@@ -16,6 +16,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
+from kvctl.cassandra.process_owner import ProcessOwner
 from kvctl.cassandra.scan_query import ScanQuery, scan_query
 from kvctl.client import GetResult, Pending, ScanGaps
 from kvctl.client.async_client import AsyncClient
@@ -45,6 +46,7 @@ class AsyncCassandraClient(AsyncClient):
         self._connect = connect
         self._client: CassandraClient | None = None
         self._setup_thread = ThreadPoolExecutor(1, "kvctl-cassandra-setup")
+        self._owner = ProcessOwner()
         self._unreachable: tuple[float, ClusterUnreachableError] | None = None
         """The time and the error of the last failure to connect."""
         self._closing: Future[None] | None = None
@@ -122,6 +124,7 @@ class AsyncCassandraClient(AsyncClient):
         self._check_open()
         if self._client is not None and self._client.is_ready:
             return step(self._client)
+        self._owner.claim()
         job = self._setup_thread.submit(self._run_step, step, time.monotonic())
         result = await asyncio.wrap_future(job)
         self._check_open()
@@ -153,6 +156,7 @@ class AsyncCassandraClient(AsyncClient):
     def _check_open(self) -> None:
         if self.closed:
             raise InvalidRequestError("the client is closed")
+        self._owner.check()
 
     def close(self) -> None:
         """Close all connections. Inside an event loop, they close in the background."""
@@ -165,7 +169,10 @@ class AsyncCassandraClient(AsyncClient):
         await asyncio.shield(asyncio.wrap_future(self._start_closing()))
 
     def _start_closing(self) -> Future[None]:
-        if self._closing is None:
+        if self._owner.is_other_process:  # The setup thread and the connections are the parent's.
+            self._closing = Future()
+            self._closing.set_result(None)
+        elif self._closing is None:
             self._closing = self._setup_thread.submit(self._disconnect)
             self._setup_thread.shutdown(wait=False)
         return self._closing

@@ -38,6 +38,20 @@ def reachable_nodes(snapshot: ClusterSnapshot, cut: Collection[Link] = ()) -> fr
     return max(sides, key=len, default=frozenset())
 
 
+def unobserved_nodes(snapshot: ClusterSnapshot) -> frozenset[str]:
+    """Return the nodes that kvctl can neither query nor find in another node's gossip.
+
+    They may be healthy, as when kvctl reaches the cluster through a single forwarded port.
+    """
+    if not any(node.responded for node in snapshot.nodes.values()):
+        return frozenset()  # Without a coordinator, every request fails.
+    return frozenset(
+        name
+        for name, node in snapshot.nodes.items()
+        if not node.responded and not snapshot.views_of(name)
+    )
+
+
 def gossip_group(snapshot: ClusterSnapshot, start: str, cut: Collection[Link]) -> set[str]:
     """Return the nodes whose gossip can reach `start`, directly or through other nodes.
 
@@ -57,10 +71,12 @@ def gossip_group(snapshot: ClusterSnapshot, start: str, cut: Collection[Link]) -
 
 
 def unavailable_keyspaces(
-    keyspaces: Iterable[KeyspacePlacement], reachable: frozenset[str]
+    keyspaces: Iterable[KeyspacePlacement],
+    reachable: frozenset[str],
+    unobserved: frozenset[str] = frozenset(),
 ) -> tuple[UnavailableKeyspace, ...]:
     """Return the keyspaces in which some token range lacks a quorum of reachable replicas."""
-    found = []
+    found, possibly_up = [], reachable | unobserved
     for name, factor, ranges in keyspaces:
         failing = [part for part in ranges if len(part[1] & reachable) < majority(factor)]
         if failing:
@@ -73,6 +89,9 @@ def unavailable_keyspaces(
                     no_quorum=round(sum(fraction for fraction, _ in failing), 9),
                     no_replica=round(sum(lost, 0.0), 9),
                     unreachable=tuple(sorted(missing, key=natural_order)),
+                    confirmed=any(
+                        len(replicas & possibly_up) < majority(factor) for _, replicas in failing
+                    ),
                 )
             )
     return tuple(found)

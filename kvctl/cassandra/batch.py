@@ -111,6 +111,7 @@ class CassandraBatch(WriteBatch):
         return pending
 
     def _finish_one(self) -> None:
+        self._table.connection.owner.check()
         pending, error = self._responses.get()
         assert error is None or isinstance(error, StoreError)
         pending.done, pending.error = True, error

@@ -11,8 +11,10 @@ from typing import Any
 from cassandra.cluster import Session
 from cassandra.metadata import Metadata, NetworkTopologyStrategy
 from cassandra.pool import Host
+from msgspec.structs import replace
 
 from kvctl.cassandra.names import find_name
+from kvctl.cassandra.process_owner import ProcessOwner
 from kvctl.errors import ClusterUnreachableError
 from kvctl.stores.cassandra import schema
 from kvctl.stores.cassandra.connection import open_session
@@ -35,7 +37,7 @@ class Connection:
     """A connection to a cluster, which is opened on first use.
 
     Any member can raise `ClusterUnreachableError` if no contact point accepts the connection, or
-    `InvalidRequestError` after `close`.
+    `InvalidRequestError` after `close`, or in a process that was forked after it was opened.
     """
 
     def __init__(
@@ -48,6 +50,7 @@ class Connection:
         timeout_s: float | None = None,
     ) -> None:
         """`keyspace` replaces the URL's, and must exist. `timeout_s` is for each connection."""
+        self.owner = ProcessOwner()
         self._chosen_keyspace = keyspace
         self._timeout_s = timeout_s or CONNECT_TIMEOUT_S
         self._url = url
@@ -62,6 +65,7 @@ class Connection:
     def session(self) -> Session:
         if self._closed:
             raise InvalidRequestError("the connection is closed")
+        self.owner.check()
         if self._session is None:
             options = RequestOptions(dc=self._dc)
             try:
@@ -73,6 +77,7 @@ class Connection:
                     f"cannot connect to Cassandra: {error.message}",
                     hint=error.hint or "check the address, and that the node is running",
                 ) from error
+            self.owner.claim()
             # Otherwise, one node that hangs would delay every statement's first use.
             self._session.cluster.prepare_on_all_hosts = False
             self._metadata = self._session.cluster.metadata
@@ -185,7 +190,9 @@ class Connection:
             for node, host in hosts.items()
         )
         quorum = QuorumConfig(n, majority(n), majority(n), "strict")
-        return ClusterConfig(nodes, quorum, limits=LIMITS, replicas=replicas, name=name)
+        config = ClusterConfig(nodes, quorum, limits=LIMITS, replicas=replicas, name=name)
+        level = self._url.parameter("level")
+        return replace(config, level=level) if level and replicas else config
 
 
 def join_address(address: str, port: int) -> str:

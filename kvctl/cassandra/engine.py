@@ -139,7 +139,7 @@ class CassandraEngine(Engine):
     @property
     def connection(self) -> Connection:
         """The connection for inspection, which stays open until `close`."""
-        if self._connection is None:
+        if self._connection is None or self._connection.owner.is_other_process:
             self._connection = self._new_connection(
                 self.url, keyspace=self._keyspace, timeout_s=self._connect_timeout_s
             )
@@ -170,7 +170,9 @@ class CassandraEngine(Engine):
         self, *, timeout_s: float, dc: str | None = None, level: str | None = None
     ) -> CassandraClient:
         # Connect as an application does, so that faults on client links apply.
-        connection = self._new_connection(self.url._replace(direct_host=""), dc)
+        url = self.url._replace(direct_host="")
+        level = url.parameter("level") if level is None else level
+        connection = self._new_connection(url, dc)
         from kvctl.cassandra.client import CassandraClient
 
         return CassandraClient(
@@ -269,11 +271,17 @@ class CassandraEngine(Engine):
         return cluster_status(snapshot, self._unavailable(snapshot))
 
     def _unavailable(self, snapshot: ClusterSnapshot) -> tuple[UnavailableKeyspace, ...]:
-        from kvctl.cassandra.availability import reachable_nodes, unavailable_keyspaces
+        from kvctl.cassandra.availability import (
+            reachable_nodes,
+            unavailable_keyspaces,
+            unobserved_nodes,
+        )
         from kvctl.cassandra.token_ring import read_placements
 
         reachable = reachable_nodes(snapshot, self.cut_links() or ())
-        return unavailable_keyspaces(read_placements(self.connection), reachable)
+        return unavailable_keyspaces(
+            read_placements(self.connection), reachable, unobserved_nodes(snapshot)
+        )
 
     def ring(self, *, timeout_s: float) -> TokenRing:
         from kvctl.cassandra.token_ring import read_ring

@@ -15,6 +15,7 @@ from itertools import permutations
 from typing import Any
 
 from cassandra import InvalidRequest, Unauthorized
+from cassandra.cluster import Session
 from cassandra.policies import FallthroughRetryPolicy
 from cassandra.pool import Host
 from cassandra.query import SimpleStatement
@@ -38,7 +39,8 @@ from kvctl.engine.node_survey import (
     RequestCounts,
     Validation,
 )
-from kvctl.stores.cassandra.connection import DRIVER_ERRORS, translate_error
+from kvctl.stores.cassandra.connect_errors import LoginUncheckedError
+from kvctl.stores.cassandra.failures import DRIVER_ERRORS, is_auth_outage, translate_error
 from kvctl.stores.cassandra.schema import SYSTEM_KEYSPACES
 from kvctl.stores.url import split_server
 from kvctl.text.durations import parse_duration
@@ -163,7 +165,9 @@ class Inspector:
         self._connection.wait_for_pools(hosts.values(), timeout_s)
         connected = session.get_pool_state()
         problems = {
-            name: "cannot connect over CQL" for name, host in hosts.items() if host not in connected
+            name: _connect_problem(session, host)
+            for name, host in hosts.items()
+            if host not in connected
         }
         futures = {
             name: {
@@ -204,15 +208,20 @@ class Inspector:
         return joining
 
 
+def _connect_problem(session: Session, host: Host) -> str:
+    error = session.cluster.connect_errors.get(host.endpoint)
+    return str(error) if isinstance(error, LoginUncheckedError) else "cannot connect over CQL"
+
+
 def _collect(futures: Mapping[str, Any]) -> Tables:
     """Wait for one node's queries. Raises `UnavailableError` if the node does not respond."""
     tables = {}
     for table, future in futures.items():
         try:
             result = future.result()
-        except (InvalidRequest, Unauthorized):
-            continue  # The snapshot reports the table's contents as unknown.
         except DRIVER_ERRORS as error:
+            if isinstance(error, InvalidRequest | Unauthorized) and not is_auth_outage(error):
+                continue  # The snapshot reports the table's contents as unknown.
             raise translate_error(error, future, writes=False) from error
         tables[table] = [dict(zip(result.column_names, row, strict=True)) for row in result]
     return tables

@@ -8,8 +8,10 @@
 
 from __future__ import annotations
 
+import os
 from abc import ABC, abstractmethod
 from concurrent.futures import Future
+from threading import Lock
 from typing import Any
 
 from cassandra.cluster import ResultSet
@@ -31,6 +33,14 @@ from kvctl.stores.cassandra.statements import choose_write
 
 _next_timestamp_us = MonotonicTimestampGenerator(warn_on_drift=False)
 """The clock of all clients in this process, so that a later write always wins."""
+
+
+def _replace_clock_lock() -> None:
+    """Replace the lock in a forked child, where the thread that held it does not exist."""
+    _next_timestamp_us.lock = Lock()
+
+
+os.register_at_fork(after_in_child=_replace_clock_lock)
 
 
 class KeyRequest(ABC):

@@ -18,7 +18,7 @@ from cassandra.query import SimpleStatement
 
 from kvctl.cassandra.connection import Connection
 from kvctl.engine.node_survey import Liveness
-from kvctl.stores.cassandra.connection import DRIVER_ERRORS
+from kvctl.stores.cassandra.failures import DRIVER_ERRORS
 
 PROBE_TIMEOUT_S = 1.0
 _KEYS_PER_NODE = 64

@@ -5,12 +5,11 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
-from cassandra import ConsistencyLevel, OperationTimedOut
-from cassandra.cluster import NoHostAvailable, ResultSet
+from cassandra import ConsistencyLevel
+from cassandra.cluster import ResultSet
 from cassandra.pool import Host
 from cassandra.query import BoundStatement, PreparedStatement
 
@@ -33,14 +32,20 @@ from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.errors import ClusterUnreachableError
 from kvctl.stores.cassandra import schema
 from kvctl.stores.cassandra.attempts import Kind, Request
-from kvctl.stores.cassandra.connection import DRIVER_ERRORS, apply_schema, translate_error
+from kvctl.stores.cassandra.connection import apply_schema
+from kvctl.stores.cassandra.failures import DRIVER_ERRORS
 from kvctl.stores.cassandra.levels import named_level
 from kvctl.stores.cassandra.paging import TableScan
-from kvctl.stores.cassandra.statements import Writes, write_queries
+from kvctl.stores.cassandra.statements import (
+    Writes,
+    prepare_on_any_node,
+    setup_error,
+    write_queries,
+)
 from kvctl.stores.cassandra.target import level_for_quorum
 from kvctl.stores.cassandra.ttl import TTL_COLUMNS, ttl_until
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum, quorum_size
-from kvctl_node.errors import InvalidRequestError, StoreError, TooLargeError
+from kvctl_node.errors import InvalidRequestError, TooLargeError
 
 _CELL_COLUMNS = f"value, writetime(value), {TTL_COLUMNS}"
 """The selectors for the arguments of `Cell.from_row`."""
@@ -163,6 +168,7 @@ class RecordTable:
     def _check_open(self) -> None:
         if self.closed:
             raise InvalidRequestError("the client is closed")
+        self.connection.owner.check()
 
     # ------------------------------------------------------------------ setup
 
@@ -204,7 +210,7 @@ class RecordTable:
                 if connection.has_keyspace:
                     cluster.refresh_table_metadata(keyspace, schema.TABLE, 0)
             except DRIVER_ERRORS as error:
-                raise _setup_error(error) from error
+                raise setup_error(connection.session, error, _unreachable_error) from error
         return schema.missing_definition(connection.metadata, connection.keyspace)
 
     def _prepare(self) -> Statements:
@@ -213,7 +219,8 @@ class RecordTable:
         The driver blocks while it prepares one, for ten seconds if the node hangs, so a later
         request must never depend on that.
         """
-        prepare, table = self._prepare_one, self._name
+        session, table = self.connection.session, self._name
+        prepare = partial(prepare_on_any_node, session)
         try:
             return Statements(
                 read=prepare(f"SELECT {_CELL_COLUMNS} FROM {table} WHERE key = ?"),
@@ -223,15 +230,7 @@ class RecordTable:
                 keys=prepare(f"SELECT key FROM {table}"),
             )
         except DRIVER_ERRORS as error:
-            raise _setup_error(error) from error
-
-    def _prepare_one(self, query: str) -> PreparedStatement:
-        """Prepare a statement. After a timeout, the driver's next attempt goes to the next node."""
-        session = self.connection.session
-        for _ in range(len(self.connection.hosts()) - 1):
-            with suppress(OperationTimedOut):
-                return session.prepare(query)
-        return session.prepare(query)
+            raise setup_error(session, error, _unreachable_error) from error
 
     @property
     def _name(self) -> str:
@@ -283,11 +282,3 @@ def _unreachable_error(message: str, via: str | None = None) -> ClusterUnreachab
         message if via is None else f"cannot connect to {via}",
         hint="run `kvctl status` to see the state of each node",
     )
-
-
-def _setup_error(error: Exception) -> StoreError:
-    """Translate the driver error from reading the schema or preparing a statement."""
-    translated = translate_error(error, None, writes=False)
-    if isinstance(error, NoHostAvailable):
-        return _unreachable_error(translated.message)
-    return translated

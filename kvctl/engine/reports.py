@@ -74,6 +74,12 @@ class ClusterStatus(StatusDocument, kw_only=True):
 
 def describe_unavailable(outage: UnavailableKeyspace) -> str:
     """Return a sentence that says which requests to a keyspace fail, and why."""
+    subject = f"keyspace {outage.keyspace!r} (RF {outage.replication_factor})"
+    if not outage.confirmed:
+        return (
+            f"the availability of {subject} is unknown: cannot query "
+            f"{', '.join(outage.unreachable)}, or read system_views.gossip_info on another node"
+        )
     effects = []
     if outage.no_quorum > outage.no_replica:
         effects.append(f"no quorum for {_format_fraction(outage.no_quorum)} of keys")
@@ -82,10 +88,7 @@ def describe_unavailable(outage: UnavailableKeyspace) -> str:
     cause = (
         f"{', '.join(outage.unreachable)} unreachable" if outage.unreachable else "too few nodes"
     )
-    return (
-        f"keyspace {outage.keyspace!r} (RF {outage.replication_factor}) is unavailable: "
-        f"{' and '.join(effects)} ({cause})"
-    )
+    return f"{subject} is unavailable: {' and '.join(effects)} ({cause})"
 
 
 def _format_fraction(fraction: float) -> str:

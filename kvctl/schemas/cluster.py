@@ -70,6 +70,9 @@ class UnavailableKeyspace(Document, kw_only=True):
     unreachable: tuple[str, ...]
     """The unreachable replicas of those token ranges. Empty if the cluster has too few nodes for
     the replication factor."""
+    confirmed: bool = True
+    """False if the keyspace may have its quorums after all, because kvctl can neither query those
+    replicas nor read what the other nodes know about them."""
 
 
 class StatusDocument(Document, kw_only=True):

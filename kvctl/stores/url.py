@@ -2,7 +2,7 @@
 
     redis://[[USER][:PASSWORD]@]HOST:PORT[,HOST:PORT...][/DATABASE]
     etcd://[USER:PASSWORD@]HOST:PORT[,HOST:PORT...]
-    cassandra://[USER@]HOST[,HOST...][:PORT][/KEYSPACE]
+    cassandra://[USER@]HOST[,HOST...][:PORT][/KEYSPACE][?dc=NAME&level=LEVEL]
 
 `rediss://` and `etcds://` add TLS, whose settings are in the query (see `tls`).
 
@@ -23,6 +23,7 @@ from ipaddress import IPv6Address
 from typing import NamedTuple
 from urllib.parse import unquote
 
+from kvctl_node.config.data_centers import CONSISTENCY_LEVELS
 from kvctl_node.config.parsing import is_integer
 from kvctl_node.errors import InvalidRequestError
 
@@ -48,7 +49,13 @@ class _Scheme(NamedTuple):
 _SCHEMES = {
     "redis": _Scheme("REDISCLI_AUTH", "[0-9]{1,6}"),
     "etcd": _Scheme("ETCDCTL_PASSWORD"),
-    "cassandra": _Scheme("CASSANDRA_PASSWORD", r"[A-Za-z]\w{0,47}", "9042", forbids_password=True),
+    "cassandra": _Scheme(
+        "CASSANDRA_PASSWORD",
+        r"[A-Za-z]\w{0,47}",
+        "9042",
+        forbids_password=True,
+        parameters=("dc", "level"),
+    ),
 }
 _TLS_SCHEMES = {"rediss": "redis", "etcds": "etcd"}
 _TLS_PARAMETERS = ("cacert", "cert", "key", "insecure")
@@ -164,7 +171,19 @@ def _parse_query(text: str, query: str, scheme: _Scheme) -> tuple[tuple[str, str
         if not value or name in parameters:
             raise invalid_url(text, f"'{name}' needs exactly one value", f"use {name}=VALUE once")
         parameters[name] = unquote(value)
+    _check_level(text, parameters)
     return tuple(parameters.items())
+
+
+def _check_level(text: str, parameters: dict[str, str]) -> None:
+    level = parameters.get("level")
+    if level not in (None, *CONSISTENCY_LEVELS):
+        hint = f"use one of: {', '.join(CONSISTENCY_LEVELS)}"
+        raise invalid_url(text, "unknown consistency level", hint)
+    if level == "local" and "dc" not in parameters:
+        # Clients that chose different data centers would miss each other's writes.
+        hint = "add `&dc=NAME` to the URL, and quote it in a shell"
+        raise invalid_url(text, "a local consistency level requires a data center", hint)
 
 
 def invalid_url(text: str, reason: str, hint: str = _FORMAT_HINT) -> InvalidRequestError:
@@ -197,10 +216,10 @@ def is_store_url(text: str) -> bool:
 def printable_url(text: str) -> str:
     """Return a URL, which may be invalid, without anything that could be a password."""
     try:
-        url = _parse(text)
+        url = parse_url(text)
     except InvalidRequestError:
         return _address_only(text)
-    if url.scheme == "redis" and url.user and not parse_url(text).password:
+    if url.scheme == "redis" and url.user and not url.password:
         return _address_only(text)  # To redis-cli, a login without a colon is a password.
     return without_password(text)
 

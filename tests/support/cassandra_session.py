@@ -7,8 +7,18 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any
 
+from cassandra import Unauthorized
 from cassandra.cluster import NoHostAvailable
 from cassandra.connection import ConnectionException, DefaultEndPoint, Timer
+
+PERMISSIONS_UNCHECKED = Unauthorized(
+    'Error from server: code=2100 [Unauthorized] message="Unable to perform authorization of '
+    'super-user permission: Cannot achieve consistency level LOCAL_QUORUM"'
+)
+DENIED = Unauthorized(
+    'Error from server: code=2100 [Unauthorized] message="User app has no MODIFY permission on '
+    '<table kvctl.records> or any of its parents"'
+)
 
 
 @dataclass(eq=False)
@@ -18,7 +28,7 @@ class FakeHost:
     is_connected: bool = True
     is_writable: bool = True
     endpoint: Any = None
-    datacenter: str = ""
+    datacenter: str = "datacenter1"
     host_id: str = ""
 
     def pool(self) -> Any:
@@ -82,10 +92,15 @@ class FakeSession:
         """The requests that reached a host."""
         self.timers: list[Any] = []
         self.is_shutdown = False
-        policy = SimpleNamespace(make_query_plan=lambda *_: iter(self.hosts.values()))
+        policy = SimpleNamespace(
+            make_query_plan=lambda *_: iter(self.hosts.values()), local_dc="datacenter1"
+        )
         profile = SimpleNamespace(load_balancing_policy=policy, request_timeout=600.0)
         self.cluster = SimpleNamespace(
             profile_manager=SimpleNamespace(default=profile),
+            metadata=SimpleNamespace(all_hosts=self.hosts.values),
+            connect_errors={},
+            shutdown=lambda: None,
             connection_class=SimpleNamespace(create_timer=self._create_timer),
         )
 
@@ -132,7 +147,7 @@ class RingSession(FakeSession):
         super().__init__()
         for port, host in enumerate(self.hosts.values(), 9041):
             host.endpoint = DefaultEndPoint("127.0.0.1", port)
-            host.datacenter, host.host_id = "datacenter1", host.name
+            host.host_id = host.name
         hosts = list(self.hosts.values())
         self.cluster.metadata = SimpleNamespace(
             keyspaces={}, all_hosts=lambda: hosts, get_replicas=lambda *_: hosts

@@ -101,7 +101,9 @@ def with_survey(view: SurveyedView, survey: Survey, at_ms: int) -> SurveyedView:
         at_ms=at_ms,
         quorum=status.quorum,
         keyspace=status.keyspace or "",
-        unavailable_keyspaces=tuple(outage.keyspace for outage in status.unavailable or ()),
+        unavailable_keyspaces=tuple(
+            outage.keyspace for outage in status.unavailable or () if outage.confirmed
+        ),
         ring=PartitionMap(1, NO_PREVIOUS, members, owners) if owners else None,
         nodes={
             node.id: _node_view(node, survey, view.nodes.get(node.id), at_ms)

@@ -12,7 +12,9 @@ It is built on the Cassandra project's Python driver, from the `kvctl[targets]` 
 * `paging`: table scans in pages that fit in a server's memory.
 * `replicas`: compares the replicas of a key.
 * `attempts`: the rules for retries and speculative executions, and for a failed write's outcome.
-* `connection`: the driver session, and the translation of driver errors.
+* `connection`: the driver session. `driver_cluster` handles its reconnections, and forks.
+* `routing`: the client's data center, and the order of a request's coordinators.
+* `failures`, `connect_errors`: the translation of driver errors, for requests and for connections.
 * `direct_endpoints`: reaches the nodes of a local cluster without its fault proxy.
 * `auth`: credentials and TLS settings, read from the same files as `cqlsh`.
 """

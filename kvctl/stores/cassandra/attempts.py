@@ -7,6 +7,7 @@ given `host` has only that coordinator.
     The attempt ended with         READ, WRITE     TRANSACTION     PAGE, TRACED_READ
     -----------------------------  --------------  --------------  -----------------
     not sent (no connection)       next *          next *          next
+    cannot check permissions       next *          next *          next
     Unavailable, (LOCAL_)SERIAL    -               next *          -
     Unavailable, any other level   next *          stop            next
     overloaded, bootstrapping      next *          stop            stop
@@ -22,6 +23,8 @@ that is marked *, which proves that it had no effect. Otherwise, it is `Indeterm
 
 * A coordinator raises `Unavailable` from its own failure detector, before it sends a plain write to
   any replica. Another coordinator, on the other side of a partition, may still have a quorum.
+* A coordinator checks permissions before it executes a statement. If it is cut off from the
+  replicas of `system_auth`, it responds with `Unauthorized`, although another would accept.
 * All attempts of a plain write carry the same timestamp, so a duplicate is harmless.
 * A transaction checks the serial level before each Paxos round, and starts another round only if no
   replica accepted its proposal. It checks the commit level, and can report overload, after a
@@ -54,7 +57,8 @@ from cassandra.pool import Host
 from cassandra.protocol import IsBootstrappingErrorMessage, OverloadedErrorMessage, ServerError
 from cassandra.query import BoundStatement
 
-from kvctl.stores.cassandra.connection import describe_error, translate_error
+from kvctl.stores.cassandra.failures import describe_error, is_auth_outage, translate_error
+from kvctl.stores.cassandra.routing import describe_no_coordinator
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 SPECULATION_DELAY_S = 0.5
@@ -88,7 +92,7 @@ class Failure(NamedTuple):
 def was_turned_away(kind: Kind, failure: Failure) -> bool:
     """Return whether an attempt had no effect, for a reason that may not apply to other nodes."""
     error = failure.error
-    if not failure.was_sent:
+    if not failure.was_sent or is_auth_outage(error):
         return True
     if isinstance(error, Unavailable):
         return kind is not Kind.TRANSACTION or error.consistency in _SERIAL_LEVELS
@@ -115,19 +119,13 @@ def may_try_next(kind: Kind, failures: Sequence[Failure]) -> bool:
     return isinstance(error, ConnectionException | ServerError | NoHostAvailable)
 
 
-def final_error(
-    kind: Kind, failures: Sequence[Failure], unreachable: Callable[[str], StoreError]
-) -> StoreError:
-    """Return the error of a request whose attempts all failed. Its cause is a driver error."""
-    if not failures:
-        return unreachable("no server is reachable")
+def final_error(kind: Kind, failures: Sequence[Failure]) -> StoreError:
+    """Return the error of a request that was sent but failed. Its cause is a driver error."""
     uncertain = [failure for failure in failures if not had_no_effect(kind, failure)]
     candidates = uncertain if uncertain and kind is not Kind.READ else failures
-    cause, was_sent = max(candidates, key=_relevance)
+    cause = max(candidates, key=_relevance).error
     error: StoreError
-    if not was_sent:
-        error = unreachable(describe_error(cause))
-    elif uncertain and kind is Kind.WRITE:
+    if uncertain and kind is Kind.WRITE:
         error = IndeterminateError(describe_error(cause))
     elif uncertain and kind is Kind.TRANSACTION:
         error = IndeterminateError(
@@ -143,8 +141,10 @@ def final_error(
 
 def _relevance(failure: Failure) -> tuple[bool, ...]:
     """Rank a failure. A coordinator's report explains more than a missing response does."""
+    error, is_outage = failure.error, is_auth_outage(failure.error)
     reports = (InvalidRequest, Unauthorized, Timeout, Unavailable)
-    return (*(isinstance(failure.error, report) for report in reports), failure.was_sent)
+    ranks = (isinstance(error, report) and not is_outage for report in reports)
+    return (*ranks, is_outage, failure.was_sent)
 
 
 def _is_writable(pool: Any) -> bool:
@@ -184,6 +184,7 @@ class Request:
         self._session = session
         self._statement = statement
         self._kind = kind
+        self._has_chosen_host = host is not None
         self._paging_state = paging_state
         self._unreachable = unreachable
         self._deadline = time.monotonic() + timeout_s
@@ -220,7 +221,18 @@ class Request:
             else:
                 self._attempt(host, remaining_s)
         elif not self._in_flight and self._claim_outcome():
-            self._outcome.set_exception(final_error(self._kind, self._failures, self._unreachable))
+            self._outcome.set_exception(self._error())
+
+    def _error(self) -> StoreError:
+        if any(failure.was_sent for failure in self._failures):
+            return final_error(self._kind, self._failures)
+        cause = self._failures[0].error if self._failures else None
+        if cause is not None and self._has_chosen_host:
+            error = self._unreachable(describe_error(cause))
+        else:
+            error = self._unreachable(describe_no_coordinator(self._session))
+        error.__cause__ = cause
+        return error
 
     def _take_host(self) -> Host | None:
         """Remove and return the next coordinator, or None if none can take a request yet."""

@@ -37,6 +37,8 @@ from kvctl_node.errors import InvalidRequestError
 
 CREDENTIALS_SECTIONS = ("PlainTextAuthProvider", "plain_text_auth")
 CQLSHRC_SECTIONS = ("authentication", "auth_provider")
+_OWN_TAGS = (f"-D{DIRECTORY_TAG}", f"-X{DIRECTORY_TAG}")
+"""The options that mark a local cluster's JVMs, and the fault proxy that listens in their place."""
 
 
 def is_local_cluster(url: StoreUrl) -> bool:
@@ -48,14 +50,14 @@ def is_local_cluster(url: StoreUrl) -> bool:
         return True
     servers = [split_server(server) for server in url.servers]
     return all(host in ("127.0.0.1", "localhost") for host, _ in servers) and any(
-        _is_own_node(process_listening_at(*server)) for server in servers
+        _is_own_listener(process_listening_at(*server)) for server in servers
     )
 
 
-def _is_own_node(process: psutil.Process | None) -> bool:
+def _is_own_listener(process: psutil.Process | None) -> bool:
     with suppress(psutil.Error):  # the process has exited
         if process is not None and process.uids().real == os.getuid():
-            return any(word.startswith(f"-D{DIRECTORY_TAG}") for word in process_arguments(process))
+            return any(word.startswith(_OWN_TAGS) for word in process_arguments(process))
     return False
 
 

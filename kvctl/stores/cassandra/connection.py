@@ -1,49 +1,23 @@
-"""The driver session, which all stores of a target share, and the translation of its errors.
+"""The driver session, which all stores of a target share.
 
 Opening a session takes longer than a thousand requests, and one session supports any number of
 concurrent requests.
 
 Requests for records follow the retry rules in `attempts`. The retry policy here is for the other
-statements, such as schema changes. `Unavailable` means that nothing was stored, whereas a write
-that timed out may have been applied
-(https://github.com/apache/cassandra/blob/trunk/doc/native_protocol_v5.spec, section 8).
+statements, such as schema changes.
 """
 
 from __future__ import annotations
 
 import logging
-import random
 import time
 from collections.abc import Sequence
 from typing import Any
 
-from cassandra import (
-    AuthenticationFailed,
-    DriverException,
-    InvalidRequest,
-    OperationTimedOut,
-    Timeout,
-    Unauthorized,
-    Unavailable,
-    UnresolvableContactPoints,
-)
+from cassandra import UnresolvableContactPoints
 from cassandra.auth import PlainTextAuthProvider
-from cassandra.cluster import (
-    EXEC_PROFILE_DEFAULT,
-    Cluster,
-    ExecutionProfile,
-    NoHostAvailable,
-    Session,
-)
-from cassandra.connection import ConnectionException
-from cassandra.policies import (
-    ConstantReconnectionPolicy,
-    DCAwareRoundRobinPolicy,
-    HostDistance,
-    RetryPolicy,
-    TokenAwarePolicy,
-)
-from cassandra.protocol import ErrorMessage, IsBootstrappingErrorMessage, OverloadedErrorMessage
+from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, Session
+from cassandra.policies import ConstantReconnectionPolicy, RetryPolicy
 from cassandra.query import tuple_factory
 
 from kvctl.stores.cassandra.auth import (
@@ -52,10 +26,19 @@ from kvctl.stores.cassandra.auth import (
     load_credentials,
     load_tls_context,
 )
+from kvctl.stores.cassandra.connect_errors import connection_error
 from kvctl.stores.cassandra.direct_endpoints import DirectEndPoint, DirectEndPointFactory
+from kvctl.stores.cassandra.driver_cluster import DriverCluster
+from kvctl.stores.cassandra.failures import (
+    DRIVER_ERRORS,
+    describe_error,
+    is_auth_outage,
+    translate_error,
+)
+from kvctl.stores.cassandra.routing import routing_policy
 from kvctl.stores.target import RequestOptions
 from kvctl.stores.url import StoreUrl, split_server
-from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 
 CONNECT_TIMEOUT_S = 10.0
 REQUEST_TIMEOUT_S = 10.0
@@ -63,8 +46,6 @@ REQUEST_TIMEOUT_S = 10.0
 SCHEMA_TIMEOUT_S = 60.0
 RECONNECT_S = 1.0
 _POOL_POLL_S = 0.01
-DRIVER_ERRORS = (NoHostAvailable, DriverException, ErrorMessage, ConnectionException)
-"""The exceptions of a failed request, which have no common base class."""
 
 logging.getLogger("cassandra").addHandler(logging.NullHandler())  # Failures surface as exceptions.
 
@@ -83,6 +64,7 @@ def open_session(
     Raise `UnavailableError` if connecting fails, or `InvalidRequestError` for an unknown data
     center.
     """
+    options = options._replace(dc=options.dc or url.parameter("dc"))
     cluster = _build_cluster(url, options, all_dcs, connect_timeout_s)
     try:
         session = cluster.connect()
@@ -92,7 +74,9 @@ def open_session(
     except (*DRIVER_ERRORS, OSError) as error:
         cluster.shutdown()
         _check_dc(cluster, options.dc)
-        raise connection_error(error) from error
+        may_need_tls = cluster.ssl_context is None and not url.is_managed
+        failure = connection_error(cluster.connect_errors, may_need_tls=may_need_tls)
+        raise failure or UnavailableError(describe_error(error)) from error
     except BaseException:
         cluster.shutdown()
         raise
@@ -124,7 +108,7 @@ def _wait_for_local_pool(session: Session, timeout_s: float) -> None:
 
 def _build_cluster(
     url: StoreUrl, options: RequestOptions, all_dcs: bool, connect_timeout_s: float
-) -> Cluster:
+) -> DriverCluster:
     """Return a configured driver `Cluster` that is not connected yet."""
     is_local = is_local_cluster(url)
     credentials = given_credentials(url) if is_local else load_credentials(url)
@@ -137,7 +121,7 @@ def _build_cluster(
         row_factory=tuple_factory,
     )
     try:
-        return Cluster(
+        return DriverCluster(
             [DirectEndPoint(*address, direct) for address in addresses] if direct else addresses,
             endpoint_factory=DirectEndPointFactory(direct) if direct else None,
             port=addresses[0][1],
@@ -153,51 +137,30 @@ def _build_cluster(
         raise UnavailableError(f"cannot resolve {hosts}") from error
 
 
-class RandomReplicaPolicy(TokenAwarePolicy):  # type: ignore[misc]  # the driver has no types
-    """Route a request to the key's replicas in random order, then to the other local nodes.
-
-    Always starting at the first replica would hide stale data on the others. The driver's
-    `shuffle_replicas` shuffles a list that all requests share, so a plan that is still in use can
-    repeat one replica and skip another.
-    """
-
-    def make_query_plan(self, working_keyspace: str | None = None, query: Any = None) -> Any:
-        # Not a generator: the driver's retries advance it from different threads.
-        hosts = list(self._child_policy.make_query_plan(working_keyspace, query))
-        key = None if query is None else query.routing_key
-        if key is None or not query.keyspace:
-            return iter(hosts)
-        replicas = set(self._cluster_metadata.get_replicas(query.keyspace, key))
-        random.shuffle(hosts)
-        return iter(sorted(hosts, key=replicas.__contains__, reverse=True))
-
-
-class AllDataCentersPolicy(DCAwareRoundRobinPolicy):  # type: ignore[misc]  # the driver has no types
-    """Route requests to the local data center, but connect to all nodes so each can be queried."""
-
-    def distance(self, host: Any) -> Any:
-        is_local = super().distance(host) == HostDistance.LOCAL
-        return HostDistance.LOCAL if is_local else HostDistance.REMOTE
-
-
-def routing_policy(dc: str, *, all_dcs: bool = False) -> RandomReplicaPolicy:
-    """Return a policy that routes requests to data center `dc`.
-
-    If `dc` is empty, the policy uses the data center of the contact point.
-    """
-    return RandomReplicaPolicy((AllDataCentersPolicy if all_dcs else DCAwareRoundRobinPolicy)(dc))
-
-
 def apply_schema(session: Session, statements: Sequence[str]) -> None:
     """Execute schema changes and wait for schema agreement. Raise `StoreError` on failure."""
     for statement in statements:
-        future: Any = session.execute_async(statement, timeout=SCHEMA_TIMEOUT_S)
-        wait_for_result(future, writes=True)
+        future = _execute_schema_change(session, statement)
         if not future.is_schema_agreed:
             raise IndeterminateError(
                 f"the schema change has not reached all servers yet: {statement}",
                 hint="try again in a minute",
             )
+
+
+def _execute_schema_change(session: Session, statement: str) -> Any:
+    """Return the finished future, skipping the coordinators that cannot check permissions."""
+    retries = 0
+    while True:
+        future = session.execute_async(statement, timeout=SCHEMA_TIMEOUT_S)
+        try:
+            wait_for_result(future, writes=True)
+        except UnavailableError as error:
+            retries += 1  # The driver sends each statement to the next node in turn.
+            if not is_auth_outage(error.__cause__) or retries >= len(session.get_pool_state()):
+                raise
+        else:
+            return future
 
 
 def wait_for_result(future: Any, *, writes: bool) -> Any:
@@ -206,13 +169,6 @@ def wait_for_result(future: Any, *, writes: bool) -> Any:
         return future.result()
     except DRIVER_ERRORS as error:
         raise translate_error(error, future, writes=writes) from error
-
-
-# ------------------------------------------------------------------ failures
-
-
-LOGIN_HINT = "see `kvctl help cassandra` for how to set the username and password"
-_NOT_APPLIED = (OverloadedErrorMessage, IsBootstrappingErrorMessage)
 
 
 class NextHostRetryPolicy(RetryPolicy):  # type: ignore[misc]  # the driver has no types
@@ -232,56 +188,3 @@ class NextHostRetryPolicy(RetryPolicy):  # type: ignore[misc]  # the driver has 
 
     def on_request_error(self, *_: Any, **kwargs: Any) -> Any:
         return self.RETRY_NEXT_HOST, None
-
-
-def translate_error(error: Exception, future: Any, *, writes: bool) -> StoreError:
-    """Translate a driver error. For a write, `future` shows which nodes received the request."""
-    if isinstance(error, InvalidRequest):
-        return InvalidRequestError(describe_error(error))
-    if isinstance(error, Unauthorized):
-        return UnavailableError(describe_error(error), hint=LOGIN_HINT)
-    if not writes or not future.attempted_hosts:
-        return UnavailableError(describe_error(error))
-    if isinstance(error, Unavailable) and len(future.attempted_hosts) == 1:
-        return UnavailableError(describe_error(error))
-    if isinstance(error, NoHostAvailable):
-        host_errors = [error.errors.get(host) for host in future.attempted_hosts]
-        if all(isinstance(host_error, _NOT_APPLIED) for host_error in host_errors):
-            return UnavailableError(describe_error(error))
-    return IndeterminateError(describe_error(error))
-
-
-def connection_error(error: Any) -> UnavailableError:
-    """Translate the driver error from a failed attempt to open a session."""
-    reasons = list((getattr(error, "errors", None) and error.errors.values()) or [error])
-    is_auth_failure = any(isinstance(reason, AuthenticationFailed) for reason in reasons)
-    return UnavailableError(describe_error(error), hint=LOGIN_HINT if is_auth_failure else "")
-
-
-def describe_error(error: Any) -> str:
-    """Return a user-facing message for a driver error, whose own text is meant for programmers."""
-    if isinstance(error, Unavailable):
-        return (
-            f"not enough replicas are up ({error.required_replicas} required, "
-            f"{error.alive_replicas} alive)"
-        )
-    if isinstance(error, Timeout):
-        return (
-            f"timed out waiting for replicas ({error.required_responses} required, "
-            f"{error.received_responses} responded)"
-        )
-    if isinstance(error, OperationTimedOut):
-        return "timed out waiting for a server to respond"
-    if isinstance(error, NoHostAvailable):
-        if not error.errors:
-            return "no server is reachable"
-        # A coordinator's report explains more than another node's missing connection does.
-        for reason in error.errors.values():
-            if isinstance(reason, Timeout):
-                return describe_error(reason)
-        server, reason = next(iter(error.errors.items()))
-        return f"{getattr(server, 'endpoint', server)} is unavailable: {describe_error(reason)}"
-    text = str(error.summary_msg() if hasattr(error, "summary_msg") else error)
-    _, quoted, message = text.partition('message="')
-    message = message.partition('" info={')[0].removesuffix('"')
-    return (message if quoted else text).rstrip(".")

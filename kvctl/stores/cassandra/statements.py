@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Generic, NamedTuple, TypeVar
 
-from cassandra import ConsistencyLevel
-from cassandra.cluster import Session
+from cassandra import ConsistencyLevel, OperationTimedOut
+from cassandra.cluster import NoHostAvailable, Session
 from cassandra.query import PreparedStatement
 
+from kvctl.stores.cassandra.failures import DRIVER_ERRORS, is_auth_outage, translate_error
+from kvctl.stores.cassandra.routing import describe_no_coordinator
 from kvctl.stores.cassandra.ttl import ttl_until
+from kvctl_node.errors import StoreError, UnavailableError
 
 Statement = TypeVar("Statement")
 
@@ -50,6 +54,26 @@ def choose_write(
 
 def prepare(session: Session, query: str, level: str) -> PreparedStatement:
     """Prepare a statement at a consistency level. Raise one of `DRIVER_ERRORS` on failure."""
-    statement = session.prepare(query)
+    statement = prepare_on_any_node(session, query)
     statement.consistency_level = ConsistencyLevel.name_to_value[level]
     return statement
+
+
+def prepare_on_any_node(session: Session, query: str) -> PreparedStatement:
+    """Prepare a statement, skipping the nodes that hang or cannot check permissions."""
+    for _ in range(len(session.cluster.metadata.all_hosts()) - 1):
+        try:
+            return session.prepare(query)  # The driver sends each attempt to the next node.
+        except DRIVER_ERRORS as error:
+            if not (isinstance(error, OperationTimedOut) or is_auth_outage(error)):
+                raise
+    return session.prepare(query)
+
+
+def setup_error(
+    session: Session, error: Exception, unreachable: Callable[[str], StoreError] = UnavailableError
+) -> StoreError:
+    """Translate the driver error from reading the schema or preparing a statement."""
+    if isinstance(error, NoHostAvailable):
+        return unreachable(describe_no_coordinator(session))
+    return translate_error(error, None, writes=False)

@@ -22,9 +22,15 @@ from cassandra.timestamps import MonotonicTimestampGenerator
 
 from kvctl.stores.base import ReadResult, Store, StoreRecord, StoreRequest, encode_key
 from kvctl.stores.cassandra.attempts import Kind, Request
-from kvctl.stores.cassandra.connection import DRIVER_ERRORS, translate_error
+from kvctl.stores.cassandra.failures import DRIVER_ERRORS
 from kvctl.stores.cassandra.paging import scan
-from kvctl.stores.cassandra.statements import Writes, choose_write, prepare, write_queries
+from kvctl.stores.cassandra.statements import (
+    Writes,
+    choose_write,
+    prepare,
+    setup_error,
+    write_queries,
+)
 from kvctl.stores.cassandra.ttl import TTL_COLUMNS, expiry_from_ttl
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -48,7 +54,7 @@ def prepare_statements(session: Session, table: str, read: str, write: str) -> S
             keys=prepare(session, f"SELECT key FROM {table}", read),
         )
     except DRIVER_ERRORS as error:
-        raise translate_error(error, None, writes=False) from error
+        raise setup_error(session, error) from error
 
 
 class HostClock:

@@ -53,6 +53,8 @@ class CassandraTarget(ExternalTarget):
 
     def __init__(self, url: StoreUrl, options: RequestOptions) -> None:
         """Connect. Raise `UnavailableError`, or `InvalidRequestError` for unsupported options."""
+        if (options.level, options.r, options.w) == (None, None, None):
+            options = options._replace(level=url.parameter("level"))
         # A check queries every server, including those in other data centers.
         self.session: Session = open_session(url, options, all_dcs=True)
         self._metadata = self.session.cluster.metadata

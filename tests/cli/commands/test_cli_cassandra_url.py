@@ -81,7 +81,7 @@ def test_a_misplaced_url_is_quoted_without_its_password(
     kvctl: Command, url: str, line: str
 ) -> None:
     result = kvctl(*line.replace("URL", url.replace("//", "//user:secret@")).split())
-    assert "cassandra://user@127.0.0.1" in result.stderr
+    assert "cassandra://...@127.0.0.1" in result.stderr
     assert "secret" not in result.stderr
 
 
@@ -90,3 +90,22 @@ def test_a_password_in_the_url_is_rejected_and_not_printed(kvctl: Command, url: 
     assert result.code == ExitCode.USAGE
     assert "password" in result.stderr
     assert "secret" not in result.stderr
+
+
+@pytest.mark.parametrize("line", ["-c URL get k", "-c URL bench", "dump --target URL"])
+@pytest.mark.parametrize(
+    ("login", "query"),
+    [
+        ("secret", "level=local"),
+        ("secret", "dc=secret&level=secret"),
+        ("secret", "secret=secret"),
+        ("secret:secret", "dc=secret"),
+    ],
+)
+def test_a_rejected_url_is_printed_without_its_login_and_query(
+    kvctl: Command, url: str, login: str, query: str, line: str
+) -> None:
+    rejected = f"{url.replace('//', f'//{login}@')}?{query}"
+    result = kvctl(*line.replace("URL", rejected).split())
+    assert result.code == ExitCode.USAGE
+    assert "secret" not in result.stderr + result.text

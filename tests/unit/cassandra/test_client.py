@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from unittest.mock import Mock
 
 import pytest
@@ -56,6 +57,46 @@ def test_an_invalid_or_unsupported_request_is_never_sent(client, session, name):
     with pytest.raises(kvctl.InvalidRequestError):
         INVALID_REQUESTS[name](client)
     assert session.attempts == []
+
+
+def send_blocking(url, level):
+    with kvctl.connect(url, level=level) as client:
+        client.put("k", "v")
+        client.get("k")
+        client.delete("k")
+        list(client.scan())
+        client.get("k", r="one")
+
+
+def send_async(url, level):
+    async def main():
+        async with kvctl.connect_async(url, level=level) as client:
+            await client.put("k", "v")
+            await client.get("k")
+            await client.delete("k")
+            await anext(client.scan(), None)
+            await client.get("k", r="one")
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("send", [send_blocking, send_async])
+@pytest.mark.parametrize(
+    ("query", "level", "expected"),
+    [
+        ("", None, "QUORUM"),
+        ("", "local", "LOCAL_QUORUM"),
+        ("?dc=east&level=local", None, "LOCAL_QUORUM"),
+        ("?dc=east&level=local", "each", "EACH_QUORUM"),
+    ],
+)
+def test_the_level_comes_from_the_request_then_the_client_then_the_url(
+    session, send, query, level, expected
+):
+    session.respond = lambda attempt: attempt.finish()
+    send(f"cassandra://127.0.0.1:1/shop{query}", level)
+    levels = [attempt.statement.consistency_level for attempt in session.attempts]
+    assert [*map(ConsistencyLevel.value_to_name.get, levels)] == [expected] * 4 + ["ONE"]
 
 
 def test_a_batch_limits_its_writes_in_flight_and_continues_after_a_failure(client, session):

@@ -15,6 +15,7 @@ from kvctl.cassandra.client import CassandraClient
 from kvctl.cassandra.connection import Connection
 from kvctl.client.operations import PUT
 from kvctl.stores.url import parse_url
+from tests.support.cassandra_session import PERMISSIONS_UNCHECKED
 
 HOSTS = [Mock(endpoint=Mock(address=f"127.0.0.{number}", port=9042)) for number in (1, 2, 3)]
 
@@ -34,10 +35,10 @@ def client(session: Mock) -> CassandraClient:
     return CassandraClient(connection, "shop", timeout_s=1.0, level=None, note=print)
 
 
-def test_statements_are_prepared_although_one_node_hangs(
+def test_statements_are_prepared_although_only_one_node_can_do_so(
     session: Mock, client: CassandraClient
 ) -> None:
-    session.prepare.side_effect = cycle([OperationTimedOut(), Mock(), Mock()])
+    session.prepare.side_effect = cycle([OperationTimedOut(), PERMISSIONS_UNCHECKED, Mock()])
     client.new_request(PUT, "key", "value", {})
     assert client.is_ready
 

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from kvctl.engine.node_survey import NodeReport
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-from kvctl.cassandra.inspection import _with_tables
+from kvctl.cassandra.inspection import _collect, _with_tables
+from kvctl_node.errors import UnavailableError
+from tests.support.cassandra_session import DENIED, PERMISSIONS_UNCHECKED
 
 
 @pytest.mark.parametrize(
@@ -28,3 +32,9 @@ def test_latencies_are_converted_to_milliseconds(
     node = NodeReport("a", "a:9042", "dc1", "rack1", version)
     node = _with_tables(node, {"reads": [row], "writes": [row]}, {})
     assert node.reads == node.writes == (7, *expected_ms)
+
+
+def test_a_node_that_cannot_check_permissions_is_not_healthy() -> None:
+    assert _collect({"gossip": Mock(result=Mock(side_effect=DENIED))}) == {}
+    with pytest.raises(UnavailableError):
+        _collect({"gossip": Mock(result=Mock(side_effect=PERMISSIONS_UNCHECKED))})

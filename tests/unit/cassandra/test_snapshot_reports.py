@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from kvctl.cassandra import wait_conditions
-from kvctl.cassandra.availability import reachable_nodes, unavailable_keyspaces
+from kvctl.cassandra.availability import reachable_nodes, unavailable_keyspaces, unobserved_nodes
 from kvctl.cassandra.hint_files import read_hint_files, with_unlisted_hints
 from kvctl.cassandra.reports import cluster_status, gossip_views, pending_hints
 from kvctl.cassandra.snapshot import ClusterSnapshot
@@ -187,3 +187,21 @@ def test_no_hints_must_hold_without_a_break_until_a_new_hint_would_be_listed(
     assert wait_conditions.wait_for(inspector, "hints=0", lambda: None, timeout_s=60) == 17
     with pytest.raises(WaitTimeoutError):
         wait_conditions.wait_for(inspector, "hints=0", lambda: None, timeout_s=9)
+
+
+@pytest.mark.parametrize(
+    ("observer", "is_confirmed"),
+    [
+        (responding("a")._replace(gossip=None), False),
+        (responding("a", c="down"), True),
+        (silent("a"), True),
+    ],
+)
+def test_a_quorum_is_unknown_if_no_gossip_covers_the_silent_replicas(
+    observer: NodeReport, *, is_confirmed: bool
+) -> None:
+    cluster = snapshot(observer, silent("b"), silent("c"))
+    keyspaces = [KeyspacePlacement("shop", 2, [(1.0, frozenset("ac"))])]
+    [outage] = unavailable_keyspaces(keyspaces, reachable_nodes(cluster), unobserved_nodes(cluster))
+    assert outage.confirmed is is_confirmed
+    assert ("unknown" in describe_unavailable(outage)) is not is_confirmed

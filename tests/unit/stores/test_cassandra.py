@@ -32,16 +32,19 @@ from cassandra.policies import HostDistance
 from cassandra.protocol import OverloadedErrorMessage
 
 from kvctl.cassandra.connection import Connection
+from kvctl.cassandra.local.processes import PROXY, python_command
 from kvctl.check.guarantees import Guarantee
 from kvctl.stores.cassandra import connection
 from kvctl.stores.cassandra.auth import load_credentials, load_tls_context
-from kvctl.stores.cassandra.connection import routing_policy, translate_error
+from kvctl.stores.cassandra.failures import translate_error
 from kvctl.stores.cassandra.replicas import UnknownTraceFormatError, replicas_differ
+from kvctl.stores.cassandra.routing import routing_policy
 from kvctl.stores.cassandra.target import CassandraTarget, quorum_guarantees, resolve_levels
 from kvctl.stores.target import RequestOptions
 from kvctl.stores.url import parse_url
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
+from tests.support.cassandra_session import DENIED, PERMISSIONS_UNCHECKED, RingSession
 
 
 @pytest.mark.parametrize(
@@ -78,6 +81,24 @@ def test_quorum_without_a_matching_level_suggests_the_nearest(
     assert nearest in caught.value.hint
 
 
+@pytest.mark.parametrize(
+    ("options", "level"),
+    [
+        (RequestOptions(), "LOCAL_QUORUM"),
+        (RequestOptions(level="each"), "EACH_QUORUM"),
+        (RequestOptions(w=1), "ONE"),
+    ],
+)
+def test_options_override_the_level_in_the_url_of_a_target(
+    monkeypatch: pytest.MonkeyPatch, options: RequestOptions, level: str
+) -> None:
+    monkeypatch.setattr(
+        "kvctl.stores.cassandra.target.open_session", Mock(return_value=RingSession())
+    )
+    target = CassandraTarget(parse_url("cassandra://a?dc=east&level=local"), options)
+    assert target._levels.write == level
+
+
 def test_only_overlapping_quorums_guarantee_recency() -> None:
     assert Guarantee.RECENCY in quorum_guarantees(QuorumConfig(3, 2, 2, "strict"))
     assert Guarantee.RECENCY not in quorum_guarantees(QuorumConfig(3, 1, 2, "strict"))
@@ -107,7 +128,7 @@ def test_concurrent_query_plans_each_visit_every_replica_before_other_nodes() ->
 @pytest.mark.usefixtures("home")
 def test_an_interrupted_connect_shuts_down_the_driver(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Mock(connect=Mock(side_effect=KeyboardInterrupt))
-    monkeypatch.setattr(connection, "Cluster", Mock(return_value=cluster))
+    monkeypatch.setattr(connection, "DriverCluster", Mock(return_value=cluster))
     with pytest.raises(KeyboardInterrupt):
         connection.open_session(URL, RequestOptions())
     cluster.shutdown.assert_called_once()
@@ -117,7 +138,7 @@ def test_an_interrupted_connect_shuts_down_the_driver(monkeypatch: pytest.Monkey
 def test_an_unknown_data_center_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Mock()
     cluster.metadata.all_hosts.return_value = [Mock(datacenter="a"), Mock(datacenter="b")]
-    monkeypatch.setattr(connection, "Cluster", Mock(return_value=cluster))
+    monkeypatch.setattr(connection, "DriverCluster", Mock(return_value=cluster))
     with pytest.raises(InvalidRequestError, match="unknown data center 'c'"):
         Connection(URL, lambda *_: None, dc="c").hosts()
     cluster.shutdown.assert_called_once()
@@ -126,7 +147,7 @@ def test_an_unknown_data_center_is_named(monkeypatch: pytest.MonkeyPatch) -> Non
 @pytest.mark.usefixtures("home")
 def test_a_target_connects_to_other_data_centers(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Mock(return_value=Mock(connect=Mock(side_effect=KeyboardInterrupt)))
-    monkeypatch.setattr(connection, "Cluster", cluster)
+    monkeypatch.setattr(connection, "DriverCluster", cluster)
     with pytest.raises(KeyboardInterrupt):
         CassandraTarget(URL, RequestOptions(dc="a"))
     [profile] = cluster.call_args.kwargs["execution_profiles"].values()
@@ -136,7 +157,7 @@ def test_a_target_connects_to_other_data_centers(monkeypatch: pytest.MonkeyPatch
 @pytest.mark.usefixtures("home")
 def test_a_closed_connection_does_not_reconnect(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Mock()
-    monkeypatch.setattr(connection, "Cluster", cluster)
+    monkeypatch.setattr(connection, "DriverCluster", cluster)
     closed = Connection(URL, lambda *_: None)
     closed.close()
     with pytest.raises(InvalidRequestError, match="closed"):
@@ -204,6 +225,7 @@ LOST = ConnectionShutdown("closed")
         (OperationTimedOut(), [A], IndeterminateError),
         (InvalidRequest("the key is too long"), [A], InvalidRequestError),
         (Unauthorized("no"), [A], UnavailableError),
+        (Unauthorized("no"), [A, B], IndeterminateError),
         (NoHostAvailable("", {A: LOST}), [], UnavailableError),
         (NoHostAvailable("", {A: LOST, B: LOST}), [A], IndeterminateError),
         (NoHostAvailable("", {A: OverloadedErrorMessage(0, "", {})}), [A], UnavailableError),
@@ -237,6 +259,16 @@ def test_failed_write_is_classified_as_rejected_or_indeterminate(
 def test_failed_read_is_unavailable_with_a_readable_message(error: Exception, told: str) -> None:
     failure = translate_error(error, SimpleNamespace(attempted_hosts=[A]), writes=False)
     assert (type(failure), failure.message) == (UnavailableError, told)
+
+
+def test_a_schema_change_skips_a_node_that_cannot_check_permissions() -> None:
+    session = Mock(get_pool_state=lambda: dict.fromkeys("abc"))
+    results = Mock(side_effect=[PERMISSIONS_UNCHECKED, None, DENIED])
+    session.execute_async.return_value = Mock(attempted_hosts=[A], result=results)
+    with pytest.raises(UnavailableError):
+        connection.apply_schema(session, ["allowed", "denied"])
+    sent = [call.args[0] for call in session.execute_async.call_args_list]
+    assert sent == ["allowed", "allowed", "denied"]
 
 
 # ------------------------------------------------------------ login
@@ -312,6 +344,7 @@ def test_cqlshrc_supplies_the_login_unless_a_credentials_file_does(home: Path) -
     assert load_credentials(URL) == ("ann", "pw")
 
 
+PROXY_TAG = python_command(Mock(path=Path("/c")), PROXY, "proxy")[1]
 LISTENER = """
 import socket, sys
 server = socket.create_server(("127.0.0.1", 0))
@@ -320,13 +353,15 @@ sys.stdin.read()
 """
 
 
-@pytest.mark.parametrize(("tag", "uses_cqlshrc"), [("-Dkvctl.directory=/c", False), ("", True)])
+@pytest.mark.parametrize(
+    ("tag", "uses_cqlshrc"), [("-Dkvctl.directory=/c", False), (PROXY_TAG, False), ("", True)]
+)
 def test_cqlshrc_applies_to_any_loopback_server_but_a_local_node(
     home: Path, monkeypatch: pytest.MonkeyPatch, tag: str, uses_cqlshrc: bool
 ) -> None:
     settings = "[connection]\nssl = true\n[ssl]\nvalidate = false\n[authentication]\nusername = a\n"
     write_file(home / "cqlshrc", settings)
-    monkeypatch.setattr(connection, "Cluster", cluster := Mock())
+    monkeypatch.setattr(connection, "DriverCluster", cluster := Mock())
     command = [sys.executable, "-c", LISTENER, tag]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
         url = parse_url(f"cassandra://127.0.0.1:{int(server.stdout.readline())}")
@@ -340,6 +375,6 @@ def test_a_malformed_cqlshrc_does_not_affect_a_local_cluster(
 ) -> None:
     write_file(home / "cqlshrc", "not a configuration file")
     monkeypatch.setenv("SSL_CERTFILE", str(home / "missing.pem"))
-    monkeypatch.setattr(connection, "Cluster", cluster := Mock())
+    monkeypatch.setattr(connection, "DriverCluster", cluster := Mock())
     connection.open_session(URL._replace(is_managed=True), RequestOptions())
     assert cluster.call_args.kwargs["ssl_context"] is None

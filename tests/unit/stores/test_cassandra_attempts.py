@@ -26,9 +26,10 @@ from cassandra.protocol import OverloadedErrorMessage
 from kvctl.errors import ClusterUnreachableError
 from kvctl.stores.base import ReadResult, StoreRequest
 from kvctl.stores.cassandra.attempts import Kind, Request
+from kvctl.stores.cassandra.failures import AUTH_OUTAGE_HINT, GRANT_HINT, TIMESTAMP_HINT
 from kvctl.stores.cassandra.store import CassandraStore, HostClock
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
-from tests.support.cassandra_session import FakeSession
+from tests.support.cassandra_session import DENIED, PERMISSIONS_UNCHECKED, FakeSession
 
 NO_QUORUM = Unavailable("", ConsistencyLevel.QUORUM, 2, 1)
 NO_SERIAL = Unavailable("", ConsistencyLevel.SERIAL, 2, 1)
@@ -57,8 +58,8 @@ def error_of(outcome: Future[Any]) -> type[object]:
 @pytest.mark.parametrize("kind", Kind)
 def test_the_last_coordinator_can_still_serve_a_request(session: FakeSession, kind: Kind) -> None:
     outcome = send(session, kind)
-    for _ in range(2):
-        session.attempts[-1].finish(NO_SERIAL if kind is Kind.TRANSACTION else NO_QUORUM)
+    session.attempts[0].finish(NO_SERIAL if kind is Kind.TRANSACTION else NO_QUORUM)
+    session.attempts[1].finish(PERMISSIONS_UNCHECKED)
     session.attempts[-1].finish(["row"])
     assert outcome.result(timeout=0).current_rows == ["row"]
     assert session.coordinators == "abc"
@@ -76,6 +77,9 @@ def test_the_last_coordinator_can_still_serve_a_request(session: FakeSession, ki
         (Kind.WRITE, [FAILED], IndeterminateError),
         (Kind.WRITE, [NO_QUORUM, INVALID], InvalidRequestError),
         (Kind.WRITE, [LOST, INVALID], IndeterminateError),
+        (Kind.WRITE, [DENIED], UnavailableError),
+        (Kind.WRITE, [LOST, PERMISSIONS_UNCHECKED, DENIED], IndeterminateError),
+        (Kind.TRANSACTION, [PERMISSIONS_UNCHECKED] * 3, UnavailableError),
         (Kind.TRANSACTION, [NO_SERIAL, NO_LOCAL_SERIAL, NO_SERIAL], UnavailableError),
         (Kind.TRANSACTION, [NO_QUORUM], IndeterminateError),
         (Kind.TRANSACTION, [NO_SERIAL, NO_QUORUM], IndeterminateError),
@@ -198,3 +202,27 @@ def test_a_request_with_several_responses_completes_once(session: FakeSession) -
     for attempt, response in zip(session.attempts, ((), (), SILENCE), strict=True):
         attempt.finish(response)
     on_done.assert_called_once_with(ReadResult(()))
+
+
+@pytest.mark.parametrize(
+    ("errors", "hint"),
+    [
+        ([PERMISSIONS_UNCHECKED, DENIED], GRANT_HINT),
+        ([PERMISSIONS_UNCHECKED] * 3, AUTH_OUTAGE_HINT),
+        ([InvalidRequest('message="Guardrail user_timestamps violated"')], TIMESTAMP_HINT),
+    ],
+    ids=["denial", "outage", "guardrail"],
+)
+def test_the_hint_fits_the_cause(session: FakeSession, errors: list[Exception], hint: str) -> None:
+    outcome = send(session, Kind.WRITE)
+    for error in errors:
+        session.attempts[-1].finish(error)
+    assert outcome.exception(timeout=0).hint == hint
+
+
+def test_a_data_center_that_is_down_is_named(session: FakeSession) -> None:
+    session.hosts["c"].datacenter = "west"
+    for host in session.hosts.values():
+        host.is_up = host.is_connected = False
+    with pytest.raises(ClusterUnreachableError, match="'datacenter1'"):
+        send(session, Kind.READ).result(timeout=0)
