@@ -240,3 +240,12 @@ def test_cqlshrc_alone_is_enough_to_log_in_over_tls(
     )
     loaded = Command(monkeypatch)("load", "--target", url, stdin=RECORD)
     assert loaded.code == 0, loaded.stderr
+
+
+def test_a_missing_tls_setting_is_named(
+    url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.delenv("SSL_CERTFILE")
+    refused = Command(monkeypatch)("-c", url, "get", "a")
+    assert (refused.code, "requires TLS" in refused.stderr) == (5, True), refused.stderr

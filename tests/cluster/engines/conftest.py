@@ -12,9 +12,6 @@ from uuid import uuid4
 
 import pytest
 
-import kvctl
-from kvctl.cassandra.local.install import find_jars
-from kvctl.cassandra.local.requirements import check_driver, find_java
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from tests.cli.cli_run import Command
@@ -23,6 +20,7 @@ from tests.cluster.engines.contract_clusters import (
     LOCAL_CASSANDRA,
     Running,
     Subject,
+    skip_without_cassandra,
     three_nodes_of,
 )
 
@@ -38,13 +36,7 @@ def cassandra(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
     if directory := os.environ.get("KVCTL_TEST_CASSANDRA_CLUSTER"):
         yield Running(Path(directory).parents[1], Path(directory).name)
         return
-    try:
-        check_driver()
-        find_java()
-    except kvctl.NodeStartError as error:
-        pytest.skip(error.message)
-    if find_jars() is None:
-        pytest.skip("Cassandra is not downloaded; run `kvctl up --engine cassandra` once")
+    skip_without_cassandra()
     with three_nodes_of("cassandra", tmp_path_factory.mktemp("cassandra")) as running:
         yield running
 

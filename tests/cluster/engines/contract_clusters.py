@@ -10,11 +10,13 @@ from typing import Any, NamedTuple
 import jsonschema
 import pytest
 
+from kvctl.cassandra.local.install import find_jars
+from kvctl.cassandra.local.requirements import check_driver, find_java
 from kvctl.cli.commands.schema import build_schema
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl.engine.up_options import UpOptions
-from kvctl.errors import ExitCode
+from kvctl.errors import ExitCode, NodeStartError
 from tests.cli.cli_run import Command, CommandResult
 
 TIMEOUT_S = 180.0
@@ -70,15 +72,25 @@ class Subject(NamedTuple):
             self.ok("wait", "ready")
 
 
+def skip_without_cassandra() -> None:
+    try:
+        check_driver()
+        find_java()
+    except NodeStartError as error:
+        pytest.skip(error.message)
+    if find_jars() is None:
+        pytest.skip("Cassandra is not downloaded; run `kvctl up --engine cassandra` once")
+
+
 @contextmanager
-def three_nodes_of(engine_name: str, home: Path) -> Iterator[Running]:
+def three_nodes_of(engine_name: str, home: Path, **options: Any) -> Iterator[Running]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("KVCTL_HOME", str(home))
         engine = open_engine(EngineOptions("contract", TIMEOUT_S), engine_name)
         try:
             # Cassandra takes conditional writes on any key.
             prefixes = ("lock:",) if engine_name == "builtin" else ()
-            engine.up(UpOptions(nodes=3, linearizable=prefixes))
+            engine.up(UpOptions(nodes=3, linearizable=prefixes, **options))
             yield Running(home, "contract")
         finally:
             patch.setenv("KVCTL_HOME", str(home))
