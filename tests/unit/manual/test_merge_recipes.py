@@ -22,7 +22,7 @@ def test_the_python_recipe_works_on_a_deleted_key(sim) -> None:
     client = sim.client()
     client.put("cart", "old")
     client.delete("cart")
-    exec(code, {})
+    sim.run(lambda: exec(code, {}))
     assert client.get("cart").value == b"eggs,milk"
 
 
