@@ -26,6 +26,7 @@ _COLUMNS = {
     "HOLDER": {"HOLDER", "BYTES", "DELIVERED"},
     "BACKUP": {"BYTES"},
     "FULL COPY": {"BYTES", "FULL COPY"},
+    "COMPARISON": {"VERSION", "COMPARISON"},  # `inspect`, whose dots name the coordinator
     "GUARANTEE": {"CHECKED"},
 }
 """A heading that identifies a table, and the columns of that table whose numbers vary."""
