@@ -1,0 +1,84 @@
+"""Tests for the comparison of a key's copies, and for the table that shows it."""
+
+from __future__ import annotations
+
+from kvctl.analysis.copy_table import CopyRow, copy_rows
+from kvctl.engine.key_copies import KeyCopies, Reading
+from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, encode_object, put_version
+from kvctl_node.causality.register import Proposal
+from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.protocol.inspect_messages import CopyAnswer, KeyPlacement
+
+NODES = ("n1", "n2", "n3", "n4")
+CONFIG = ClusterConfig(nodes=tuple(map(NodeSpec, NODES)), linearizable=("lock",))
+PLACEMENT = KeyPlacement(1, NODES[:3])
+NO_COPY = Reading("up", CopyAnswer(placement=PLACEMENT))
+
+
+def write(
+    actor: str, value: bytes | None, over: StoredObject = EMPTY_OBJECT, **options: int
+) -> StoredObject:
+    return put_version(over, value, actor=actor, seen=over.context, stamp_ms=1, **options)[0]
+
+
+def holds(stored: StoredObject, now_ms: int | None = None) -> Reading:
+    answer = CopyAnswer(content=encode_object(stored), placement=PLACEMENT, now_ms=now_ms)
+    return Reading("up", answer)
+
+
+def compare(*readings: Reading, key: bytes = b"k") -> KeyCopies:
+    by_node = dict.fromkeys(NODES, NO_COPY) | dict(zip(NODES, readings, strict=False))
+    return KeyCopies(CONFIG, key, by_node, now_ms=0)
+
+
+def rows(copies: KeyCopies) -> list[CopyRow]:
+    nodes = copies.document.nodes.values()
+    return [row for copy in nodes for row in copy_rows(copies, copy, bytes.decode)]
+
+
+def test_a_concurrent_write_is_not_said_to_supersede() -> None:
+    apple = write("n1#1", b"apple")
+    copies = compare(holds(apple), holds(write("n2#1", None, apple)), holds(write("n3#1", b"milk")))
+    assert [(row.value, row.comparison) for row in rows(copies)] == [
+        ("apple", "superseded by n2:1; lacks n3:1"),
+        ("(tombstone)", "lacks n3:1"),
+        ("milk", "lacks n2:1"),
+    ]
+
+
+def test_writes_before_and_after_a_lost_disk_get_distinct_dots() -> None:
+    copies = compare(holds(write("n1#2", b"after")), holds(write("n1#1", b"before")))
+    assert [row.version for row in rows(copies)] == ["n1:2", "n1:1", "-"]
+    assert copies.document.nodes["n2"].lacks == (("n1", 2),)
+
+
+def test_unknown_copies_are_kept_apart_from_missing_ones() -> None:
+    silent, corrupt = Reading("paused", problem="paused"), Reading("up", CopyAnswer(error="bad"))
+    document = compare(NO_COPY, silent, corrupt, silent).document
+    assert [(copy.result, copy.values) for copy in document.nodes.values()] == [
+        ("no copy", ()),
+        ("no answer", None),
+        ("unreadable", None),
+        ("no answer", None),
+    ]
+    assert not document.converged
+
+
+def test_expiry_follows_the_clock_of_the_nodes() -> None:
+    stored = write("n1#1", b"token", expires_ms=50)
+    assert compare(holds(stored, now_ms=49)).document.nodes["n1"].values == (b"token",)
+    expired = compare(holds(stored, now_ms=50))
+    assert expired.document.nodes["n1"].values == () and rows(expired)[0].value == "token (expired)"
+
+
+def test_roles_come_from_the_newest_topology() -> None:
+    moved = Reading("up", CopyAnswer(placement=KeyPlacement(2, NODES[1:], former=("n1",))))
+    nodes = compare(NO_COPY, moved).document.nodes
+    assert (nodes["n1"].role, nodes["n4"].role) == ("former", "replica")
+
+
+def test_a_proposal_shows_its_revision_and_ballot() -> None:
+    proposals = (Proposal(ballot, 1, b"ann", (1, 1), 0).to_object() for ballot in (1, 3))
+    first, second, _ = rows(compare(*map(holds, proposals), key=b"lock"))
+    assert (second.version, second.comparison) == ("revision 1, ballot 3", "highest ballot seen")
+    assert first.comparison == "lacks ballot 3"
