@@ -7,6 +7,7 @@ application only through Textual's `App` interface.
 
 from __future__ import annotations
 
+import asyncio
 import os
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -31,6 +32,7 @@ from kvctl.dashboard import keymap
 from kvctl.dashboard.actions.action import Action
 from kvctl.dashboard.actions.controller import ActionRunner, EngineActionRunner, ReplayActionRunner
 from kvctl.dashboard.actions.example_conflict import create_conflict
+from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S
 from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
 from kvctl.dashboard.export import copy_rows, save_screenshot
@@ -68,11 +70,12 @@ from kvctl.dashboard.widgets.replay_control import ReplayBar
 from kvctl.dashboard.widgets.status_bar import StatusBar
 from kvctl.dashboard.widgets.terminal_compat import AsciiFilter
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import Capability, UnsupportedError
 
 if TYPE_CHECKING:
     from kvctl.dashboard.node_queries import Lookups
     from kvctl.engine.base import Engine
+    from kvctl.engine.key_copies import KeyCopies
 
 
 class KvctlApp(App[None]):
@@ -142,7 +145,7 @@ class KvctlApp(App[None]):
         self._keys = KeyQueue(self, super().on_event)
         self._open_engine = open_engine
         self._engine = None if open_engine is None else open_engine()
-        """An engine that is only asked for its capabilities, and so never connects."""
+        """An engine for its capabilities and for `read_copies`. It keeps no connection open."""
 
         self.status = StatusReporter(self, cluster_option)
         self.monitor = FeedMonitor(feed, clock, self.status, recorder)
@@ -221,6 +224,12 @@ class KvctlApp(App[None]):
     def create_interpreter(self) -> CommandInterpreter:
         """Return the collaborator that runs typed commands."""
         return DashboardInterpreter(self, self.monitor, self.navigator, self.status, self.actions)
+
+    async def read_copies(self, key: bytes) -> KeyCopies:
+        """Return each node's copy of a key. Raises `StoreError`."""
+        if self._engine is None:
+            raise UnsupportedError("a recording does not contain the nodes' records")
+        return await asyncio.to_thread(self._engine.inspect, key, timeout_s=REQUEST_TIMEOUT_S)
 
     # ------------------------------------------------------------ Textual hooks
 
@@ -407,8 +416,20 @@ class KvctlApp(App[None]):
     def action_walk_key(self, key: str) -> None:
         self.navigator.locate_key(key)
 
-    def action_step_back(self) -> None:
-        self.navigator.step_back()
+    async def action_inspect(self, key: str) -> None:
+        """Show each node's copy of a key below the page, in place of any other key's."""
+        from kvctl.dashboard.widgets.copies_pane import CopiesPane  # noqa: PLC0415 - fast startup
+
+        await self.query("#copies").remove()
+        pane = CopiesPane(key, self.read_copies, self.monitor)
+        await self.query_one("#bottom").mount(pane, before=0)
+
+    async def action_step_back(self) -> None:
+        if copies := self.query("#copies"):
+            await copies.remove()
+            self.page.focus_main_widget()
+        else:
+            self.navigator.step_back()
 
     def action_freeze(self) -> None:
         self.monitor.toggle_freeze()

@@ -346,6 +346,15 @@ def _where(_: ClusterView, line: CommandLine) -> str:
     return f"app.walk_key({fsdecode(_one(line.values['keys'], line, 'key'))!r})"
 
 
+def _inspect(_: ClusterView, words: Sequence[str]) -> str:
+    match words:
+        case [key] | ["--", key]:
+            return f"app.inspect({key!r})"
+    raise InvalidRequestError(
+        "`inspect` takes exactly one key here", hint="for --node, run `kvctl inspect` in a shell"
+    )
+
+
 def _logs(view: ClusterView, nodes: Sequence[str]) -> str:
     if len(nodes) != 1:
         raise InvalidRequestError("`logs` takes exactly one node in the dashboard")
@@ -405,6 +414,7 @@ COMMANDS: dict[str, DashboardCommand] = {
     ),
     "doctor": _runs("doctor", "", lambda *_: doctor()),
     "where": _runs("where", "keys", _where),
+    "inspect": ViewCommand("inspect KEY", "watch each node's copy of a key", _inspect),
     "status": _page_command("status", "nodes"),
     "ring": _page_command("ring", "overview"),
     "gossip": _page_command("gossip", "overview"),

@@ -121,8 +121,9 @@ def operation_menu(operation: OperationObservation, context: RenderContext) -> M
 
 
 def key_menu_items(key: str) -> list[MenuItem]:
-    """Return the menu items that locate and read a key."""
+    """Return the menu items that locate, read and inspect a key."""
     return [
         MenuItem("w", "locate the key on the ring", f"app.walk_key({key!r})"),
         MenuItem("r", "read the key", ("get", key)),
+        MenuItem("I", "inspect each node's copy", f"app.inspect({key!r})"),
     ]

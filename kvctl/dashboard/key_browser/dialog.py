@@ -81,6 +81,7 @@ class KeyBrowser(Dialog[None]):
         Binding("right,greater_than_sign", "turn(1)", "next page", priority=True),
         Binding("e", "edit", "edit"),
         Binding("D", "delete", "delete"),
+        Binding("I", "inspect", "copies"),
         Binding("r", "reload", "reload"),
     ]
 
@@ -148,7 +149,9 @@ class KeyBrowser(Dialog[None]):
         self._table.display, self._details_pane.display = is_list, not is_list
         self._title_line.show(self._title())
         self.update_content()
-        keys = [("enter", "open"), ("/", "prefix"), ("< >", "page")] if is_list else []
+        keys = [("enter", "open"), ("/", "prefix"), ("< >", "page")]
+        if not is_list:
+            keys = [("I", "copies")]
         if not self._read_only:
             keys += [("p", "put"), ("e", "edit"), ("D", "delete")]
         keys += [("esc", "back"), ("r", "reload")]
@@ -332,6 +335,14 @@ class KeyBrowser(Dialog[None]):
 
     def action_open(self) -> None:
         self._start(partial(self._on_selection, self._open))
+
+    def action_inspect(self) -> None:
+        self._start_dialog(partial(self._on_selection, self._inspect))
+
+    async def _inspect(self, key: str) -> None:
+        """Close the browser, which covers the pane that shows the copies."""
+        self.app.call_next(self.app.run_action, f"inspect({key!r})")
+        self.dismiss()
 
     def action_reload(self) -> None:
         if self._details is None:

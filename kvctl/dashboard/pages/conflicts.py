@@ -72,6 +72,7 @@ class ConflictsPage(Page):
             "v", "mark", "mark", "Mark a key. Press t or m to resolve all marked conflicts."
         ),
         cluster_key("V", "mark all", "mark_all", "Mark or unmark all the listed keys."),
+        Key("I", "copies", "inspect", about="Show each node's copy of the selected key."),
         Key("l", "rescan", "look", about="Repeat the scan for keys with siblings."),
     )
 
@@ -252,6 +253,10 @@ class ConflictsPage(Page):
         if conflict.key != self._sibling_key:
             self._sibling_key, self._sibling_index = conflict.key, 0
         return min(self._sibling_index, len(conflict.versions) - 1)
+
+    async def action_inspect(self) -> None:
+        if self.conflict is not None:
+            await self.app.run_action(f"inspect({self.conflict.key!r})")
 
     def action_choose(self, by: int) -> None:
         """Select the previous or next sibling."""

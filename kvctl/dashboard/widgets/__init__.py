@@ -33,5 +33,6 @@ Above and below the page:
 * `status_bar`: the latest message.
 * `replay_control`: the playback position of a replay.
 * `prompt`: the input line for commands, filters and keys.
+* `copies_pane`: each node's copy of one key.
 * `narration_pane`: the narration of a demo or puzzle.
 """

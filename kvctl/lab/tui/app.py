@@ -22,7 +22,9 @@ from kvctl.dashboard.screens import is_typing
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.dashboard.widgets.prompt import PromptLine
+from kvctl.engine.key_copies import KeyCopies
 from kvctl.lab.puzzles.puzzle import Puzzle
+from kvctl.lab.steps.admin_client import read_copies
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.cluster_view import LabFeed
 from kvctl.lab.tui.guide import GuidePane
@@ -89,6 +91,9 @@ class LabApp(KvctlApp):
 
     def create_interpreter(self) -> CommandInterpreter:
         return LabInterpreter(self, self.lab, self._lab_mode, self.steps)
+
+    async def read_copies(self, key: bytes) -> KeyCopies:
+        return read_copies(self.lab.cluster, key)
 
     def on_mount(self) -> None:
         """Start the idle-time worker. Textual also calls the base class's handler."""

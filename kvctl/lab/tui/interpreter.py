@@ -7,6 +7,7 @@ from pathlib import Path
 
 from kvctl.dashboard.actions.action import OnDone, ignore_outcome
 from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.command_line import parse_command
 from kvctl.dashboard.export import create_file
 from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.widgets.glyphs import BAD, OK
@@ -14,8 +15,10 @@ from kvctl.lab.steps.grammar import STEPS
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.mode import LabMode
 from kvctl.lab.tui.step_runner import StepRunner
+from kvctl_node.errors import StoreError
 
 SAVE = ("save FILE", "Save the run as a lab script.")
+INSPECT = ("inspect KEY", "Show each node's copy of a key, without taking a step.")
 
 
 class LabInterpreter:
@@ -30,17 +33,17 @@ class LabInterpreter:
     def usages(self) -> Sequence[tuple[str, str]]:
         """Return the usage line and summary of each step and command."""
         extra = ((name, summary) for name, (summary, _) in self._mode.commands.items())
-        return (*((kind.usage, kind.summary) for kind in STEPS.values()), SAVE, *extra)
+        return (*((kind.usage, kind.summary) for kind in STEPS.values()), INSPECT, SAVE, *extra)
 
     def complete(self, text: str) -> str:
         """Complete a step or node name, or return "" if there is no completion."""
         before, _, word = text.rpartition(" ")
-        choices: Iterable[str] = self._lab.cluster.hosts if before else (*STEPS, "save")
+        choices: Iterable[str] = self._lab.cluster.hosts if before else (*STEPS, "inspect", "save")
         completion = next((choice for choice in choices if word and choice.startswith(word)), "")
         return f"{before} {completion}".lstrip() if completion else ""
 
     def run(self, text: str, on_done: OnDone = ignore_outcome) -> None:
-        """Handle a typed step, page name, mode command, `save FILE` or `quit`."""
+        """Handle a typed step, page name, mode command, `inspect KEY`, `save FILE` or `quit`."""
         on_done(self._run(text))
 
     def _run(self, text: str) -> bool:
@@ -51,12 +54,23 @@ class LabInterpreter:
             self._steps.show_guide()
         elif text in self._app.navigator.names:
             self._app.navigator.show_page(text)
+        elif first == "inspect":
+            return self._inspect(text)
         elif first == "save":
             return self._save(rest)
         elif text in ("quit", "q"):
             self._app.exit()
         elif text:
             return self._steps.try_take(text.removeprefix("config "))  # `c` types `config set`.
+        return True
+
+    def _inspect(self, text: str) -> bool:
+        try:
+            action = parse_command(text, self._app.view, ())
+        except StoreError as error:
+            self._app.status.show_error(error)
+            return False
+        self._app.call_next(self._app.run_action, action)
         return True
 
     def _save(self, path: str) -> bool:

@@ -20,6 +20,7 @@ USE_THE_LAB = f"""
 import sys
 sys.modules.update(dict.fromkeys({UNAVAILABLE}))  # Importing one of these now fails.
 
+import kvctl.dashboard.widgets.copies_pane
 import kvctl.lab.browser.session
 from kvctl.dashboard.actions.commands import resolve_command
 from kvctl.dashboard.pages import PAGES, page_class
@@ -32,6 +33,7 @@ view = build_view(Run(None, ["put cart apples", "settle", "scan"]))
 # The dashboard's keys and menus load their commands on demand.
 for command in ("kill", "stop", "restart", "pause", "wipe", "isolate", "repair", "node rm"):
     resolve_command(view, *command.split(), "n1")
+resolve_command(view, "inspect", "cart")
 for command in ("heal", "partition n1 n2,n3", "node add", "merkle n1 n2", "handoff n1"):
     resolve_command(view, *command.split())
 """
