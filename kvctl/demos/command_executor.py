@@ -69,7 +69,8 @@ class CommandResult(NamedTuple):
 def recorded_document(recorded: Sequence[bytes], arguments: Sequence[str]) -> Any:
     """Return a recorded result as JSON output would have shown it, or None if there is none."""
     documents = [msgspec.json.decode(document) for document in recorded]
-    if arguments[0] in ("events", "scan"):
+    lists_node = arguments[0] == "inspect" and any(word.startswith("--node") for word in arguments)
+    if lists_node or arguments[0] in ("events", "scan"):
         return documents
     return documents[-1] if documents else None
 

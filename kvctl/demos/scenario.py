@@ -75,6 +75,7 @@ RECORDED_COMMANDS = (
         "del",
         "resolve",
         "where",
+        "inspect",
         "ring",
         "status",
         "gossip",

@@ -130,6 +130,7 @@ def test_a_saved_context_appears_as_a_shell_variable() -> None:
     [
         *("get k", "get missing", "put k c --via n1", "del k --via n1", "resolve k --value c"),
         *("scan --keys-only", "scan", "where k", "ring", "gossip", "isolate n2", "faults", "hints"),
+        "inspect k",
     ],
 )
 def test_the_recorded_result_equals_the_json_output(line: str) -> None:
