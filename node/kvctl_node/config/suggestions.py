@@ -33,6 +33,8 @@ def closest_matches(wrong: str, known: Iterable[str], cutoff: float = 0.6) -> li
     """
     from difflib import SequenceMatcher  # Slow to import, and needed only for errors.
 
+    # A name that is much shorter cannot reach the cutoff, and comparing a huge word is slow.
+    known = [name for name in known if 2 * len(name) >= cutoff * len(wrong)]
     ratios = ((SequenceMatcher(None, candidate, wrong).ratio(), candidate) for candidate in known)
     ranked = sorted(ratios, reverse=True)
     return [
