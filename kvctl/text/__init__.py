@@ -11,6 +11,7 @@
 * `sizes`: formats a byte count, such as `1.5 MiB`.
 * `plural`: formats a count with its noun, such as `2 keys`.
 * `json_stream`: splits a stream into JSON objects, regardless of layout.
+* `memory_guard`: detects a lack of memory before the JSON decoder does.
 * `problem_summary`: groups the problems in an input file by cause.
 * `write_waits`: says which replicas each kind of write waits for.
 """

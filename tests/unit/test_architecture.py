@@ -331,12 +331,8 @@ def test_kvctl_imports_only_allowed_node_modules() -> None:
 
 def test_checkers_import_neither_clusters_nor_clients() -> None:
     """The checkers work on any store's history. Workloads and faults are in other packages."""
-    parsers = (
-        "kvctl.text.json_stream",
-        "kvctl.text.problem_summary",
-        "kvctl_node.config.parsing",
-    )
-    allowed = ("kvctl.check", "kvctl.errors", "kvctl_node.errors", *parsers)
+    text_helpers = ("kvctl.text", "kvctl_node.config.parsing")
+    allowed = ("kvctl.check", "kvctl.errors", "kvctl_node.errors", *text_helpers)
     assert imports_into(sources("kvctl/check"), "kvctl", "kvctl_node", allowed=allowed) == []
 
 

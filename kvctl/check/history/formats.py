@@ -16,6 +16,7 @@ from kvctl.check.history.edn import EdnError, read_edn_entries
 from kvctl.check.history.operation import HistoryLine
 from kvctl.check.history.validation import HistoryError, Problem
 from kvctl.text.json_stream import split_json_stream
+from kvctl.text.memory_guard import MemoryGuard
 from kvctl.text.sizes import format_size
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 
@@ -77,12 +78,14 @@ def read_entries(content: bytes) -> tuple[list[Entry], list[Problem]]:
 
 def _json_entries(content: bytes) -> tuple[list[Entry], list[Problem]]:
     decoder = msgspec.json.Decoder(HistoryLine)
+    memory = MemoryGuard()
     entries: list[Entry] = []
     problems = []
     last = b""
     for number, text in split_json_stream(BytesIO(content), bytes_max=len(content)):
         assert text is not None, "an entry cannot be longer than the input"
         last = text
+        memory.before_decoding(text)
         try:
             try:
                 entries.append((number, decoder.decode(text)))

@@ -26,6 +26,7 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.feeds.base import Clock, FeedError, FeedKind, Sink
 from kvctl.dashboard.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
 from kvctl.errors import NewerFormatError
+from kvctl.text.memory_guard import MemoryGuard
 from kvctl.text.sizes import format_size
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import ProtocolError
@@ -135,9 +136,11 @@ def read_recording(path: Path) -> Recording:
         raise FeedError(f"{path} is empty", hint=_HOW_TO_RECORD)
     header = _parse_header(path, first_line)
     decoder = msgspec.json.Decoder(Observation)
+    memory = MemoryGuard()
     observations: list[Observation] = []
     is_truncated = False
     for number, line in enumerate(lines, 2):
+        memory.before_decoding(line)
         try:
             observations.append(decoder.decode(line))
         except DECODE_ERRORS as error:

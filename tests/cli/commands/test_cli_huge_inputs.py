@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
@@ -53,8 +52,9 @@ def test_history_on_one_line_may_exceed_the_limit_of_an_entry(huge: Path) -> Non
 
 
 def test_lack_of_memory_is_not_a_defect(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(History, "parse", Mock(side_effect=MemoryError))
-    outcome = kvctl("check", "register", "--import", "-", "-o", "json", stdin=b"{}")
+    monkeypatch.setattr("kvctl.text.memory_guard._HEADROOM_BYTES", 2**62)
+    history = json.dumps({"value": "v" * 1000}).encode() * 300
+    outcome = kvctl("check", "register", "--import", "-", "-o", "json", stdin=history)
     assert (outcome.code, json.loads(outcome.stderr)["error"]["kind"]) == (74, "system")
 
 
