@@ -111,7 +111,11 @@ def parse_url(text: str) -> StoreUrl:
             hint=f"set {scheme.password_variable}, or use a credentials file "
             f"(see `kvctl help {url.scheme}`)",
         )
-    return url._replace(password=url.password or os.environ.get(scheme.password_variable, ""))
+    password = url.password or os.environ.get(scheme.password_variable, "")
+    if url.scheme == "redis" and url.uses_tls and url.user and not password:
+        # To redis-cli, such a login is a password, so do not send or save it as a user name.
+        raise invalid_url(text, "the login has a user name but no password", LOGIN_HINT)
+    return url._replace(password=password)
 
 
 def _parse(text: str) -> StoreUrl:

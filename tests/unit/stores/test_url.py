@@ -87,6 +87,7 @@ def test_invalid_url_is_reported_without_its_password(text: str) -> None:
     "url",
     [
         "rediss://secret@a",
+        "rediss://secret@a:1",
         "valkey://secret@a:1",
         "secret@a:1",
         "redis://user:secret",
