@@ -41,6 +41,10 @@ class _StopReadingError(Exception):
     """Raised to unwind a reader that is waiting for input when the load has to stop."""
 
 
+class _StalledError(Exception):
+    """Raised to leave a batch without waiting for the writes that it has queued."""
+
+
 class RecordProgress:
     """The progress of one record, whose versions are stored in order until one fails."""
 
@@ -113,7 +117,11 @@ class Loader:
         taken, unreadable = 0, None
         self._is_linearizable = getattr(client, "is_linearizable", self._is_linearizable)
         try:
-            with client.batch(self.in_flight, ordered=True) as batch, suppress(_StopReadingError):
+            with (
+                suppress(_StalledError),
+                client.batch(self.in_flight, ordered=True) as batch,
+                suppress(_StopReadingError),
+            ):
                 self._batch = batch
                 try:
                     for line, size, record in entries:
@@ -255,10 +263,9 @@ class Loader:
         self._consecutive_failures = (
             self._consecutive_failures + 1 if isinstance(error, self.outage_errors) else 0
         )
-        if (
-            self._consecutive_failures > self.in_flight + FAILURE_MARGIN
-            and self.unreachable is None
-        ):
+        is_stalled = error is not None and self.is_stalled(pending, self._consecutive_failures)
+        is_outage = is_stalled or self._consecutive_failures > self.in_flight + FAILURE_MARGIN
+        if is_outage and self.unreachable is None:
             self.unreachable = ClusterUnreachableError(
                 "the store has stopped acknowledging writes", hint=self.outage_hint
             )
@@ -279,6 +286,12 @@ class Loader:
                     ),
                 )
             self.reject(number, key, error)
+        if is_stalled:
+            raise _StalledError
+
+    def is_stalled(self, failed: BatchRequest, consecutive_failures: int) -> bool:
+        """Return whether to abandon the queued writes. Subclasses can override this hook."""
+        return False
 
     def reject(self, number: int, key: str, error: StoreError) -> None:
         """Count and report a record that was not stored, or may not have been."""

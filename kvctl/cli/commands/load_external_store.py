@@ -14,7 +14,7 @@ from kvctl.cli.merge_command import run_merge_command
 from kvctl.client.results import encode_value
 from kvctl.schemas.data import DefinitionDocument
 from kvctl.stores.base import encode_key
-from kvctl.stores.client_adapter import connect_external
+from kvctl.stores.client_adapter import THREADS_MAX, StorePending, connect_external
 from kvctl.stores.target import RequestOptions
 from kvctl.terminal.output import Table, escape_line
 from kvctl.text.command_hints import kvctl_command
@@ -29,8 +29,11 @@ if TYPE_CHECKING:
     from kvctl.cli.context import Invocation
     from kvctl.cli.options import DcOptions
     from kvctl.client import KeyValueClient
-    from kvctl.client.batch_protocols import WriteBatch
+    from kvctl.client.batch_protocols import BatchRequest, WriteBatch
     from kvctl.stores.client_adapter import StoreClient
+
+STALL_S = 20.0
+"""How long writes can go unanswered on every connection before a load abandons the queued ones."""
 
 
 def connect(
@@ -79,6 +82,12 @@ class ExternalLoader(Loader):
 
     def flush(self, batch: WriteBatch) -> None:
         """Do nothing: an external store's batch sends each write from a background thread."""
+
+    def is_stalled(self, failed: BatchRequest, consecutive_failures: int) -> bool:
+        """Detect a hung store, on which each connection's queued writes would time out in turn."""
+        assert isinstance(failed, StorePending)
+        waited_s = failed.finished_at - failed.started_at
+        return consecutive_failures > THREADS_MAX and waited_s >= STALL_S
 
     def finish(self) -> None:
         """Read all records back, which also determines the outcome of indeterminate writes."""

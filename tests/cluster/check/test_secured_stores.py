@@ -115,6 +115,17 @@ def test_the_default_timeout_outlasts_a_stall(certificates, command, tmp_path):
         assert command("dump", "--target", url).code == 0
 
 
+@pytest.mark.long
+def test_a_load_abandons_its_queue_if_the_store_hangs(certificates, command, tmp_path, monkeypatch):
+    monkeypatch.setattr("kvctl.cli.commands.load_external_store.STALL_S", 0)
+    with secured_redis(tmp_path / "redis", certificates) as url, redis_client(url) as client:
+        client.client_pause(600_000, all=False)
+        result = command("load", "--timeout=2s", "-o", "json", "--target", url, stdin=INPUT)
+        connections = client.info("stats")["total_connections_received"]
+    assert (result.code, result.lines[0]["loaded"]) == (ExitCode.INDETERMINATE, 0)
+    assert connections < len(RECORDS)  # Each attempt needs a new connection.
+
+
 def test_a_dump_reads_a_page_of_values_at_once(url, command):
     assert command("load", "--in-flight=4", "--target", url, stdin=INPUT).code == 0
     with closing(open_target(url).open_store()) as store:
