@@ -238,7 +238,7 @@ class _Table:
         for index in self._key_columns:
             part = cells[index] if index < len(cells) else ""
             if not part:
-                raise InvalidRequestError(f"the key cell in {self._column(index)} is empty")
+                raise InvalidRequestError(f"key {self._column(index)} is missing or empty")
             if part != part.strip():
                 warning = "some key cells start or end with whitespace, which was preserved"
                 self._report.warnings[warning] = ""

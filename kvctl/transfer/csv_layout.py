@@ -23,6 +23,7 @@ SEARCHED_LINES_MAX = 30
 ONE_COLUMN_HINT = "add a column of values, or pass --delimiter if another character separates them"
 _SEPARATOR_LINE = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)
 _DIGITS = re.compile(r"\d+")
+_QUOTED = re.compile(r'^"(?:[^"]|"")*+"')
 _PAIR = 2
 """The width of a table that has only keys and values."""
 
@@ -144,7 +145,7 @@ def _only_delimiter(line: Line, options: ReadOptions) -> str:
     if found:
         return found[0]
     last = line[1].rstrip("\r\n")[-1:]  # If the row's value is empty, this is the delimiter.
-    return last if last in DELIMITERS and "," not in line[1] else ","
+    return last if last in DELIMITERS and "," not in _QUOTED.sub("", line[1]) else ","
 
 
 def _no_header_error(rows: list[Line], given: str, options: ReadOptions) -> InvalidRequestError:

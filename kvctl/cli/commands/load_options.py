@@ -30,7 +30,7 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
     ] = None
     key_template: Annotated[
         str | None,
-        "TEXT",
+        "TEMPLATE",
         "Template that builds the key from columns or fields, such as `order:{user}:{id}`.",
     ] = None
     value_name: Annotated[

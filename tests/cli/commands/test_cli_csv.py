@@ -69,6 +69,13 @@ def test_a_null_at_the_end_of_the_first_row_is_a_column(
     assert (outcome.code, stored_values(store)) == (1, {"u1": "", "u2": "admin"})
 
 
+def test_a_quoted_comma_is_not_the_delimiter_of_a_row_of_nulls(
+    kvctl: Command, store: FakeClient
+) -> None:
+    kvctl("load", "--no-header", stdin=b'"a,b";\nc;d\n')
+    assert stored_values(store) == {"a,b": "", "c": "d"}
+
+
 def test_an_encoding_is_detected_or_requested(kvctl: Command, store: FakeClient) -> None:
     text = "key,value\nc1,red\nc2,grün\n"
     outcome = kvctl("load", stdin=text.encode("cp1252"))
