@@ -16,7 +16,6 @@ from typing import Any, NamedTuple, Self
 from kvctl.check.guarantees import Guarantee
 from kvctl.check.history.history import History
 from kvctl.check.history.operation import Fault, Operation, Outcome
-from kvctl.text.plural import pluralize
 
 VIOLATIONS_MAX = 20
 """The maximum number of violations stored for each guarantee. All violations are counted."""
@@ -216,7 +215,7 @@ def coverage_warnings(history: History) -> Iterator[str]:
     for kind, errors in errors_by_kind.items():
         [(error, _)] = errors.most_common(1)
         reason = f"; most common error: {error}" if error else ""
-        yield f"no {kind} operation succeeded in {pluralize(errors.total(), 'attempt')}{reason}"
+        yield f"no {kind} operation succeeded ({errors.total():,} attempted){reason}"
 
 
 def result_labels(verdict: Verdict) -> dict[str, str]:

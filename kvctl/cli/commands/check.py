@@ -54,6 +54,7 @@ from kvctl.harness.run_phases import TrialProgress
 from kvctl.harness.runner import checked_run
 from kvctl.harness.workloads import WORKLOADS, get_workload
 from kvctl.stores.fault_schedule import FAULT_CHOICES, FaultKind, parse_fault_kinds
+from kvctl.stores.target import EVENTUAL_GUARANTEES
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
@@ -333,8 +334,11 @@ def _check_recorded(
     history = _read_history(file)
     verdict = check_history(history, get_workload(workload).model, promised=required or None)
     if run_path is not None and not required:
-        # The run was aborted before it saved its store's guarantees, but all offer durability.
-        offered = verdict.promised | {Guarantee.DURABILITY}
+        # The run was aborted before it saved its store's guarantees. Plain keys in kvctl may offer
+        # only those of every store.
+        offered = EVENTUAL_GUARANTEES
+        if plan.target or plan.linearizable:
+            offered |= verdict.promised
         verdict = build_verdict(history, verdict.findings, offered=offered)
     code = show_verdict(run, history, verdict)
     if out is not None:

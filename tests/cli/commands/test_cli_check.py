@@ -100,13 +100,14 @@ def test_demand_option_does_not_change_the_recorded_guarantees(
     assert kvctl(*arguments).code == 0
 
 
+@pytest.mark.parametrize("read", ["1 ok read a", STALE[3]])
 @pytest.mark.parametrize(("demand", "code"), [((), 7), (("durability",), 7), (("refusals",), 0)])
 def test_an_aborted_run_does_not_show_durability(
-    demand: tuple[str, ...], code: int, kvctl: Command, tmp_path: Path
+    read: str, demand: tuple[str, ...], code: int, kvctl: Command, tmp_path: Path
 ) -> None:
     directory = RunDirectory(tmp_path / "run")
     directory.create(Plan(workload="register", seed=1, demand=demand))
-    directory.write_history(make_history(*STALE[:3], "1 ok read a"))
+    directory.write_history(make_history(*STALE[:3], read))
     for _ in range(2):  # The second analysis finds the verdict of the first.
         assert kvctl("check", "--analyse", str(directory.path)).code == code
 
