@@ -61,8 +61,10 @@ def _describe_role(copy: NodeCopy) -> str:
         facts.append("not a replica")
     if copy.hints:
         facts.append(f"hint for {', '.join(copy.hints)}")
+    if copy.dc:
+        facts.insert(0, f"@{copy.dc}")
     if copy.state != "up":
-        facts.insert(1, copy.state)
+        facts.append(copy.state)
     return ", ".join(facts)
 
 

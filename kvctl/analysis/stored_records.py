@@ -10,9 +10,11 @@ revision 1, ballot 3   ann                     a proposal for a linearizable key
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
+from kvctl.text.durations import format_duration
 from kvctl_node.causality.causal_context import CausalContext, fold_dot, split_actor
 from kvctl_node.causality.crdt import elements_of, total_of
 from kvctl_node.causality.dvvset import Sibling, StoredObject, ValueType
@@ -30,19 +32,16 @@ def describe_record(
 ) -> list[tuple[str, str]]:
     """Return the version and value of each sibling, with dots numbered as in `context`. HOT PATH.
 
-    The parts of a counter or a set share one line, and its expired parts share another.
+    The parts of a counter or a set share one line, unless they expire at different times.
     """
-    lines = []
+    plain = []
     parts: dict[tuple[ValueType, str], list[Sibling]] = {}
     for sibling in stored.siblings:
-        suffix = ""
-        if type(sibling.tail) is not int:  # Only such a version can have an expiry or a type.
-            suffix = " (expired)" if has_expired(sibling, now_ms) else ""
-            if sibling.type is not ValueType.VALUE:
-                parts.setdefault((sibling.type, suffix), []).append(sibling)
-                continue
-        value = "(tombstone)" if sibling.value is None else format_value(sibling.value)
-        lines.append((_format_version(sibling, context), value + suffix))
+        if sibling.type is ValueType.VALUE:
+            plain.append(sibling)
+        else:
+            parts.setdefault((sibling.type, _expiry_suffix(sibling, now_ms)), []).append(sibling)
+    lines = []
     for (kind, suffix), siblings in parts.items():
         if kind is ValueType.COUNTER:
             value = f"{total_of(siblings)} ({format_subtotals(siblings)})"
@@ -50,7 +49,23 @@ def describe_record(
             value = format_value(join_elements(sorted(elements_of(siblings))))
         dots = [fold_dot(sibling.dot, context) for sibling in siblings]
         lines.append((format_dots(dots), value + suffix))
+    for sibling in plain:
+        if sibling.value is None:
+            value = "(removal marker)" if parts else "(tombstone)"
+        elif sibling.value.endswith(b")"):  # It could be mistaken for one of these annotations.
+            value = f"'{format_value(sibling.value)}'"
+        else:
+            value = format_value(sibling.value)
+        lines.append((_format_version(sibling, context), value + _expiry_suffix(sibling, now_ms)))
     return lines
+
+
+def _expiry_suffix(sibling: Sibling, now_ms: int) -> str:
+    if (expires_ms := sibling.expires_ms) is None:
+        return ""
+    if has_expired(sibling, now_ms):
+        return " (expired)"
+    return f" (TTL {format_duration(math.ceil((expires_ms - now_ms) / 1000))})"
 
 
 def _format_version(sibling: Sibling, context: CausalContext) -> str:

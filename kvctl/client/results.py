@@ -36,7 +36,7 @@ from kvctl_node.errors import InvalidRequestError, WrongTypeError
 from kvctl_node.protocol.client_messages import PutDone
 
 DataType = Literal["value", "counter", "set"]
-_TYPE_NAMES: tuple[DataType, ...] = ("value", "counter", "set")
+TYPE_NAMES: tuple[DataType, ...] = ("value", "counter", "set")
 """The name of each `ValueType`."""
 
 
@@ -177,7 +177,7 @@ def _combine(stored: StoredObject, kind: ValueType, *, has_values: bool) -> Vers
     version._expires_ms = max(times_ms) if all(times_ms) else None
     if has_values and len(set(times_ms)) > 1:
         version._mixed_expiry = siblings
-    version._type, version._parts = _TYPE_NAMES[kind], tuple(parts)
+    version._type, version._parts = TYPE_NAMES[kind], tuple(parts)
     return version
 
 
@@ -192,7 +192,7 @@ def make_version(
     return version
 
 
-def encode_value(value: bytes | None) -> tuple[str | None, str]:
+def encode_value(value: bytes | None) -> tuple[str | None, Literal["utf-8", "base64"]]:
     """Return a value as JSON text with its encoding: `utf-8` if it is valid, or else `base64`."""
     if value is None:
         return None, "utf-8"
@@ -328,7 +328,7 @@ class GetResult:
         A key that is not found has the type `"value"`.
         """
         kinds = {sibling.type for sibling in self._live_siblings()} or {ValueType.VALUE}
-        return _TYPE_NAMES[kinds.pop()] if len(kinds) == 1 else None
+        return TYPE_NAMES[kinds.pop()] if len(kinds) == 1 else None
 
     @property
     def total(self) -> int:
@@ -383,7 +383,7 @@ class GetResult:
         stored = self._decoded_object()
         first_kept: dict[str, int] = {}
         for sibling in stored.siblings:  # They are sorted by dot.
-            if _TYPE_NAMES[sibling.type] == data_type:
+            if TYPE_NAMES[sibling.type] == data_type:
                 first_kept.setdefault(sibling.actor, sibling.counter)
         context = stored.context
         stamps_ms = {actor: at_ms for actor, _, at_ms in (*context.detached, *context.vector)}
@@ -395,7 +395,7 @@ class GetResult:
         others = [
             (sibling.actor, sibling.counter, stamps_ms[sibling.actor])
             for sibling in stored.siblings
-            if _TYPE_NAMES[sibling.type] != data_type
+            if TYPE_NAMES[sibling.type] != data_type
         ]
         return self._token(CausalContext(tuple(vector)).union(CausalContext((), tuple(others))))
 
@@ -445,8 +445,8 @@ class GetResult:
             raise InvalidRequestError("a keys-only scan does not fetch values")
         if len(self._live_siblings()) > 1:
             raise self._conflict_error()
-        if self.found and self.type != _TYPE_NAMES[kind]:
-            held = ValueType(_TYPE_NAMES.index(self.type))
+        if self.found and self.type != TYPE_NAMES[kind]:
+            held = ValueType(TYPE_NAMES.index(self.type))
             raise WrongTypeError(f"key '{self.text}' holds a {held.label}, not a {kind.label}")
         return self._decoded_object().siblings
 

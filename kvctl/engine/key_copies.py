@@ -10,9 +10,9 @@ relative to each copy's own context, two different writes could both appear as `
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Literal, NamedTuple, cast, get_args
+from typing import NamedTuple
 
-from kvctl.client.results import DataType, encode_value
+from kvctl.client.results import TYPE_NAMES, encode_value
 from kvctl.schemas.copies import CopyResult, CopyRole, InspectDocument, NodeCopy, StoredVersion
 from kvctl_node.causality.causal_context import CausalContext, fold_dot
 from kvctl_node.causality.dvvset import (
@@ -55,6 +55,7 @@ class KeyCopies:
         answers = {node: reading.answer for node, reading in readings.items() if reading.answer}
         clocks = sorted(answer.now_ms for answer in answers.values() if answer.now_ms is not None)
         self.now_ms = clocks[len(clocks) // 2] if clocks else now_ms
+        self._dcs = config.centers
         self.has_old_nodes = OLD_RELEASE in readings.values()
         self.objects = {
             node: decode_object(answer.content) if answer.content else EMPTY_OBJECT
@@ -102,6 +103,7 @@ class KeyCopies:
         superseded = self._dots_only_in(stored, self.merged)
         return NodeCopy(
             node=node,
+            dc=self._dcs.get(node),
             role=role,
             state=reading.state,
             result=_result(reading.answer),
@@ -135,9 +137,9 @@ def stored_versions(
         versions.append(
             StoredVersion(
                 dot=display_dot(sibling, context),
-                type=get_args(DataType)[sibling.type],
+                type=TYPE_NAMES[sibling.type],
                 value=value,
-                enc=cast('Literal["utf-8", "base64"]', encoding),
+                enc=encoding,
                 deleted=value is None,
                 expires_ms=sibling.expires_ms,
                 expired=has_expired(sibling, now_ms),

@@ -37,6 +37,8 @@ class NodeCopy(Document, kw_only=True):
     """What one node holds for a key. It is also a line of `kvctl inspect KEY -o jsonl`."""
 
     node: str
+    dc: str | None
+    """The node's data center. Null if the cluster has none."""
     role: CopyRole
     """`replica`, or `fallback` for any other node. While the key's range moves, a new replica is
     `pending` until reads switch over, and an old one is `former` afterward. `unknown` if no node

@@ -15,6 +15,7 @@ from kvctl.engine.key_copies import stored_versions
 from kvctl.errors import ExitCode
 from kvctl.schemas.copies import NodeRecordDocument
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
+from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
 from kvctl.text.width import cell_width
 from kvctl_node.causality.dvvset import StoredObject, decode_objects
@@ -147,6 +148,7 @@ class _Listing:
             self._show_aligned(rows)
 
     def _show_aligned(self, rows: Sequence[Sequence[str]]) -> None:
+        rows = [[escape_unprintable(cell) for cell in row] for row in rows]
         if not self._widths:
             rows = [_NODE_HEADINGS, *rows]
             *padded, _values = zip(*rows, strict=True)

@@ -132,13 +132,13 @@ def _describe_current_state(run: Invocation, key: bytes) -> Iterator[str]:
         yield "The newest data that was found has expired."
     elif checked := sorted(copy.node for copy in nodes if copy.result == "no copy"):
         yield f"The key was not found on {join_with_and(checked)}."
+    if offline := [copy.node for copy in nodes if copy.versions and copy.state != "up"]:
+        yield f"This includes the files of {join_with_and(offline)}, which reads cannot reach now."
     for copy in nodes:
         if copy.current is None:
             yield f"{copy.node} could not be read, and may hold other versions: {copy.problem}."
         elif not copy.current and copy.role == "replica":
             yield f"{copy.node} is stale ({describe_comparison(copies, copy)})."
-    if offline := [copy.node for copy in nodes if copy.versions and copy.state != "up"]:
-        yield f"This includes the files of {join_with_and(offline)}, which reads cannot reach now."
 
 
 def _read_copies(run: Invocation, key: bytes) -> KeyCopies | None:

@@ -56,18 +56,14 @@ class CopiesPane(VerticalScroll):
         self.run_worker(self._keep_current)
 
     async def _keep_current(self) -> None:
-        """Read the copies until the pane is removed, and redraw whenever they have changed."""
-        shown = None
+        """Read the copies until the pane is removed."""
         while True:
             try:
                 copies = await self._read(self._key.encode(errors="surrogateescape"))
             except StoreError as error:
-                shown = None
                 self._show(None, [Text.assemble((error.message, BAD), (f"  {error.hint}", DIM))])
             else:
-                if copies.document != shown:
-                    shown = copies.document
-                    self._show(_build_table(copies), _notes(copies))
+                self._show(_build_table(copies), _notes(copies))
             await asyncio.sleep(REFRESH_INTERVAL_S)
             while self._monitor.frozen is not None:
                 await asyncio.sleep(REFRESH_INTERVAL_S)

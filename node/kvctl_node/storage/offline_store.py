@@ -34,6 +34,7 @@ from kvctl_node.storage.sstable.table_set import TableSet
 
 OPEN_ATTEMPTS = 5
 _WAL_FILE = DATABASE_FILE + WAL_SUFFIX
+_DATA_NAMES = (DATABASE_FILE, _WAL_FILE, MARKER_FILE, TABLES_DIRECTORY)
 
 FileStamps = dict[str, tuple[int, int, int]]
 """The inode, size and ctime of each data file, by name."""
@@ -124,8 +125,12 @@ class OfflineStore:
 
 
 def _open_copy(directory: Path, scratch: Path) -> Database:
-    """Copy the database and its write-ahead log to `scratch`, and open them there."""
-    copyfile(directory / DATABASE_FILE, scratch / DATABASE_FILE)
+    """Copy the database and its write-ahead log to `scratch`, and open them there.
+
+    A wiped or new directory gets an empty database. In any other, a missing one is an error.
+    """
+    if any(path.name in _DATA_NAMES for path in directory.iterdir()):
+        copyfile(directory / DATABASE_FILE, scratch / DATABASE_FILE)
     with suppress(FileNotFoundError):  # A clean stop leaves no write-ahead log.
         copyfile(directory / _WAL_FILE, scratch / _WAL_FILE)
     if needs_migration(version := read_format_version(scratch)):

@@ -200,6 +200,7 @@ def test_inspect_matches_the_storage_of_every_node(
         assert_matches_storage(cluster, run)
         copies = [copy for key in KEYS for copy in cluster.inspect(key).nodes.values()]
         assert any(copy.hints for copy in copies) and any(copy.superseded for copy in copies)
+        assert {copy.dc for copy in copies} == {"a", "b"}
         versions = [version for copy in copies for version in copy.versions]
         assert any(item.deleted for item in versions) and any(item.expired for item in versions)
 

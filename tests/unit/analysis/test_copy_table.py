@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvctl.analysis.copy_table import CopyRow, copy_rows
 from kvctl.engine.key_copies import KeyCopies, Reading
+from kvctl_node.causality.crdt import Updater
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, encode_object, put_version
 from kvctl_node.causality.register import Proposal
 from kvctl_node.config import ClusterConfig, NodeSpec
@@ -69,6 +70,14 @@ def test_expiry_follows_the_clock_of_the_nodes() -> None:
     assert compare(holds(stored, now_ms=49)).document.nodes["n1"].values == (b"token",)
     expired = compare(holds(stored, now_ms=50))
     assert expired.document.nodes["n1"].values == () and rows(expired)[0].value == "token (expired)"
+
+
+def test_annotations_are_kept_apart_from_values() -> None:
+    added = Updater(EMPTY_OBJECT, "n1#1", 0, None).add([b"a", b"b"], bytes_max=1000).stored
+    removed = Updater(added, "n1#1", 0, None).remove([b"a"]).stored
+    lookalike = write("n2#1", b"(tombstone)", expires_ms=30_000)
+    values = [row.value for row in rows(compare(holds(removed), holds(lookalike)))]
+    assert values == ["{b}", "(removal marker)", "'(tombstone)' (TTL 30s)", "(no copy)"]
 
 
 def test_roles_come_from_the_newest_topology() -> None:

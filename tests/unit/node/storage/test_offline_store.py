@@ -68,6 +68,12 @@ def test_files_are_read_without_being_changed_or_locked(crashed: Path) -> None:
         assert read_page(store, RecordsRequest(), PARTITIONS, 0).keys == [key(0), key(2)]
 
 
+def test_a_wiped_directory_has_no_records(tmp_path: Path) -> None:
+    (tmp_path / "node.log").touch()
+    with closing(OfflineStore.open(tmp_path)) as store:
+        assert store.peek(*key_position(0)) == (None, None)
+
+
 def test_a_node_that_starts_during_the_copy_causes_a_retry(
     crashed: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
