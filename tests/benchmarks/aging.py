@@ -164,7 +164,7 @@ def measure_cost(cluster: DefaultCluster, workload: Workload, writer: Writer, pa
     )
 
 
-def run(program: str, workload: Workload, *, new_only: bool) -> tuple[str, list[Cost]]:
+def run(program: str, workload: Workload, old_passes: int) -> tuple[str, list[Cost]]:
     """Return the name of an installation, and the costs of its new and its old store."""
     with (
         default_cluster(program, "-n", str(workload.nodes), config=workload.config) as cluster,
@@ -173,7 +173,7 @@ def run(program: str, workload: Workload, *, new_only: bool) -> tuple[str, list[
         writer = Writer(cluster, client, workload.keys, workload.in_flight)
         write_passes(workload, writer, WARM_UP_PASSES)
         new = measure_cost(cluster, workload, writer, NEW_PASSES)
-        if new_only:
+        if not old_passes:
             return cluster.store, [new]
         if workload.has_outage:
             cluster.run("stop", STOPPED_NODE)
@@ -181,7 +181,7 @@ def run(program: str, workload: Workload, *, new_only: bool) -> tuple[str, list[
         if workload.has_outage:
             cluster.run("start", STOPPED_NODE)
             cluster.run("wait", "converged", "--timeout", "10m")
-        return cluster.store, [new, measure_cost(cluster, workload, writer, OLD_PASSES)]
+        return cluster.store, [new, measure_cost(cluster, workload, writer, old_passes)]
 
 
 def format_row(workload: Workload, store: str, runs: Sequence[Sequence[Cost]]) -> str:
@@ -197,7 +197,7 @@ def compare(workload: Workload, arguments: argparse.Namespace) -> list[str]:
     runs: dict[tuple[str, str], list[list[Cost]]] = {}
     for number in range(arguments.rounds):
         for program in reversed(arguments.kvctl) if number % 2 else arguments.kvctl:
-            store, costs = run(program, workload, new_only=arguments.new_only)
+            store, costs = run(program, workload, arguments.old_passes)
             runs.setdefault((program, store), []).append(costs)
             print(f"round {number + 1} {format_row(workload, store, [costs])}", file=sys.stderr)
     return [format_row(workload, store, costs) for (_, store), costs in runs.items()]
@@ -215,7 +215,12 @@ def parse_arguments() -> argparse.Namespace:
         "--nodes", type=int, choices=(1, 3), help="Number of nodes (default: the workload's own)."
     )
     parser.add_argument("--rounds", type=int, default=3, help="Number of runs of each workload.")
-    parser.add_argument("--new-only", action="store_true", help="Stop after ten writes per key.")
+    parser.add_argument(
+        "--old-passes",
+        type=int,
+        default=OLD_PASSES,
+        help="Number of passes over which to measure the old store, or 0 to omit it.",
+    )
     parser.add_argument(
         "--kvctl",
         action="append",
@@ -228,6 +233,8 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"unknown workload {min(unknown)!r}")
     if arguments.rounds < 1 or (arguments.keys is not None and arguments.keys < 1):
         parser.error("--keys and --rounds must be positive")
+    if arguments.old_passes < 0:
+        parser.error("--old-passes must not be negative")
     if arguments.nodes == 1 and "outage" in arguments.workloads:
         parser.error("the outage workload needs 3 nodes")
     for program in arguments.kvctl:
