@@ -18,7 +18,7 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -34,19 +34,11 @@ from kvctl.cluster.lifecycle.sidecars import (
     start_sidecar,
 )
 from kvctl.cluster.lost_found.diagnoses import lost_found_diagnoses
-from kvctl.cluster.membership.finalize import removable_nodes, resume_change
+from kvctl.cluster.membership.diagnoses import membership_diagnoses
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
-from kvctl.cluster.membership.lost_nodes import lost_member_hint
-from kvctl.cluster.membership.progress import newest_response
-from kvctl.cluster.membership.restore_votes import (
-    Responses,
-    admission_coordinator,
-    force_admission,
-    is_change_stalled,
-)
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
-from kvctl.cluster.monitoring.status import write_rejection_warnings
+from kvctl.cluster.monitoring.status import rebuild_warnings, write_rejection_warnings
 from kvctl.cluster.permissions import (
     access_diagnoses,
     collect_findings,
@@ -424,68 +416,28 @@ def _stop_all(state: LockedState) -> None:
 
 def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:
     """Report what an interrupted membership change has left behind."""
-    if not (
-        state.config.members_changed or any(node.given_up for node in state.run.nodes.values())
-    ):
+    if not processes:
         return
     try:
         with AdminClient(state.directory, state.config) as nodes:
             responses = nodes.broadcast(CHANGES, running_nodes(processes))
     except StoreError:
         return  # a missing key or a version mismatch, which is reported separately
-    if is_change_stalled(responses):
-        yield _stalled_change_diagnosis(state, responses)
-    for name in removable_nodes(state.config.names, responses, state.run):
-        yield Diagnosis(
-            "no_member",
-            name,
-            f"{name} is left over from a membership change and is not a member of the ring",
-            "stop the node and remove it from the cluster",
-            partial(resume_change, LockedLocalDeployment(state)),
-        )
-    if (newest := newest_response(responses)) and not newest.pending:
-        for name in newest.lost:
-            message = f"{name} is marked as lost, and counts toward no quorum"
-            fix = _lost_member_fix(state, name, responses)
-            yield Diagnosis("lost_member", name, message, *fix)
-
-
-def _stalled_change_diagnosis(state: LockedState, responses: Responses) -> Diagnosis:
-    name, is_complete = state.config.name, responses.keys() >= set(state.config.names)
-    return Diagnosis(
-        "stalled_change",
-        name,
-        "a membership change cannot continue, because too few nodes have their original disks",
-        "register the new disks without a vote"
-        if is_complete
-        else f"run `kvctl -c {name} up`, which starts all nodes and registers their disks",
-        partial(resume_change, LockedLocalDeployment(state)) if is_complete else None,
-    )
-
-
-def _lost_member_fix(
-    state: LockedState, name: str, responses: Responses
-) -> tuple[str, Callable[[], None] | None]:
-    """Return the fix for a lost member. One that runs is waiting for the vote that readmits it."""
-    tool = f"kvctl -c {state.config.name}"
-    if name not in responses:
-        return lost_member_hint(name, tool), None
-    if silent := [other for other in state.config.names if other not in responses]:
-        return f"start or resume {', '.join(silent)}, so that the nodes can readmit {name}", None
-    if other_releases(state.processes([name])):
-        return f"run `{tool} restart {name}` to upgrade and rebuild it", None
-    if not admission_coordinator(responses):
-        return f"run `{tool} heal`, so that the nodes can readmit {name}", None
-    fix = f"readmit {name} without a vote, because too few nodes have their original disks"
-    return fix, partial(force_admission, LockedLocalDeployment(state))
+    cluster = LockedLocalDeployment(state)
+    yield from membership_diagnoses(cluster, responses, other_releases(processes))
 
 
 def _disk_diagnoses(state: LockedState) -> Iterator[Diagnosis]:
-    """Report nodes that are up but have corrupt SSTables or reject writes."""
+    """Report nodes that are up but have corrupt SSTables, are rebuilding or reject writes."""
     name, snapshots = state.config.name, state.query_running()
     for node, snapshot in sorted(snapshots.items()):
         if snapshot.storage.corrupt_sstables:
             yield _corruption_diagnosis(name, node, snapshot)
+    for node, message in rebuild_warnings(snapshots, state.config).items():
+        advice = f"run `kvctl -c {name} wait converged` to wait for the rebuild"
+        if silent := [other for other in state.config.names if other not in snapshots]:
+            advice = f"start or resume {', '.join(silent)}, then {advice}"
+        yield Diagnosis("rebuilding", node, message, advice, informational=True)
     for node, message in sorted(write_rejection_warnings(snapshots).items()):
         advice = (
             f"free some disk space so that writes can resume; run `kvctl -c {name} status` for "

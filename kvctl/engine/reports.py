@@ -53,8 +53,8 @@ class ClusterStatus(StatusDocument, kw_only=True):
 
     @property
     def healthy(self) -> bool:
-        """Whether every node is up. This is the health check behind `kvctl status --check`."""
-        return all(node.state == UP for node in self.nodes)
+        """Whether every node is up and the cluster is not split, as in `kvctl status --check`."""
+        return all(node.state == UP for node in self.nodes) and not self.split
 
     @property
     def runs(self) -> bool:

@@ -53,7 +53,9 @@ class StatusWarning(msgspec.Struct, frozen=True):
 
 def status_warnings(status: ClusterStatus, failing: Iterable[str] = ()) -> list[StatusWarning]:
     """Return the warnings about nodes and sidecars. `failing` describes the broken gateways."""
+    splits = [status.split] if status.split else []
     return [
+        *(StatusWarning(f"{text}; run `kvctl doctor` for the remedy") for text in splits),
         *(StatusWarning(node.reason, node.id) for node in status.nodes if node.reason),
         *(StatusWarning(note, is_minor=True) for note in _tcp_notes(status.nodes)),
         *(StatusWarning(_DEAD_SIDECAR_NOTES[name]) for name in status.missing),

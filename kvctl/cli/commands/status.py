@@ -33,7 +33,7 @@ def status(
     run: Invocation,
     *,
     watch: Annotated[bool, "Refresh every second until you press Ctrl-C."] = False,
-    check: Annotated[bool, "Exit with code 1 unless every node is up."] = False,
+    check: Annotated[bool, "Exit with code 1 if a node is not up or the cluster is split."] = False,
     check_quorum: Annotated[
         bool, "Exit with code 1 unless reads and writes of every key can reach their quorums."
     ] = False,

@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from kvctl.cluster.lifecycle.data_safety import check_permissions, prepare_start, warn_of_recovery
 from kvctl.cluster.lifecycle.upgrade import check_disk_space, upgrade_data
-from kvctl.cluster.membership.restore_votes import unblock_stale_disks
+from kvctl.cluster.membership.restore_votes import unblock_startup
 from kvctl.cluster.processes.orphans import stop_displaced
 from kvctl.cluster.processes.readiness import wait_until_ready
 from kvctl.cluster.processes.spawn import fork_nodes, spawn_node
@@ -84,7 +84,7 @@ def start_nodes(
                     warn=state.caller.warn,
                     show_progress=show_progress,
                     extends_timeout=state.caller.extends_timeout,
-                    on_rebuild=partial(unblock_stale_disks, notify=state.caller.notify),
+                    unblock=partial(unblock_startup, state, notify=state.caller.notify),
                 )
         except NodeStartError:
             # A node that was just killed may have appeared to be running, so start it too.

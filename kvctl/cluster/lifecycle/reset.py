@@ -129,7 +129,7 @@ def _release_directories(state: LockedState) -> None:
     nodes = {name: NodeRun(actor_epoch=node.actor_epoch) for name, node in state.run.nodes.items()}
     for name, process in alive.items():
         nodes[name] = replace(nodes.get(name, NodeRun()), wanted=RUNNING, **process._asdict())
-    run = replace(state.run, nodes=nodes, faults={}, faults_made=0)
+    run = replace(state.run, nodes=nodes, faults={}, faults_made=0, forced_epoch=0, was_split=False)
     state.run = Registry(state.directory.home).update(state.directory.name, lambda _: run)
 
 

@@ -32,7 +32,7 @@ from kvctl_node.causality.crdt import RESTORED
 from kvctl_node.causality.dvvset import StoredObject, ValueType
 from kvctl_node.causality.register import ACTOR
 from kvctl_node.replication.replica.gc_marks import newest_stamp_ms
-from kvctl_node.storage.lost_found import Note
+from kvctl_node.storage.lost_found import SPLIT_REASON, Note
 
 
 class Evidence(NamedTuple):
@@ -203,6 +203,10 @@ def _removes_version(saved: Saved, current: StoredObject) -> bool:
 
 
 def _relation(saved: Saved, current: StoredObject, evidence: Evidence) -> Relation:
+    is_from_split = any(copy.entry.note.reason == SPLIT_REASON for copy in saved.copies)
+    if is_from_split and current.context.highest_counter(ACTOR):
+        # Each side numbered its own revisions of a linearizable key, so they imply no order.
+        return SAME if _has_same_values(saved, current) else CONCURRENT
     if all(_has_seen(current, copy, evidence) for copy in saved.copies):
         return SEEN
     if current.context == EMPTY_CONTEXT:

@@ -18,6 +18,7 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.processes.polling import poll
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.topology.cluster_map import ClusterMap
 
 if TYPE_CHECKING:
     from kvctl.cluster.state.process_registry import ClusterRun
@@ -79,7 +80,7 @@ class LockedDeployment(Deployment):
         """Durably replace the configuration. Raises `ConfigError` if it is invalid."""
 
     @abstractmethod
-    def record(self, run: ClusterRun) -> None:
+    def record_cluster(self, run: ClusterRun) -> None:
         """Durably replace the run state."""
 
     @abstractmethod
@@ -95,10 +96,16 @@ class LockedDeployment(Deployment):
         """Stop nodes promptly, if they are running."""
 
     @abstractmethod
+    def stored_topology(self, name: str) -> ClusterMap | None:
+        """Return the topology on a node's disk, or None if it is in use or cannot be read."""
+
+    @abstractmethod
     def discard_node(self, name: str, *, is_empty: bool) -> None:
         """Stop a non-member and forget it. Its data is kept unless `is_empty` is true."""
 
     def update_nodes(self, names: Iterable[str], **changes: Any) -> None:
         """Update some fields in the run state of the given nodes."""
         run = self.run
-        self.record(run.with_nodes({name: replace(run.node(name), **changes) for name in names}))
+        self.record_cluster(
+            run.with_nodes({name: replace(run.node(name), **changes) for name in names})
+        )

@@ -9,7 +9,8 @@ still succeed: while any node reports a vote, or while a member that may hold th
 unresponsive.
 
 A decommissioned node has streamed all of its data, so its directory is deleted. A force-removed
-node may hold the only copy of a record, so its directory is moved aside.
+node may hold the only copy of a record, so its directory is moved aside. So is that of a node
+that joined on the losing side of a split.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from kvctl.cluster.membership.deployment import LockedDeployment
+from kvctl.cluster.membership.forcing import break_tie, record_split
 from kvctl.cluster.membership.progress import are_voting, is_partway, newest_response
 from kvctl.cluster.membership.restore_votes import (
     announce_configured,
@@ -27,30 +29,41 @@ from kvctl.cluster.membership.restore_votes import (
     is_change_stalled,
     is_readmission_stalled,
 )
+from kvctl.cluster.membership.splits import diverged_nodes, is_tied, stopped_winners
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S
 from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.engine.config_diff import with_capacities, with_quorum
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
+from kvctl_node.topology.transitions import FORCED_EPOCH_GAP
 
 if TYPE_CHECKING:
     from kvctl.cluster.state.process_registry import ClusterRun
 
 
-def finalize_change(cluster: LockedDeployment) -> None:
-    """Sync the configuration with the nodes, and remove non-members that are safe to stop."""
+def finalize_change(cluster: LockedDeployment, abandoned: Sequence[str] = ()) -> None:
+    """Sync the configuration with the nodes, and remove non-members that are safe to stop.
+
+    Nothing changes while a split is tied, or while its winners are stopped, unless the user has
+    `abandoned` those nodes.
+    """
     with cluster.admin() as nodes:
         responses = nodes.broadcast(CHANGES)
         snapshots = nodes.connections.query_status(responses, timeout_s=RESPONSE_TIMEOUT_S)
     cluster.record_snapshots(snapshots)
+    diverged, winners = diverged_nodes(responses), stopped_winners(cluster, responses)
+    if diverged or winners or _has_running_loser(responses, cluster.run):
+        record_split(cluster)
+    if is_tied(responses) or winners.keys() - abandoned:
+        return
     newest = newest_response(responses)
     if newest is None or not newest.in_doubt:
-        _sync_quorum(cluster, snapshots)
+        _sync_quorum(cluster, {name: snapshots[name] for name in snapshots if name not in diverged})
         _sync_capacities(cluster, newest)
         _forget_finished_change(cluster, newest)
     for name in removable_nodes(cluster.config.names, responses, cluster.run):
-        is_decommissioned = name in responses and not cluster.run.node(name).given_up
-        cluster.discard_node(name, is_empty=is_decommissioned)
+        cluster.discard_node(name, is_empty=_is_drained(name, responses, snapshots, cluster.run))
+    _forget_healed_split(cluster, responses)
     if in_doubt := [name for name in responses if responses[name].in_doubt]:
         with cluster.admin() as nodes:
             announce_configured(nodes, in_doubt)
@@ -66,6 +79,7 @@ def resume_change(cluster: LockedDeployment) -> None:
     finalize_change(cluster)
     with cluster.admin() as nodes:
         responses = nodes.broadcast(CHANGES)
+        break_tie(cluster, nodes, responses, cluster.notify)
     newest = newest_response(responses)
     if newest is None:
         return
@@ -77,6 +91,43 @@ def resume_change(cluster: LockedDeployment) -> None:
         or newest.members.keys() != set(cluster.config.names)
     ):
         cluster.spawn_finalizer()
+
+
+def _has_running_loser(responses: Mapping[str, ChangesAnswer], run: ClusterRun) -> bool:
+    """Return True if a node runs although a forced topology has led to its removal.
+
+    Unlike a vote, such a topology can remove a majority, which may have accepted writes since.
+    """
+    newest = newest_response(responses)
+    if newest is None or newest.epoch < FORCED_EPOCH_GAP:
+        return False
+    return any(
+        response.overruled or (run.node(name).given_up and not response.removed)
+        for name, response in responses.items()
+        if name not in newest.members
+    )
+
+
+def _is_drained(
+    name: str, responses: Mapping[str, ChangesAnswer], snapshots: Snapshots, run: ClusterRun
+) -> bool:
+    """Return True if a non-member is known to hold no record that the members lack."""
+    if name not in responses or run.node(name).given_up:
+        return False
+    is_decommissioned = responses[name].removed and not (responses[name].overruled or run.was_split)
+    return is_decommissioned or (name in snapshots and not snapshots[name].keys)
+
+
+def _forget_healed_split(cluster: LockedDeployment, responses: Mapping[str, ChangesAnswer]) -> None:
+    """Drop the record of a split once every node has either rejoined or been discarded."""
+    if not cluster.run.was_split:
+        return
+    remaining = [responses.get(name) for name in cluster.config.names]
+    if all(
+        response and not response.lost and response.members.keys() == set(cluster.config.names)
+        for response in remaining
+    ):
+        cluster.record_cluster(msgspec.structs.replace(cluster.run, was_split=False))
 
 
 def _sync_quorum(cluster: LockedDeployment, snapshots: Snapshots) -> None:
@@ -107,7 +158,7 @@ def _forget_finished_change(cluster: LockedDeployment, newest: ChangesAnswer | N
         and not newest.pending
         and not is_partway(record, newest)
     ):
-        cluster.record(msgspec.structs.replace(cluster.run, change=None))
+        cluster.record_cluster(msgspec.structs.replace(cluster.run, change=None))
 
 
 def undecided_joiners(

@@ -38,7 +38,9 @@ from kvctl_node.config.permissions import is_missing
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.runtime.curve_keys import create_keys
 from kvctl_node.storage.disk import durable_file
-from kvctl_node.storage.lost_found import LostFound
+from kvctl_node.storage.lost_found import SPLIT_REASON, LostFound
+from kvctl_node.storage.offline_identity import read_topology
+from kvctl_node.topology.cluster_map import ClusterMap
 
 _GRACE_S = 1.0
 
@@ -99,7 +101,7 @@ class LockedLocalDeployment(LocalDeployment, LockedDeployment):
     def save(self, config: ClusterConfig) -> None:
         self._state.save(config)
 
-    def record(self, run: ClusterRun) -> None:
+    def record_cluster(self, run: ClusterRun) -> None:
         self._state.record_cluster(run)
 
     def record_snapshots(self, snapshots: Snapshots) -> None:
@@ -110,6 +112,9 @@ class LockedLocalDeployment(LocalDeployment, LockedDeployment):
 
     def stop_nodes(self, names: Sequence[str]) -> None:
         stop_nodes(self._state, names, grace_s=_GRACE_S)
+
+    def stored_topology(self, name: str) -> ClusterMap | None:
+        return None if self._state.processes([name]) else read_topology(self._directory.node(name))
 
     def discard_node(self, name: str, *, is_empty: bool) -> None:
         discard_node(self._state, name, is_empty=is_empty)
@@ -179,9 +184,12 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
     """Stop a non-member and remove its directory, so that its name can be reused.
 
     If `is_empty` is true, the directory holds nothing of value and is deleted. Otherwise it is
-    moved aside. The node's encryption key is kept, because clients associate it with the name.
+    moved aside: to `lost+found` after a split, and to `removed` in any other case. The node's
+    encryption key is kept, because clients associate it with the name.
     """
     stop_nodes(state, (name,))
+    if state.run.was_split and not is_empty:
+        _save_losing_disk(state, name)
     specs = tuple(spec for spec in state.config.nodes if spec.name != name)
     state.save(msgspec.structs.replace(state.config, nodes=specs))
     path = state.directory.node(name)
@@ -195,6 +203,21 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
         raise HomeError(f"cannot remove node directory {path}: {error.strerror}") from error
     state.update_nodes((name,), given_up=False, proposed_epoch=0, ring_epoch=0)
     untrack_added_node(state.directory, name)
+
+
+def _save_losing_disk(state: LockedState, name: str) -> None:
+    """Move a stopped node's directory to `lost+found`, where `kvctl recover` reads it."""
+    path = state.directory.node(name)
+    try:
+        if is_missing(path):
+            return
+        LostFound(state.directory.path).move([path], name, SPLIT_REASON, may_be_last_copy=True)
+    except OSError as error:
+        raise HomeError(f"cannot move {path} to lost+found: {error.strerror}") from error
+    state.caller.warn(
+        f"{name} may hold writes from the other side of a split; run "
+        f"`kvctl -c {state.config.name} recover` to restore them from lost+found"
+    )
 
 
 def _unused_path(folder: Path, name: str) -> Path:

@@ -3,15 +3,21 @@
 The members vote on it if they can, even with `--force`: a forced topology could overwrite one that
 they decide at the same moment. Without a quorum they can decide nothing, so the newest topology
 among the remaining nodes is final, and kvctl can safely have them extend it.
+
+The exception is a removal of nodes that hold a forced topology which the others have missed. That
+topology would outrank the result of a vote, and reverse the removal if such a node were started.
+The remaining nodes therefore overrule it, as soon as they have nothing else to decide.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from kvctl.cluster.membership.deployment import LockedDeployment
-from kvctl.cluster.membership.progress import best_informed, newest_response
-from kvctl.cluster.membership.restore_votes import Responses, new_disks, voters
+from kvctl.cluster.membership.forcing import force_topology, record_split
+from kvctl.cluster.membership.progress import best_informed, newest_response, voters
+from kvctl.cluster.membership.restore_votes import Responses, new_disks
+from kvctl.cluster.membership.splits import have_diverged, is_settled, outranks, stored_views
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.errors import ContradictionError, WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -31,6 +37,8 @@ def declare_lost(
     """
     cluster.update_nodes(names, given_up=True)
     cluster.stop_nodes(names)
+    stored = stored_views(cluster, names).values()
+    stored_epoch = max((view.epoch for view in stored), default=0)
     rejection, started_s = "", cluster.monotonic()
     with cluster.admin() as nodes:
         staying = [name for name in nodes.names if name not in names]
@@ -40,14 +48,20 @@ def declare_lost(
                 continue
             unmarked = tuple(name for name in names if name in newest.members.keys() - newest.lost)
             intact = _intact_members(responses, newest)
-            must_force = by_force and not can_decide(voters(newest), intact)
-            if not unmarked and not (must_force and new_disks(responses, newest)):
+            is_outranked = _check_for_split(cluster, stored, responses, newest)
+            overrules = (
+                is_outranked and (by_force or not unmarked) and is_settled(newest, responses)
+            )
+            must_force = overrules or (by_force and not can_decide(voters(newest), intact))
+            disks = new_disks(responses, newest)
+            if not (unmarked or is_outranked or (must_force and disks)):
                 return
             if must_force:
                 _require_responses(names, staying, responses, newest)
             try:
                 if must_force:
-                    _force(nodes, unmarked, responses, newest)
+                    request = LostRequest(names=unmarked, new_disks=disks, above=stored_epoch)
+                    force_topology(cluster, nodes, responses, newest, request)
                 elif intact:
                     proposer = _proposer(nodes, names, intact, cluster.monotonic() - started_s)
                     nodes.query({proposer: LostRequest(names=unmarked)}, LOST)
@@ -118,15 +132,22 @@ def _require_responses(
         )
 
 
-def _force(
-    nodes: AdminClient, names: tuple[str, ...], responses: Responses, newest: ChangesAnswer
-) -> None:
-    """Have the nodes with the newest topology mark `names` as lost, and admit all new disks.
+def _check_for_split(
+    cluster: LockedDeployment,
+    stored: Collection[ChangesAnswer],
+    responses: Responses,
+    newest: ChangesAnswer,
+) -> bool:
+    """Record any split from the `stored` topologies. Return True if one of them outranks `newest`.
 
-    The other nodes learn the result from them.
+    Raises `ContradictionError` if the remaining nodes are too old to overrule it.
     """
-    disks = new_disks(responses, newest)
-    request = LostRequest(names=names, force_from=newest.epoch, new_disks=disks)
-    informed = [name for name in best_informed(responses) if responses[name].epoch == newest.epoch]
-    # At epoch 0, each node has derived a topology from the configuration that it started with.
-    nodes.query(dict.fromkeys(informed if newest.epoch else informed[:1], request), LOST)
+    is_outranked = any(outranks(view, newest) for view in stored)
+    if is_outranked and not any(response.hash for response in responses.values()):
+        raise ContradictionError(
+            "cannot overrule an earlier force-removal: the remaining nodes run an older release",
+            hint=f"run `kvctl restart {' '.join(responses)}` to upgrade them, then try again",
+        )
+    if is_outranked or any(have_diverged(view, newest) for view in stored):
+        record_split(cluster)
+    return is_outranked

@@ -335,7 +335,7 @@ def _await_cleanup(cluster: LockedDeployment, names: Sequence[str], timeout_s: f
         if set(names).isdisjoint(cluster.config.names):
             cluster.notify(f"removed {', '.join(names)}")
             return
-        finalize_change(cluster)
+        finalize_change(cluster, abandoned=names)
     raise WaitTimeoutError(
         f"the nodes did not confirm the removal of {', '.join(names)} within {timeout_s:g} s",
         hint="run `kvctl status` to check for down nodes, then try again",

@@ -39,6 +39,15 @@ def best_informed(responses: Mapping[str, ChangesAnswer]) -> list[str]:
     return sorted(responses, key=lambda name: (-responses[name].epoch, responses[name].in_doubt))
 
 
+def voters(known: ChangesAnswer) -> list[str]:
+    """Return the members that vote on the next topology, sorted by name."""
+    return [
+        name
+        for name in sorted(known.members)
+        if known.standing.get(name) != "joining" and name not in known.lost
+    ]
+
+
 def is_partway(record: ChangeRecord, newest: ChangesAnswer) -> bool:
     """Return True if the recorded change was stopped after only some of its steps."""
     has_stopped = newest.epoch > record.epoch and not newest.pending

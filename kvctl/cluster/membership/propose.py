@@ -212,7 +212,7 @@ def _record_change(
         # An undo that still leaves some of the joined nodes is not the last one.
         is_last = after.keys().isdisjoint(undoes.joining)
         record = msgspec.structs.replace(undoes, shares_before=after) if is_last else undoes
-    cluster.record(msgspec.structs.replace(cluster.run, change=record))
+    cluster.record_cluster(msgspec.structs.replace(cluster.run, change=record))
 
 
 def _connect_new_nodes(

@@ -12,15 +12,17 @@ topology, and has the disks admitted to it without a vote.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
-from kvctl.cluster.membership.progress import are_voting, best_informed
+from kvctl.cluster.membership.forcing import RunRecorder, break_tie, force_topology
+from kvctl.cluster.membership.progress import are_voting, best_informed, voters
+from kvctl.cluster.membership.splits import diverged_nodes
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import (
     CHANGES,
     CONFIGURED,
-    LOST,
     ChangesAnswer,
     ConfiguredRequest,
     LostRequest,
@@ -72,22 +74,25 @@ def _wait_for_vote(cluster: Deployment, nodes: AdminClient) -> bool:
 
 
 def force_admission(cluster: LockedDeployment) -> None:
-    """Have one node admit the new disks and inform the others, unless that already happened."""
+    """Have the nodes admit the new disks without a vote, unless that already happened."""
     with cluster.admin() as nodes:
-        _force_admission(nodes, cluster.notify)
+        _force_admission(cluster, nodes, cluster.notify)
 
 
-def unblock_stale_disks(
-    nodes: AdminClient, running: Sequence[str], notify: Callable[[str], None]
+def unblock_startup(
+    registry: RunRecorder, nodes: AdminClient, running: Sequence[str], notify: Callable[[str], None]
 ) -> None:
-    """End the waits for a discarded node, or for a readmission vote that cannot be held.
+    """End a tied split, and the waits for a discarded node or an impossible readmission vote.
 
     The caller must hold the cluster's lock.
     """
     responses = nodes.broadcast(CHANGES, running)
     announce_configured(nodes, [name for name in responses if responses[name].in_doubt])
-    if not nodes.unresponsive(responses) and is_readmission_stalled(responses):
-        _force_admission(nodes, notify)
+    if diverged_nodes(responses):
+        break_tie(registry, nodes, responses, notify)
+    elif not nodes.unresponsive(responses) and is_readmission_stalled(responses):
+        with suppress(UnavailableError):  # The topology has just changed; the caller polls again.
+            _force_admission(registry, nodes, notify)
 
 
 def announce_configured(nodes: AdminClient, recipients: Sequence[str]) -> None:
@@ -100,24 +105,29 @@ def announce_configured(nodes: AdminClient, recipients: Sequence[str]) -> None:
         nodes.query(requests, CONFIGURED, may_refuse=True)
 
 
-def _force_admission(nodes: AdminClient, notify: Callable[[str], None]) -> None:
-    if not (forced := forced_admission_request(nodes)):
+def _force_admission(
+    registry: RunRecorder, nodes: AdminClient, notify: Callable[[str], None]
+) -> None:
+    responses = nodes.broadcast(CHANGES)
+    if diverged_nodes(responses) or not (forced := forced_admission_request(nodes, responses)):
         return
     name, request = forced
-    if nodes.query_one(name, LOST, request).epoch != request.force_from:  # 0.2.0 ignores it
+    if force_topology(registry, nodes, responses, responses[name], request):
         notify(
             "registered the new disks without consensus, because too few nodes still have their "
             "original disks"
         )
 
 
-def forced_admission_request(nodes: AdminClient) -> tuple[str, LostRequest] | None:
+def forced_admission_request(
+    nodes: AdminClient, responses: Responses | None = None
+) -> tuple[str, LostRequest] | None:
     """Return the request that forces admission of the new disks, and the node to send it to.
 
     Admission is forced only if all nodes respond and no vote can admit the new disks. Otherwise,
-    return None.
+    return None. The nodes are queried unless their `responses` are given.
     """
-    responses = nodes.broadcast(CHANGES)
+    responses = responses or nodes.broadcast(CHANGES)
     if nodes.unresponsive(responses) or not (name := admission_coordinator(responses)):
         return None
     disks = new_disks(responses, responses[name])
@@ -163,15 +173,6 @@ def stranded_nodes(responses: Responses) -> list[str]:
     if responses.keys() >= set(voters(newest)) or can_decide(voters(newest), intact):
         return []
     return [name for name, response in responses.items() if response.in_doubt]
-
-
-def voters(known: ChangesAnswer) -> list[str]:
-    """Return the members that vote on the next topology, sorted by name."""
-    return [
-        name
-        for name in sorted(known.members)
-        if known.standing.get(name) != "joining" and name not in known.lost
-    ]
 
 
 def new_disks(responses: Responses, known: ChangesAnswer) -> dict[str, str]:

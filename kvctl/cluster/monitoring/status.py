@@ -17,7 +17,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots
+from kvctl.cluster.membership.splits import describe_split
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.processes.elsewhere import nodes_elsewhere
 from kvctl.cluster.processes.spawn import read_exit_reason
 from kvctl.cluster.processes.version_skew import other_releases
@@ -47,6 +49,7 @@ from kvctl.processes.presence import ELSEWHERE
 from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.permissions import is_missing
+from kvctl_node.protocol.admin_messages import CHANGES, NoArguments
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.ring.ownership import replica_shares
 from kvctl_node.storage.lost_found import LostFound
@@ -101,18 +104,18 @@ def run_health_check(
     states |= dict.fromkeys(elsewhere, ProcessState.RUNNING)
     snapshots: Snapshots = {}
     transports: dict[str, str] = {}
+    split = ""
     if running or elsewhere:
-        with AdminConnections(config, directory.keys) as connections:
-            snapshots = connections.query_status(running + elsewhere, timeout_s=timeout_s)
-            transports = connections.transports
+        with AdminClient(directory, config, timeout_s=timeout_s) as nodes:
+            snapshots = nodes.status(running + elsewhere)
+            transports = nodes.connections.transports
+            split = _find_split(nodes, snapshots)
     outdated = other_releases({name: processes[name] for name in running})
-    initial = initial_topology(config)
-    shares = replica_shares(initial.old.rows)
+    shares = replica_shares(initial_topology(config).old.rows)
     epochs = [snapshot.ring_epoch for snapshot in snapshots.values()]
     epochs = epochs or [run.node(name).ring_epoch for name in config.names]
     losses = _loss_warnings(directory, config.names)
-    repairs = node_progress(snapshots, config.partitions)
-    streaming = {repair.nodes[0]: repair for repair in repairs if repair.is_active}
+    streaming = _streaming_notes(snapshots, config)
 
     def node_status(spec: NodeSpec) -> NodeStatus:
         name, state = spec.name, states[spec.name]
@@ -122,7 +125,7 @@ def run_health_check(
         health, reason = _node_health(directory, name, run, state, snapshot)
         notes = [reason, ELSEWHERE if name in elsewhere else "", losses.get(name, "")]
         if snapshot is not None and name in streaming:
-            notes.append(str(streaming[name]))
+            notes.append(streaming[name])
         if name in outdated:
             notes.append(_OTHER_VERSION.format(outdated[name].version))
         return NodeStatus(
@@ -146,10 +149,33 @@ def run_health_check(
     return ClusterStatus(
         cluster=config.name,
         quorum=config.quorum,
-        epoch=max([initial.epoch, *epochs]),
+        epoch=max([1, *epochs]),
         nodes=tuple(map(node_status, config.nodes)),
         linearizable=config.linearizable,
+        split=split,
     )
+
+
+def _find_split(nodes: AdminClient, snapshots: Snapshots) -> str:
+    """Describe a proven split among the nodes that responded, or return "" if there is none."""
+    requests = dict.fromkeys(snapshots, NoArguments())
+    return describe_split(nodes.query(requests, CHANGES, may_refuse=True))
+
+
+def _streaming_notes(snapshots: Snapshots, config: ClusterConfig) -> dict[str, str]:
+    """Describe the progress of each node that is rebuilding or bootstrapping."""
+    repairs = node_progress(snapshots, config.partitions)
+    return {repair.nodes[0]: str(repair) for repair in repairs if repair.is_active}
+
+
+def rebuild_warnings(snapshots: Snapshots, config: ClusterConfig) -> dict[str, str]:
+    """Return what `kvctl status` says about each rebuilding node, by node name."""
+    streaming = _streaming_notes(snapshots, config)
+    return {
+        name: "; ".join(filter(None, (*_problems(snapshot), streaming.get(name))))
+        for name, snapshot in snapshots.items()
+        if snapshot.state == "rebuilding"
+    }
 
 
 def _loss_warnings(directory: ClusterDirectory, names: Sequence[str]) -> dict[str, str]:
@@ -203,13 +229,18 @@ def _node_health(
         return UNRESPONSIVE, "the process is running but not responding"
     if snapshot.state in (JOINING, LEAVING):
         return snapshot.state, ""
+    return UP, "; ".join(filter(None, (*_problems(snapshot), _clock_warning(snapshot))))
+
+
+def _problems(snapshot: NodeSnapshot) -> list[str]:
+    """Return the problems of a node's storage, with "" for those that do not apply."""
     problems = [
         _HEALTH_WARNINGS.get(snapshot.state, ""),
         "" if snapshot.accepts_writes else _NO_WRITES,
     ]
     if any(problems):
         problems += _problem_details(snapshot)
-    return UP, "; ".join(filter(None, (*problems, _clock_warning(snapshot))))
+    return problems
 
 
 def _problem_details(snapshot: NodeSnapshot) -> tuple[str, ...]:

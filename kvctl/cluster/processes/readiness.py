@@ -48,10 +48,13 @@ class _StartupProgress:
         """The number of nodes that have responded, plus the number of their links."""
         return len(self._links) + sum(self._links.values())
 
-    def update(self, snapshots: Snapshots) -> None:
+    def update(self, snapshots: Snapshots) -> bool:
+        """Record the nodes' links. Return True if there was progress."""
+        before = self.steps
         for name, snapshot in snapshots.items():
             links = sum(peer.reachable for peer in snapshot.peers.values())
             self._links[name] = max(links, self._links.get(name, 0))
+        return self.steps > before
 
     def describe(self, nodes: int) -> tuple[str, float]:
         """Return a description and the completed fraction, given the number of running nodes."""
@@ -83,14 +86,14 @@ def wait_until_ready(
     warn: Callable[[str], None] = ignore_message,
     show_progress: Callable[[str, float], None] = ignore_progress,
     extends_timeout: bool = False,
-    on_rebuild: Callable[[AdminClient, Sequence[str]], None] | None = None,
+    unblock: Callable[[AdminClient, Sequence[str]], None] | None = None,
 ) -> Snapshots:
     """Wait until the awaited nodes are serving and linked to all other running nodes.
 
     This also waits until rebuilds have progressed enough for every read to reach its quorum. A
     node that needs stopped nodes to become ready is not waited for, and is reported to `warn`. With
     `extends_timeout`, the timeout counts from the last progress. While a node has a stale or new
-    disk, `on_rebuild` is called in each round with the nodes that responded.
+    disk, or no new link comes up, `unblock` is called in each round with the nodes that responded.
 
     `processes` contains all running nodes, including the awaited ones. Other nodes are ignored if
     they are paused or unresponsive. Returns the last snapshots. Raises `NodeStartError` if an
@@ -121,9 +124,10 @@ def wait_until_ready(
                 if stranded:
                     warn(_stranded_warning(stranded, nodes.unresponsive(processes)))
                 return snapshots
-            if on_rebuild and any(node.rebuilding or node.screening for node in snapshots.values()):
-                on_rebuild(nodes, tuple(snapshots))
-            progress.update(snapshots)
+            is_stuck = not progress.update(snapshots) and len(snapshots) == len(running)
+            is_stale = any(node.rebuilding or node.screening for node in snapshots.values())
+            if unblock and (is_stuck or is_stale):
+                unblock(nodes, tuple(snapshots))
             show_progress(*progress.describe(len(running)))
     raise WaitTimeoutError(
         f"cluster {config.name!r} {problem}: {missing}",

@@ -107,6 +107,10 @@ class ClusterRun(msgspec.Struct, frozen=True):
     """The number of faults ever injected, which keeps IDs unique."""
     change: ChangeRecord | None = None
     """The last membership change, until it has completed or has been rolled back entirely."""
+    forced_epoch: int = 0
+    """The highest epoch that a topology may have been given without a vote."""
+    was_split: bool = False
+    """Whether a node may hold writes from the losing side of a split that are not merged yet."""
 
     def node(self, name: str) -> NodeRun:
         """Return a node's run state, or an empty one if none is recorded."""
@@ -134,6 +138,7 @@ class ClusterRun(msgspec.Struct, frozen=True):
             name: NodeRun(
                 generation=node.generation,
                 actor_epoch=node.actor_epoch,
+                given_up=node.given_up,
                 ring_epoch=node.ring_epoch,
                 proposed_epoch=node.proposed_epoch,
             )

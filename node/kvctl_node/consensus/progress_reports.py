@@ -12,7 +12,7 @@ import math
 from collections.abc import Iterable
 from typing import Final, Protocol
 
-from kvctl_node.consensus.next_topology import MemberReport, has_new_disk
+from kvctl_node.consensus.next_topology import STRAGGLER_TIMEOUT_S, MemberReport, has_new_disk
 from kvctl_node.protocol.consensus_messages import MapStatus
 from kvctl_node.topology.cluster_map import ClusterMap
 
@@ -80,6 +80,12 @@ class MemberReports:
         for name in lost:
             self._latest.pop(name, None)
 
+    def forget_silent(self, lost: Iterable[str], now_s: float) -> None:
+        """Drop the reports of lost members that returned, but have stopped responding again."""
+        for name in lost:
+            if name in self._latest and now_s - self._latest[name][1] >= STRAGGLER_TIMEOUT_S:
+                del self._latest[name]
+
     def responses_to(self, query_id: int) -> dict[str, MapStatus]:
         """Return the responses to the given query by member name, ignoring earlier queries."""
         return {
@@ -99,10 +105,15 @@ class MemberReports:
         }
 
     def for_members(self, current: ClusterMap, now_s: float) -> dict[str, MemberReport]:
-        """Return a report for every member. A lost member counts as unresponsive forever."""
+        """Return a report for every member.
+
+        A lost member counts as unresponsive until it reports a new disk. The topology that readmits
+        it may have no quorum without that disk.
+        """
         reports = {}
         for member in current.members:
             status, received_s = self._latest.get(member.name, (UNKNOWN_STATUS, 0.0))
-            silent_s = math.inf if member.lost else now_s - max(received_s, self._polling_since_s)
+            is_gone = member.lost and not has_new_disk(current, member.name, status)
+            silent_s = math.inf if is_gone else now_s - max(received_s, self._polling_since_s)
             reports[member.name] = MemberReport(status, silent_s)
         return reports

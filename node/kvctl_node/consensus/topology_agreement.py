@@ -45,7 +45,7 @@ from kvctl_node.protocol.consensus_messages import (
 from kvctl_node.protocol.peer_messages import PeerMessage
 from kvctl_node.ring.node_spec import MemberRole
 from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
-from kvctl_node.topology.transitions import transition_error
+from kvctl_node.topology.transitions import overrules, transition_error
 
 RETRY_INTERVAL_S: Final = 2.0
 """The average delay between proposal attempts."""
@@ -200,6 +200,8 @@ class ConsensusCoordinator:
     def on_link(self, peer: str) -> None:
         """Compare epochs with a newly connected peer, repeating any catch-up query."""
         self._outbox.send(peer, self.status(asks=self._catch_up_id))
+        if peer in self.topology_log.newest.lost:
+            self.push(peer)  # After a split, it may have no link on which to ask for the topology.
 
     def request_topology(self, topology: ClusterMap, *, cancel_reason: str = "") -> None:
         """Keep proposing `topology` until it or a competing topology is decided.
@@ -225,6 +227,7 @@ class ConsensusCoordinator:
         if self._reports.start_poll_if_due(now.monotonic_s, interval_s):
             self._broadcast(self.status(asks=self._outbox.next_id()))
         self._reports.record(self.name, self.status(), now.monotonic_s)
+        self._reports.forget_silent(newest.lost, now.monotonic_s)
         reports = self._reports.for_members(newest, now.monotonic_s)
         step = choose_next_topology(newest, reports, linearizable=self._linearizable)
         self.blockers = step.waits
@@ -326,8 +329,11 @@ class ConsensusCoordinator:
         self._learn(ClusterMap.from_document(message.document), now)
 
     def _learn(self, cluster_map: ClusterMap, now: Instant) -> None:
+        previous = self.topology_log.newest
         if not self.topology_log.learn(cluster_map):
             return
+        if overrules(cluster_map, previous, self.name, self.uuid):
+            self.topology_log.set_overruled(overruled=True)
         self.acceptor.advance(cluster_map.epoch + 1)
         self._proposal = self.requested = None
         self._catch_up_id, self.blockers = 0, ()

@@ -13,12 +13,15 @@ the node serves requests using the initial topology from its configuration (`Nod
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from typing import Final
 
 from kvctl_node.errors import ProtocolError
 from kvctl_node.membership.identity import CLUSTER_MAP, TOPOLOGY_MAY_BE_STALE
 from kvctl_node.ports import StorageEngine
 from kvctl_node.protocol.consensus_messages import MapStatus
 from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
+
+_OVERRULED: Final = "map_overruled"
 
 
 class TopologyLog:
@@ -95,6 +98,15 @@ class TopologyLog:
             self._persist(self.newest)
         self.may_be_stale = False
         self._storage.set_metadata(TOPOLOGY_MAY_BE_STALE, b"0")
+
+    @property
+    def is_overruled(self) -> bool:
+        """Whether a topology has overruled this disk, which has not begun to rebuild since."""
+        return bool(self._storage.metadata(_OVERRULED))
+
+    def set_overruled(self, *, overruled: bool) -> None:
+        """Set `is_overruled`, durably with this turn."""
+        self._storage.set_metadata(_OVERRULED, b"1" if overruled else b"")
 
     def activate_newest(self) -> bool:
         """Activate the newest topology at the start of a turn. Return True if it changed."""

@@ -250,6 +250,11 @@ class Node:
             for peer in sorted(newly_lost):
                 if self._liveness.mark_unreachable(peer):
                     self._on_peer_lost(peer, "declared lost", now)
+            is_lost = self._ring.name in chain.newest.lost and self._consensus.is_member
+            stays = self._ring.name in chain.newest.by_name and not self._consensus.is_removed
+            must_rebuild = is_lost or (stays and chain.is_overruled)
+            if must_rebuild:  # The new ring may assign ranges that this disk has never held.
+                self._authority.begin_disk_check()
             self._ring.activate(chain.newest)
             self.parts.quorum.adopt_placement(chain.newest.read_placement)
             self.parts.addresses.update(chain.newest)
@@ -262,8 +267,10 @@ class Node:
                 self.parts.streaming_tracker.restart_streaming()
             if is_first:
                 self.parts.streaming_tracker.on_first_topology()
-            if self._is_fenced(self._ring.name) and self._consensus.is_member:
+            if is_lost:
                 self._membership.retire_lost_disk()
+            if must_rebuild:
+                chain.set_overruled(overruled=False)
                 self._distrust_disk(RebuildReason.DECLARED_LOST)
 
     def _is_fenced(self, name: str) -> bool:

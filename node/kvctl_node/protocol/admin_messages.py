@@ -405,6 +405,13 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """The node's progress in streaming the `lacking` ranges, if it has any."""
     streamed: tuple[int, ...] = ()
     """The token ranges that have been streamed to this node, but whose reads have not switched."""
+    hash: str = ""
+    """The hash of the topology in hexadecimal, or "" before release 0.13.0."""
+    previous_hash: str = ""
+    removed_disks: tuple[str, ...] = ()
+    """The UUIDs of the disks that the topology has permanently removed."""
+    overruled: bool = False
+    """Whether the topology disregards records that this node may have accepted as a member."""
 
 
 class NewMember(msgspec.Struct, frozen=True, kw_only=True):
@@ -459,6 +466,11 @@ class LostRequest(msgspec.Struct, frozen=True, kw_only=True):
     """
     new_disks: dict[str, str] = {}
     """With `force_from`, the new disk UUID of each remaining member whose disk was replaced."""
+    above: Count = 0
+    """With `force_from`, an epoch that the new topology must outrank, even if nothing else changes.
+
+    Releases before 0.13.0 ignore this field.
+    """
 
 
 class AutoscaleNote(msgspec.Struct, frozen=True, kw_only=True):

@@ -44,6 +44,8 @@ from kvctl_node.storage.load_format import encode_line
 NOTE_FILE = "note.json"
 CHECK_FILE = "check.json"
 SAVED_FILE = "saved.jsonl"
+SPLIT_REASON = "it was removed while the cluster was split"
+"""The stored reason that identifies a disk from the losing side of a split."""
 
 
 class Check(msgspec.Struct, frozen=True):

@@ -1,4 +1,4 @@
-"""Reading the generation, actor epoch and rebuild state from the disk of a stopped node.
+"""Reading the generation, actor epoch, topology and rebuild state of a stopped node.
 
 kvctl reads them just before it wipes the disk, and when it rebuilds its registry. The registry
 alone may be out of date, because a running node can start a new actor epoch at any time. The node
@@ -16,6 +16,9 @@ import msgspec
 
 from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.config.permissions import is_missing
+from kvctl_node.errors import ProtocolError
+from kvctl_node.membership.identity import CLUSTER_MAP
+from kvctl_node.topology.cluster_map import ClusterMap
 
 
 class OfflineIdentity(msgspec.Struct, frozen=True):
@@ -35,6 +38,14 @@ def read_offline_identity(home: Path) -> OfflineIdentity | None:
     except (sqlite3.Error, OSError, ValueError, TypeError):
         return None
     return OfflineIdentity(**numbers)
+
+
+def read_topology(home: Path) -> ClusterMap | None:
+    """Return a stopped node's newest topology, or None if it is missing or unreadable."""
+    try:
+        return ClusterMap.from_document(read_metadata(home)[CLUSTER_MAP])
+    except (sqlite3.Error, OSError, KeyError, TypeError, ProtocolError):
+        return None
 
 
 def read_metadata(home: Path) -> dict[str, bytes]:

@@ -19,6 +19,7 @@ class AddressBook:
 
     def __init__(self, config: ClusterConfig) -> None:
         self.specs: dict[str, NodeSpec] = {spec.name: spec for spec in config.nodes}
+        self._configured = self.specs
         self._members: frozenset[str] | None = None
 
     def update(self, cluster_map: ClusterMap) -> None:
@@ -26,11 +27,16 @@ class AddressBook:
         names = frozenset(cluster_map.by_name)
         before, self._members = self._members, names
         new = names - self.specs.keys() if before is None else names - before
-        joined = {node: _to_node_spec(cluster_map.by_name[node]) for node in sorted(new)}
+        joined = {node: self._address_of(cluster_map.by_name[node]) for node in sorted(new)}
         left = (before or names) - names
         if joined or left:
             specs = {**self.specs, **joined}
             self.specs = {name: spec for name, spec in specs.items() if name not in left}
+
+    def _address_of(self, member: RingNode) -> NodeSpec:
+        """Return a new member's address. A founder, which can return after a split, lists none."""
+        spec = _to_node_spec(member)
+        return spec if all(member.ports) else self._configured.get(member.name, spec)
 
     def add_joining(self, joiners: Iterable[RingNode]) -> None:
         """Add the addresses of nodes about to join, so that links are open by the time they do."""

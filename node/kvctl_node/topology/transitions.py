@@ -29,6 +29,8 @@ from kvctl_node.topology.placement import ReplicaPlacement
 
 FORCED_EPOCH_GAP: Final = 1 << 20
 """The epoch jump of a forced topology, far larger than any cluster reaches through consensus."""
+FORCED_EPOCH_MAX: Final = (1 << 32) - FORCED_EPOCH_GAP
+"""The highest epoch that leaves room for later changes, because a ring epoch has 32 bits."""
 
 
 def begin_change(
@@ -139,16 +141,22 @@ def declare_lost(current: ClusterMap, names: Collection[str]) -> ClusterMap:
 
 
 def force_lost(
-    current: ClusterMap, names: Collection[str], new_disks: Mapping[str, str]
+    current: ClusterMap, names: Collection[str], new_disks: Mapping[str, str], above: int = 0
 ) -> ClusterMap:
     """Apply `declare_lost` and `admit_disk` on an operator's authority, without a quorum.
 
-    The epoch jumps past any topology that the lost nodes may have decided among themselves.
+    The epoch jumps past any topology that the lost nodes may have decided among themselves, whether
+    they started from `current` or from the epoch `above`.
     """
     forced = declare_lost(current, names)
     for name, uuid in sorted(new_disks.items()):
         forced = admit_disk(forced, name, uuid)
-    return structs.replace(forced, epoch=current.epoch + FORCED_EPOCH_GAP)
+    return structs.replace(forced, epoch=forced_epoch(max(current.epoch, above)))
+
+
+def forced_epoch(above: int) -> int:
+    """Return an epoch that no sequence of votes reaches from the epoch `above`."""
+    return above + FORCED_EPOCH_GAP
 
 
 def admit_disk(current: ClusterMap, name: str, uuid: str) -> ClusterMap:
@@ -158,6 +166,24 @@ def admit_disk(current: ClusterMap, name: str, uuid: str) -> ClusterMap:
     )
     members = [admitted if member.name == name else member for member in current.members]
     return _next_epoch(current, members=tuple(members))
+
+
+def overrules(later: ClusterMap, earlier: ClusterMap, name: str, uuid: str) -> bool:
+    """Return whether `later` disregards what a member's disk has done under `earlier`.
+
+    Either the disk was removed without handing off its data, or it was admitted or given its ranges
+    in a history that `later` does not continue.
+    """
+    if not earlier.has_disk(name, uuid):
+        return False
+    before, after = earlier.by_name[name], later.by_name.get(name)
+    if uuid in later.removed:
+        has_drained = before.role == MemberRole.LEAVING and earlier.phase == Phase.SWITCHED
+        is_canceled = before.role == MemberRole.JOINING and earlier.phase == Phase.PENDING
+        return before.lost or not (has_drained or is_canceled)
+    if after is None or later.ring_epoch < earlier.ring_epoch:
+        return True
+    return (before.uuid, before.joined_epoch) != (after.uuid, after.joined_epoch)
 
 
 def transition_error(current: ClusterMap, proposed: ClusterMap) -> str:

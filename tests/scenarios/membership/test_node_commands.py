@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cluster.membership.lost_nodes import declare_lost
-from kvctl.cluster.membership.restore_votes import unblock_stale_disks
+from kvctl.cluster.membership.restore_votes import unblock_startup
 from kvctl.cluster.monitoring import wait
 from kvctl.engine.change_request import bootstrap_request, decommission_request, replacement_request
 from kvctl.errors import TakenBackError, WaitTimeoutError
@@ -115,7 +115,8 @@ def test_vote_on_a_lost_node_does_not_depend_on_an_isolated_proposer(up):
 
 def unblock(members):
     """Do what `kvctl start` does while it waits for a node with a stale disk."""
-    unblock_stale_disks(members._cluster.admin(), members.config.names, members._cluster.notify)
+    deployment = members._cluster
+    unblock_startup(deployment, deployment.admin(), members.config.names, deployment.notify)
 
 
 @pytest.mark.parametrize("remedy", [unblock, SimulatedMembers.resume])

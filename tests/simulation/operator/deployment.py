@@ -20,8 +20,10 @@ from kvctl.sim.driver import Driver
 from kvctl.sim.hosts import SimulatedHosts
 from kvctl.sim.tasks import Signal, Task, current_task
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.membership.identity import CLUSTER_MAP
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
+from kvctl_node.topology.cluster_map import ClusterMap
 
 LATENCY_S = 0.002
 LOCK_WAIT_S = 30.0
@@ -111,6 +113,8 @@ class SimulatedDeployment(LockedDeployment):
         self.on_left_stopped: Callable[[str], None] = lambda name: None
         self.on_message: Callable[[str], None] = lambda message: None
         self.finalizers: list[Task] = []
+        self.lost_found: list[str] = []
+        """The discarded nodes whose disks `kvctl recover` would read."""
 
     @property
     def config(self) -> ClusterConfig:
@@ -158,7 +162,7 @@ class SimulatedDeployment(LockedDeployment):
         _check_alive()
         self._hosts.config = replace(config, limits=self.config.limits)  # They may be tiny.
 
-    def record(self, run: ClusterRun) -> None:
+    def record_cluster(self, run: ClusterRun) -> None:
         _check_alive()
         self._run = run
 
@@ -185,8 +189,15 @@ class SimulatedDeployment(LockedDeployment):
             if host.node is not None:
                 self._hosts.kill(name)
 
+    def stored_topology(self, name: str) -> ClusterMap | None:
+        host = self._hosts.hosts[name]
+        document = None if host.node else host.storage.metadata(CLUSTER_MAP)
+        return ClusterMap.from_document(document) if document else None
+
     def discard_node(self, name: str, *, is_empty: bool) -> None:
         self.stop_nodes([name])
+        if not is_empty and self.run.was_split:
+            self.lost_found.append(name)
         nodes = tuple(spec for spec in self.config.nodes if spec.name != name)
         self.save(replace(self.config, nodes=nodes))
         self.update_nodes([name], given_up=False, proposed_epoch=0)

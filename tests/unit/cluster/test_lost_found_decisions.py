@@ -22,7 +22,7 @@ from kvctl_node.causality.crdt import Updater, elements_of, total_of
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, merge_objects, put_version
 from kvctl_node.causality.register import Proposal
 from kvctl_node.config import LimitsConfig
-from kvctl_node.storage.lost_found import Check, Entry, Note
+from kvctl_node.storage.lost_found import SPLIT_REASON, Check, Entry, Note
 
 KINDS = ("value", "counter", "set")
 NOW_MS = 10**6
@@ -322,3 +322,11 @@ def test_a_write_waits_for_unreadable_entries_and_a_counter_also_for_hints() -> 
     assert "hint" in decisions.obstacle(counter, evidence._replace(may_have_hints=True))
     assert not decisions.obstacle(value, evidence._replace(may_have_hints=True))
     assert "entry" in decisions.obstacle(value, evidence._replace(has_unreadable_entry=True))
+
+
+@pytest.mark.parametrize("revision", [4, 6])
+def test_revisions_from_two_sides_of_a_split_conflict(revision: int) -> None:
+    entry = Entry(Path("entry"), Note("n1", SPLIT_REASON, True, NOW_MS))
+    saved = combine([Copy(0, b"k", lock(5, 50, b"loser"), entry)])
+    assert decide(saved, lock(revision, revision * 10, b"winner"), 0) == "conflict"
+    assert decide(saved, lock(revision, revision * 10, b"loser"), 0) is None

@@ -41,7 +41,12 @@ from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 from kvctl_node.topology.addresses import AddressBook
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, can_decide
 from kvctl_node.topology.rebalance_planning import RebalancePlan, plan_rebalance
-from kvctl_node.topology.transitions import cancel_change, declare_lost, force_lost
+from kvctl_node.topology.transitions import (
+    FORCED_EPOCH_MAX,
+    cancel_change,
+    declare_lost,
+    force_lost,
+)
 
 
 class TopologyHandlers(msgspec.Struct, frozen=True):
@@ -98,6 +103,10 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             shares=newest.shares,
             streaming=self.anti_entropy.streaming_status() if gaining else None,
             streamed=tuple(sorted(self.ring.pending - gaining)),
+            hash=newest.hash.hex(),
+            previous_hash=newest.previous_hash.hex(),
+            removed_disks=newest.removed,
+            overruled=consensus.topology_log.is_overruled,
         )
 
     def _transfer_blockers(self) -> Iterator[str]:
@@ -336,7 +345,8 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
                 "omit --lost so that the data is handed off first",
             )
         are_lost = all(current.by_name[name].lost for name in request.names)
-        if are_lost and all(current.has_disk(*disk) for disk in request.new_disks.items()):
+        are_admitted = all(current.has_disk(*disk) for disk in request.new_disks.items())
+        if are_lost and are_admitted and not request.above:
             return self.on_changes(request, now)
         if all(voter.name in request.names for voter in current.voters):
             raise InvalidRequestError("cannot mark every voting member as lost")
@@ -345,7 +355,13 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         elif request.force_from != self.consensus.topology_log.epoch:
             raise UnavailableError("the node's topology differs from that of its peers", RETRY_HINT)
         else:
-            self.consensus.force(force_lost(current, request.names, request.new_disks), now)
+            forced = force_lost(current, request.names, request.new_disks, request.above)
+            if forced.epoch > FORCED_EPOCH_MAX:
+                raise InvalidRequestError(
+                    "the cluster has run out of epochs for forced membership changes",
+                    "run `kvctl backup`, and restore the backup into a new cluster",
+                )
+            self.consensus.force(forced, now)
         return self.on_changes(request, now)
 
 

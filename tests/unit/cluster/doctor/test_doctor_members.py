@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
 
-from kvctl.cluster import doctor
+from kvctl.cluster.membership.diagnoses import membership_diagnoses
+from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.engine.inventory import Diagnosis
 from kvctl.engine.up_options import UpOptions
 from tests.unit.cluster.membership.test_finalize import locked_state
@@ -23,18 +22,17 @@ Diagnose = Callable[..., list[Diagnosis]]
 
 
 @pytest.fixture
-def diagnose(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Diagnose:
+def diagnose(tmp_path: Path) -> Diagnose:
     """Return a function that examines the cluster `shop`, whose nodes give scripted responses."""
 
-    def run(down: str = "", wiped: str = "", nodes: int = 3, **fields: Any) -> list[Diagnosis]:
+    def run(
+        down: str = "", wiped: str = "", nodes: int = 3, outdated: str = "", **fields: Any
+    ) -> list[Diagnosis]:
         state = locked_state(tmp_path, UpOptions(nodes=nodes))
-        state.save(replace(state.config, members_changed=True))
         responses = {name: changes_response(name, **fields) for name in NAMES if name != down}
         for name in wiped.split():
             responses[name] = replace(responses[name], uuid=f"new-disk-of-{name}")
-        client = Mock(broadcast=lambda *_: responses)
-        monkeypatch.setattr(doctor, "AdminClient", lambda *_: nullcontext(client))
-        return list(doctor._member_diagnoses(state, {}))
+        return list(membership_diagnoses(LockedLocalDeployment(state), responses, outdated.split()))
 
     return run
 
@@ -62,16 +60,18 @@ def test_a_vote_is_bypassed_only_if_every_node_responds_and_too_few_can_vote(
 
 
 @pytest.mark.parametrize(
-    ("situation", "is_outdated"),
-    [({"down": "n3"}, False), ({"wiped": "n3"}, False), ({"wiped": "n3"}, True)],
+    "situation", [{"down": "n3"}, {"wiped": "n3"}, {"wiped": "n3", "outdated": "n3"}]
 )
 def test_the_commands_for_a_lost_member_name_its_cluster(
-    diagnose: Diagnose,
-    monkeypatch: pytest.MonkeyPatch,
-    situation: dict[str, str],
-    is_outdated: bool,
+    diagnose: Diagnose, situation: dict[str, str]
 ) -> None:
     """`doctor` examines every cluster, so a command without `-c` could change a different one."""
-    monkeypatch.setattr(doctor, "other_releases", lambda _: is_outdated)
     [diagnosis] = diagnose(lost=("n3",), **situation)
     assert set(re.findall(r"`kvctl (\S+ ?[^\s`]*)", diagnosis.fix)) == {"-c shop"}
+
+
+def test_an_outdated_voter_is_restarted_so_that_it_readmits_a_lost_member(
+    diagnose: Diagnose,
+) -> None:
+    [diagnosis] = diagnose(lost=("n1",), wiped="n1", outdated="n3")
+    assert "`kvctl -c shop restart n3`" in diagnosis.fix

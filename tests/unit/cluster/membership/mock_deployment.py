@@ -16,4 +16,5 @@ def mock_deployment(nodes: Any = None, **attributes: Any) -> Mock:
     cluster.lock = lambda: nullcontext(cluster)
     cluster.poll = lambda timeout_s, **_: range(1 + int(timeout_s))
     cluster.monotonic = lambda: 1.0
+    cluster.stored_topology = lambda _: None
     return cluster

@@ -1,0 +1,122 @@
+"""What `kvctl doctor` reports about an interrupted membership change, and how it fixes that."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
+
+from kvctl.cluster.membership.deployment import LockedDeployment
+from kvctl.cluster.membership.finalize import removable_nodes, resume_change
+from kvctl.cluster.membership.forcing import break_tie
+from kvctl.cluster.membership.lost_nodes import lost_member_hint
+from kvctl.cluster.membership.progress import newest_response
+from kvctl.cluster.membership.restore_votes import (
+    Responses,
+    admission_coordinator,
+    force_admission,
+    is_change_stalled,
+)
+from kvctl.cluster.membership.splits import (
+    describe_split,
+    diverged_nodes,
+    is_tied,
+    stopped_winners,
+    tie_winner,
+)
+from kvctl.engine.inventory import Diagnosis
+from kvctl.errors import WaitTimeoutError
+from kvctl_node.protocol.admin_messages import CHANGES
+
+_REUNION_TIMEOUT_S = 20.0
+
+_Fix = tuple[str, Callable[[], None] | None]
+"""The description of a fix, and the function that applies it unless the user has to."""
+
+
+def membership_diagnoses(
+    cluster: LockedDeployment, responses: Responses, outdated: Collection[str] = ()
+) -> Iterator[Diagnosis]:
+    """Report the problems that the responses show. The `outdated` nodes run another release."""
+    if split := describe_split({**responses, **stopped_winners(cluster, responses)}):
+        fix = _split_fix(cluster, responses, outdated)
+        yield Diagnosis("split_cluster", cluster.config.name, split, *fix)
+        return  # Any other finding would hold for only one of the sides.
+    if is_change_stalled(responses):
+        yield _stalled_change_diagnosis(cluster, responses)
+    for name in removable_nodes(cluster.config.names, responses, cluster.run):
+        yield Diagnosis(
+            "no_member",
+            name,
+            f"{name} is left over from a membership change and is not a member of the ring",
+            "stop the node and remove it from the cluster",
+            partial(resume_change, cluster),
+        )
+    if (newest := newest_response(responses)) and not newest.pending:
+        for name in newest.lost:
+            message = f"{name} is marked as lost, and counts toward no quorum"
+            fix = _lost_member_fix(cluster, name, responses, outdated)
+            yield Diagnosis("lost_member", name, message, *fix)
+
+
+def _split_fix(cluster: LockedDeployment, responses: Responses, outdated: Collection[str]) -> _Fix:
+    tool = f"kvctl -c {cluster.config.name}"
+    if outdated:
+        return f"run `{tool} restart --all` to upgrade the nodes and end the split", None
+    if winner := tie_winner(responses):
+        return f"switch all nodes to the topology on {winner}", partial(_reunite, cluster)
+    if not responses.keys() >= set(cluster.config.names):
+        return f"run `{tool} up`, which starts all nodes and ends the split", None
+    return _reconnect_hint(cluster), None
+
+
+def _reconnect_hint(cluster: LockedDeployment) -> str:
+    """Return how to make the sides meet. Until it restarts, a node has no link to a removed one."""
+    tool = f"kvctl -c {cluster.config.name}"
+    return f"run `{tool} heal` and then `{tool} restart --all` to reconnect the nodes"
+
+
+def _reunite(cluster: LockedDeployment) -> None:
+    """Break a tie, and wait until the losing side has yielded. Raises `WaitTimeoutError`."""
+    with cluster.admin() as nodes:
+        for _ in cluster.poll(_REUNION_TIMEOUT_S):
+            responses = nodes.broadcast(CHANGES)
+            newest = newest_response(responses)
+            if (
+                newest
+                and newest.members.keys().isdisjoint(diverged_nodes(responses))
+                and not is_tied(responses)
+            ):
+                return
+            break_tie(cluster, nodes, responses, cluster.notify)
+    raise WaitTimeoutError(f"some nodes have not switched yet; {_reconnect_hint(cluster)}")
+
+
+def _stalled_change_diagnosis(cluster: LockedDeployment, responses: Responses) -> Diagnosis:
+    name, is_complete = cluster.config.name, responses.keys() >= set(cluster.config.names)
+    return Diagnosis(
+        "stalled_change",
+        name,
+        "a membership change cannot continue, because too few nodes have their original disks",
+        "register the new disks without a vote"
+        if is_complete
+        else f"run `kvctl -c {name} up`, which starts all nodes and registers their disks",
+        partial(resume_change, cluster) if is_complete else None,
+    )
+
+
+def _lost_member_fix(
+    cluster: LockedDeployment, name: str, responses: Responses, outdated: Collection[str]
+) -> _Fix:
+    """Return the fix for a lost member. One that runs is waiting for the vote that readmits it."""
+    tool = f"kvctl -c {cluster.config.name}"
+    if name not in responses:
+        return lost_member_hint(name, tool), None
+    if silent := [other for other in cluster.config.names if other not in responses]:
+        return f"start or resume {', '.join(silent)}, so that the nodes can readmit {name}", None
+    if outdated:  # Before release 0.13.0, a voter may never propose the readmission.
+        command = f"{tool} restart {' '.join(outdated)}"
+        return f"run `{command}` to upgrade, so that the nodes can readmit {name}", None
+    if not admission_coordinator(responses):
+        return f"run `{tool} heal`, so that the nodes can readmit {name}", None
+    fix = f"readmit {name} without a vote, because too few nodes have their original disks"
+    return fix, partial(force_admission, cluster)

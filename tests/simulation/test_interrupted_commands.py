@@ -1,0 +1,117 @@
+"""Tests that no interruption of a membership command leaves the cluster stuck or split."""
+
+from itertools import count
+
+import pytest
+
+from kvctl.engine.change_request import (
+    bootstrap_request,
+    decommission_request,
+    replacement_request,
+    reweight_request,
+)
+from kvctl_node.protocol.repair_messages import MerkleQuery
+from tests.simulation.operator.interruptions import InterruptibleCluster
+
+pytestmark = pytest.mark.slow
+
+
+def commands(nodes):
+    """Yield every kind of command that a cluster of this size accepts."""
+    yield from ("add", "set n1", "cancel")
+    for name in ("n1", f"n{nodes}"):  # The first node has the casting vote.
+        for verb in ("rm", "replace"):
+            yield f"{verb} {name}"
+            yield f"{verb} {name} --lost"
+    if nodes > 2:
+        yield "rm n1 n2 --lost"
+        yield f"rm n{nodes - 1} n{nodes} --lost"
+    if nodes > 4:
+        yield "rm n1 n2 n3 --lost"
+
+
+def prepare(cluster, line):
+    """Kill the nodes that a command gives up on, and return the command as a function."""
+    verb, *names = line.removesuffix("--lost").split()
+    config, is_lost = cluster.config, line.endswith("--lost")
+    options = {"gives_up": is_lost, "by_force": is_lost}
+    if is_lost:
+        cluster.run_only(set(config.names) - set(names))
+    match verb:
+        case "add":
+            change = bootstrap_request(config)
+        case "set":
+            change = reweight_request(config, {names[0]: 3.0})
+        case "rm":
+            change = decommission_request(config, names, **options)
+        case "replace":
+            change = replacement_request(config, names[0], **options)
+        case "cancel":
+            cluster.tap = lambda _, __, message: not isinstance(message, MerkleQuery)
+            cluster.members.begin(bootstrap_request(config))
+            return cluster.members.cancel
+    return lambda: cluster.change(change)
+
+
+def check_each_step(nodes, play):
+    """Call `play(cluster, step)` on a new cluster for each step, until it returns False."""
+    for step in count(1):
+        cluster = InterruptibleCluster(nodes, seed=step)
+        with cluster.driver:
+            print(f"interrupting after step {step}")
+            was_interrupted = play(cluster, step)
+            cluster.tap = None
+            cluster.check_recovery()
+            assert not cluster.missing_keys()
+        if not was_interrupted:
+            assert step > 1
+            return
+
+
+@pytest.mark.sample("3-rm n1 n2 --lost-kill", ci=["2-replace n1 --lost-ctrl-c"])
+@pytest.mark.parametrize("signal", ["ctrl-c", "kill", "power failure"])
+@pytest.mark.parametrize(
+    ("nodes", "line"), [(nodes, line) for nodes in range(2, 6) for line in commands(nodes)]
+)
+def test_cluster_recovers_from_an_interruption_after_any_step(nodes, line, signal):
+    def play(cluster, step):
+        command = prepare(cluster, line)
+        was_interrupted = cluster.interrupt(command, step, is_fatal=signal != "ctrl-c")
+        if signal == "power failure":
+            cluster.run_only(())
+        return was_interrupted
+
+    check_each_step(nodes, play)
+
+
+OPPOSING = [
+    (2, "rm n1 --lost", "rm n2 --lost"),
+    (2, "rm n2 --lost", "rm n1 --lost"),
+    (3, "rm n2 n3 --lost", "rm n1 n3 --lost"),
+    (3, "rm n2 n3 --lost", "replace n1 --lost"),
+    (3, "rm n1 --lost", "rm n2 n3 --lost"),
+    (4, "rm n1 n2 --lost", "rm n3 n4 --lost"),
+    (5, "rm n1 n2 n3 --lost", "rm n4 n5 --lost"),
+]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("first_step", range(3, 14))
+@pytest.mark.parametrize(("nodes", "first", "second"), OPPOSING)
+def test_cluster_recovers_from_two_sides_removing_each_other(nodes, first, second, first_step):
+    def write(cluster, prefix):
+        """Write with W=1 once this side has taken over, and with the default W until then."""
+        via = cluster.running()[0]
+        cluster.write(via, prefix, w=1 if cluster.topology(via).lost else 0)
+
+    def play(cluster, step):
+        names = cluster.config.names
+        cluster.interrupt(prepare(cluster, first), first_step, is_fatal=True)
+        if cluster.config.names != names:
+            pytest.skip("the first removal is complete")
+        write(cluster, "first")
+        was_interrupted = cluster.interrupt(prepare(cluster, second), step, is_fatal=True)
+        write(cluster, "second")
+        return was_interrupted
+
+    check_each_step(nodes, play)
