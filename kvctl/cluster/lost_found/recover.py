@@ -31,7 +31,14 @@ from kvctl_node.causality.dvvset import StoredObject, encode_context
 from kvctl_node.errors import ConditionFailedError, StoreError, UnavailableError
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.storage.load_format import encode_line
-from kvctl_node.storage.lost_found import Check, Entry, LostFound, saved_bytes, write_check
+from kvctl_node.storage.lost_found import (
+    SPLIT_REASON,
+    Check,
+    Entry,
+    LostFound,
+    saved_bytes,
+    write_check,
+)
 
 _BATCH_KEYS = 512
 
@@ -134,7 +141,8 @@ class Recovery:
             skipped=counts["conflict"] + counts["unverified"],
             unchecked=counts["unavailable"],
             error=str(self.errors.get(entry.path, "")),
-            is_complete=entry.dropped_records_file() is not None,
+            is_complete=entry.dropped_records_file() is not None
+            or entry.note.reason == SPLIT_REASON,
             at_ms=self._now_ms,
             saved_bytes=size_bytes,
         )

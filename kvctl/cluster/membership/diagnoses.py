@@ -9,7 +9,7 @@ from kvctl.cluster.membership.deployment import LockedDeployment
 from kvctl.cluster.membership.finalize import removable_nodes, resume_change
 from kvctl.cluster.membership.forcing import break_tie
 from kvctl.cluster.membership.lost_nodes import lost_member_hint
-from kvctl.cluster.membership.progress import newest_response
+from kvctl.cluster.membership.progress import best_informed, newest_response
 from kvctl.cluster.membership.restore_votes import (
     Responses,
     admission_coordinator,
@@ -110,7 +110,8 @@ def _lost_member_fix(
     """Return the fix for a lost member. One that runs is waiting for the vote that readmits it."""
     tool = f"kvctl -c {cluster.config.name}"
     if name not in responses:
-        return lost_member_hint(name, tool), None
+        lost = responses[best_informed(responses)[0]].lost
+        return lost_member_hint(name, [node for node in lost if node not in responses], tool), None
     if silent := [other for other in cluster.config.names if other not in responses]:
         return f"start or resume {', '.join(silent)}, so that the nodes can readmit {name}", None
     if outdated:  # Before release 0.13.0, a voter may never propose the readmission.

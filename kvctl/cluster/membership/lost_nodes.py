@@ -88,13 +88,15 @@ def marked_lost_message(names: Sequence[str]) -> str:
     )
 
 
-def lost_member_hint(name: str, tool: str = "kvctl") -> str:
+def lost_member_hint(name: str, lost: Sequence[str], tool: str = "kvctl") -> str:
     """Return the two ways to resolve a member that is marked as lost.
 
-    `tool` is the start of each suggested command, such as `kvctl -c shop`.
+    The `lost` members can be removed only together. `tool` is the start of each suggested
+    command, such as `kvctl -c shop`.
     """
     return (
-        f"run `{tool} node rm {name} --lost` to remove it, or `{tool} start {name}` to rebuild it"
+        f"run `{tool} node rm {' '.join(lost)} --lost` to finish the removal, or "
+        f"`{tool} start {name}` to rebuild the node"
     )
 
 

@@ -278,8 +278,9 @@ class Members:
                 f"the change is only partly rolled back: {', '.join(gone)} had already left",
                 hint=f"run `kvctl node add {' '.join(gone)}` to restore the original size",
             )
-        for name in self._newest().lost:
-            self._cluster.notify(f"{name} is still marked as lost; {lost_member_hint(name)}")
+        lost = self._newest().lost
+        for name in lost:
+            self._cluster.notify(f"{name} is still marked as lost; {lost_member_hint(name, lost)}")
 
     def _undo_completed_steps(self, timeout_s: float) -> bool:
         """Run an opposite change if the last one stopped partway. Return False if it did not."""

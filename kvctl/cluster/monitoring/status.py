@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
+from kvctl.cluster.membership.progress import newest_response
 from kvctl.cluster.membership.splits import describe_split
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
@@ -49,7 +50,7 @@ from kvctl.processes.presence import ELSEWHERE
 from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.permissions import is_missing
-from kvctl_node.protocol.admin_messages import CHANGES, NoArguments
+from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.ring.ownership import replica_shares
 from kvctl_node.storage.lost_found import LostFound
@@ -61,6 +62,7 @@ _HEALTH_WARNINGS = {
 }
 """Messages for the degraded states that a serving node can report (`kvctl_node.core.admin`)."""
 _OTHER_VERSION = "still running kvctl {}; run `kvctl restart --all` to switch versions"
+_MARKED_LOST = "marked as lost by an unfinished removal; run `kvctl doctor` for the remedy"
 _NO_WRITES = "rejecting writes because its disk is full or it cannot flush"
 
 
@@ -104,12 +106,12 @@ def run_health_check(
     states |= dict.fromkeys(elsewhere, ProcessState.RUNNING)
     snapshots: Snapshots = {}
     transports: dict[str, str] = {}
-    split = ""
+    views: dict[str, ChangesAnswer] = {}
     if running or elsewhere:
         with AdminClient(directory, config, timeout_s=timeout_s) as nodes:
             snapshots = nodes.status(running + elsewhere)
             transports = nodes.connections.transports
-            split = _find_split(nodes, snapshots)
+            views = nodes.query(dict.fromkeys(snapshots, NoArguments()), CHANGES, may_refuse=True)
     outdated = other_releases({name: processes[name] for name in running})
     shares = replica_shares(initial_topology(config).old.rows)
     epochs = [snapshot.ring_epoch for snapshot in snapshots.values()]
@@ -124,8 +126,7 @@ def run_health_check(
             snapshot = None  # a different process responded
         health, reason = _node_health(directory, name, run, state, snapshot)
         notes = [reason, ELSEWHERE if name in elsewhere else "", losses.get(name, "")]
-        if snapshot is not None and name in streaming:
-            notes.append(streaming[name])
+        notes += [_lost_note(name, views), streaming.get(name, "") if snapshot else ""]
         if name in outdated:
             notes.append(_OTHER_VERSION.format(outdated[name].version))
         return NodeStatus(
@@ -152,14 +153,14 @@ def run_health_check(
         epoch=max([1, *epochs]),
         nodes=tuple(map(node_status, config.nodes)),
         linearizable=config.linearizable,
-        split=split,
+        split=describe_split(views),
     )
 
 
-def _find_split(nodes: AdminClient, snapshots: Snapshots) -> str:
-    """Describe a proven split among the nodes that responded, or return "" if there is none."""
-    requests = dict.fromkeys(snapshots, NoArguments())
-    return describe_split(nodes.query(requests, CHANGES, may_refuse=True))
+def _lost_note(name: str, views: dict[str, ChangesAnswer]) -> str:
+    """Return a note if the node is marked as lost and no change is removing it, or else ""."""
+    newest = newest_response(views)
+    return _MARKED_LOST if newest and name in newest.lost and not newest.pending else ""
 
 
 def _streaming_notes(snapshots: Snapshots, config: ClusterConfig) -> dict[str, str]:

@@ -66,12 +66,12 @@ def test_split_fails_the_health_check_until_it_is_fixed(
 
 def test_overruled_disk_goes_to_lost_found(cluster: kvctl.Cluster) -> None:
     take_over(cluster, "n1")
+    assert "lost" in cluster.status(timeout_s=30).node("n2").reason
     cluster.kill("n1")
     cluster.start("n2")
     change = decommission_request(cluster.config, ["n1", "n3"], gives_up=True, by_force=True)
     cluster.members.begin(change)
-    with pytest.warns(UserWarning, match="recover"):
-        cluster.members.wait_and_finalize(timeout_s=120)
+    cluster.members.wait_and_finalize(timeout_s=120)
     entries = LostFound(cluster.directory.path).entries()
     assert "n1" in [entry.note.node for entry in entries if entry.has_store()]
 

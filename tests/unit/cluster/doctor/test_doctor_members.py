@@ -29,7 +29,9 @@ def diagnose(tmp_path: Path) -> Diagnose:
         down: str = "", wiped: str = "", nodes: int = 3, outdated: str = "", **fields: Any
     ) -> list[Diagnosis]:
         state = locked_state(tmp_path, UpOptions(nodes=nodes))
-        responses = {name: changes_response(name, **fields) for name in NAMES if name != down}
+        responses = {
+            name: changes_response(name, **fields) for name in NAMES if name not in down.split()
+        }
         for name in wiped.split():
             responses[name] = replace(responses[name], uuid=f"new-disk-of-{name}")
         return list(membership_diagnoses(LockedLocalDeployment(state), responses, outdated.split()))
@@ -75,3 +77,8 @@ def test_an_outdated_voter_is_restarted_so_that_it_readmits_a_lost_member(
 ) -> None:
     [diagnosis] = diagnose(lost=("n1",), wiped="n1", outdated="n3")
     assert "`kvctl -c shop restart n3`" in diagnosis.fix
+
+
+def test_lost_members_are_removed_together(diagnose: Diagnose) -> None:
+    found = diagnose(lost=("n1", "n3"), down="n1 n3")
+    assert ["node rm n1 n3 --lost" in diagnosis.fix for diagnosis in found] == [True, True]
