@@ -192,7 +192,7 @@ def rm(
 ) -> ExitCode:
     """Decommission nodes: stream their data to the remaining nodes, then remove them.
 
-    The cluster keeps serving requests. If you press Ctrl-C, the change continues in the
+    The cluster keeps serving requests. After Ctrl-C, a change that has started continues in the
     background. If --lost would discard the last replica of any data, kvctl asks for confirmation
     on a terminal, unless you pass --commit. Data loss warnings assume that every write used the
     cluster's write quorum, so a write made with a smaller -w can be lost without a warning.
@@ -215,7 +215,7 @@ def replace(
 ) -> ExitCode:
     """Replace a node with a new one that has the same capacity and zone.
 
-    The cluster keeps serving requests. If you press Ctrl-C, the change continues in the
+    The cluster keeps serving requests. After Ctrl-C, a change that has started continues in the
     background.
 
     Examples:
@@ -326,6 +326,8 @@ def _start_change(
             run.out.note(
                 "interrupted; run `kvctl node changes` to see whether the change has started"
             )
+            if change.lost:
+                run.out.note("hint: if it has not, repeat this command to finish the removal")
             raise
         except NameTakenError:
             continue
