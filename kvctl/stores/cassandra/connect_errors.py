@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Mapping
 from typing import Any
 
-from cassandra import AuthenticationFailed, DriverException, OperationTimedOut
+from cassandra import AuthenticationFailed, DriverException
 from cassandra.connection import ConnectionShutdown
 
 from kvctl.stores.cassandra.failures import AUTH_OUTAGE_HINT, describe_error, is_auth_outage
@@ -21,6 +21,9 @@ ENABLE_TLS_HINT = (
 )
 _TLS_PROBE_TIMEOUT_S = 2.0
 _BAD_CREDENTIALS = "0100"
+_CLOSED = (ssl.SSLError, BrokenPipeError, ConnectionResetError, ConnectionShutdown)
+_ACCEPTED = (*_CLOSED, DriverException)
+"""The errors of a TCP connection that the node accepted."""
 
 ConnectErrors = Mapping[Any, Exception]
 """The error of the last connection attempt, by driver endpoint."""
@@ -53,22 +56,24 @@ def handshake_error(errors: ConnectErrors) -> UnavailableError | None:
     return None
 
 
-def connection_error(errors: ConnectErrors, *, may_need_tls: bool) -> UnavailableError | None:
-    """Return the error that best explains why no session could be opened, if any node failed.
+def connection_error(
+    errors: ConnectErrors, *, uses_tls: bool, is_managed: bool = False
+) -> UnavailableError:
+    """Return the error that best explains why no session could be opened, from at least one.
 
     A dead contact point explains the least, because the others should have taken its place.
+    `is_managed` means that the nodes are those of a local cluster, which never use TLS.
     """
     if refusal := handshake_error(errors):
         return refusal
-    for endpoint, error in errors.items():
-        if isinstance(error, OperationTimedOut | ConnectionShutdown | ConnectionResetError):
-            if may_need_tls and _speaks_tls(endpoint.resolve()):
-                return UnavailableError(f"{endpoint} requires TLS", hint=ENABLE_TLS_HINT)
-            return _unavailable(endpoint, error)
-    return _unavailable(*next(iter(errors.items()))) if errors else None
-
-
-def _unavailable(endpoint: object, error: Exception) -> UnavailableError:
+    endpoint, error = max(errors.items(), key=lambda item: isinstance(item[1], _ACCEPTED))
+    if uses_tls and isinstance(error, _CLOSED):
+        # With TLS 1.3, the connection can close before the client reads the server's alert.
+        message = f"{endpoint} closed the TLS connection; it may require a client certificate"
+        return UnavailableError(message, hint=TLS_HINT)
+    may_need_tls = not (uses_tls or is_managed)
+    if may_need_tls and isinstance(error, _ACCEPTED) and _speaks_tls(endpoint.resolve()):
+        return UnavailableError(f"{endpoint} requires TLS", hint=ENABLE_TLS_HINT)
     reason = describe_error(error).rpartition("Last error: ")[2]
     return UnavailableError(f"{endpoint} is unavailable: {reason}")
 

@@ -74,9 +74,13 @@ def open_session(
     except (*DRIVER_ERRORS, OSError) as error:
         cluster.shutdown()
         _check_dc(cluster, options.dc)
-        may_need_tls = cluster.ssl_context is None and not url.is_managed
-        failure = connection_error(cluster.connect_errors, may_need_tls=may_need_tls)
-        raise failure or UnavailableError(describe_error(error)) from error
+        if not cluster.connect_errors:
+            raise UnavailableError(describe_error(error)) from error
+        raise connection_error(
+            cluster.connect_errors,
+            uses_tls=cluster.ssl_context is not None,
+            is_managed=url.is_managed,
+        ) from error
     except BaseException:
         cluster.shutdown()
         raise

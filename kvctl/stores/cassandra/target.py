@@ -97,6 +97,8 @@ class CassandraTarget(ExternalTarget):
 
     def create_schema(self) -> None:
         apply_schema(self.session, self.missing_schema())
+        # A guardrail rejects a statement when it is prepared. Find out before any write is queued.
+        _ = self._statements
 
     @cached_property
     def _statements(self) -> Statements:

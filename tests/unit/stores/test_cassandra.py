@@ -261,6 +261,15 @@ def test_failed_read_is_unavailable_with_a_readable_message(error: Exception, to
     assert (type(failure), failure.message) == (UnavailableError, told)
 
 
+def test_a_guardrail_stops_a_load_before_its_first_write(monkeypatch: pytest.MonkeyPatch) -> None:
+    session = RingSession()
+    session.prepare = Mock(side_effect=InvalidRequest("Guardrail user_timestamps violated"))
+    monkeypatch.setattr("kvctl.stores.cassandra.target.open_session", Mock(return_value=session))
+    monkeypatch.setattr("kvctl.stores.cassandra.schema.missing_definition", lambda *_: [])
+    with pytest.raises(InvalidRequestError):
+        CassandraTarget(URL, RequestOptions()).create_schema()
+
+
 def test_a_schema_change_skips_a_node_that_cannot_check_permissions() -> None:
     session = Mock(get_pool_state=lambda: dict.fromkeys("abc"))
     results = Mock(side_effect=[PERMISSIONS_UNCHECKED, None, DENIED])

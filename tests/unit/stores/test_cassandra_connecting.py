@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Iterator
 from itertools import pairwise
 from unittest.mock import Mock
@@ -14,7 +15,7 @@ from cassandra import AuthenticationFailed
 from cassandra.cluster import Cluster
 
 from kvctl.stores.cassandra import connection, driver_cluster
-from kvctl.stores.cassandra.connect_errors import LOGIN_HINT, TLS_HINT
+from kvctl.stores.cassandra.connect_errors import LOGIN_HINT, TLS_HINT, connection_error
 from kvctl.stores.cassandra.driver_cluster import DriverCluster
 from kvctl.stores.cassandra.failures import AUTH_OUTAGE_HINT
 from kvctl.stores.target import RequestOptions
@@ -73,6 +74,11 @@ def test_dead_contact_points_do_not_hide_the_cause(
     with pytest.raises(UnavailableError, match=r"127\.0\.0\.1:6") as raised:
         connection.open_session(URL, RequestOptions())
     assert raised.value.hint == hint
+
+
+@pytest.mark.parametrize("error", [ssl.SSLEOFError(), BrokenPipeError()])
+def test_a_tls_connection_that_closes_without_an_alert_gets_the_tls_hint(error: OSError) -> None:
+    assert connection_error({"a": REFUSED, "b": error}, uses_tls=True).hint == TLS_HINT
 
 
 @pytest.fixture
