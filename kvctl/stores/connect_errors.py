@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from kvctl.stores.url import StoreUrl
+from kvctl.stores.url import LOGIN_HINT, StoreUrl
 from kvctl_node.errors import UnavailableError
 
 _CLOSED = "reset by peer|closed|broken pipe|EOF|BadStatusLine"
@@ -29,6 +29,8 @@ def diagnose(url: StoreUrl, errors: Sequence[UnavailableError]) -> UnavailableEr
     message = "; ".join(error.message for error in errors)
     patterns = _TLS_HINTS if url.uses_tls else _PLAINTEXT_HINTS
     hints = [error.hint for error in errors if error.hint]
+    if LOGIN_HINT in hints and url.password:
+        return UnavailableError(message, "check the user name and password")
     hints += [
         hint.format(scheme=url.scheme)
         for pattern, hint in patterns.items()

@@ -174,7 +174,9 @@ def _connect(server: str, url: StoreUrl) -> Iterator[Redis]:
         with server_client(server, url) as client:
             yield client
     except DRIVER_ERRORS as error:
-        raise unavailable_error(f"{server} is unavailable", error) from error
+        is_denied = isinstance(error, AuthenticationError)
+        problem = "rejected the login" if is_denied else "is unavailable"
+        raise unavailable_error(f"{server} {problem}", error) from error
 
 
 def _member_addresses(

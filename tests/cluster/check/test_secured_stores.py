@@ -75,7 +75,7 @@ def test_load_dump_and_check_work_on_a_distant_server(url, command, tmp_path):
         ("cacert=[^&]*", "", ExitCode.UNAVAILABLE, "cacert="),
         ("127.0.0.1", "localhost", ExitCode.UNAVAILABLE, "host name"),
         ("&cert=.*", "", ExitCode.UNAVAILABLE, "key="),
-        ("@", "x@", ExitCode.UNAVAILABLE, "PASSWORD"),
+        ("@", "x@", ExitCode.UNAVAILABLE, "check the user name"),
         (r"s(://.*)\?cacert.*", r"\1", ExitCode.UNAVAILABLE, "requires TLS"),
         ("s://", "://", ExitCode.USAGE, "TLS"),
         ("/ca.pem", "/missing.pem", ExitCode.USAGE, "cacert"),
