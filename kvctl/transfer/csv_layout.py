@@ -159,11 +159,17 @@ def _no_header_error(rows: list[Line], given: str, options: ReadOptions) -> Inva
         return InvalidRequestError("the table has only one column", hint=ONE_COLUMN_HINT)
     for name, option in options.selected.items():
         if not name.isdecimal():
-            return _unknown_column_error(option, name, cells)
+            error = _unknown_column_error(option, name, cells)
+            hint = f"{error.hint}; if line {number} is data, pass --no-header and column numbers"
+            return InvalidRequestError(error.message, hint=hint)
+    reason = (
+        f"its cells are {quote_names(cells)}"
+        if options.key
+        else f"none of its cells ({quote_names(cells)}) is named 'key'"
+    )
     as_header = "--header" if options.key else "--key with the name of the key column"
     return InvalidRequestError(
-        f"cannot tell whether line {number} is a header: none of its cells "
-        f"({quote_names(cells)}) is named 'key'",
+        f"cannot tell whether line {number} is a header: {reason}",
         hint=f"pass {as_header} if it is a header, or --no-header if it is data",
     )
 

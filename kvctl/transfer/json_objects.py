@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.transfer.json_path import field_hint, find_field, is_object, members
+from kvctl.transfer.json_path import field_hint, find_field, members
 from kvctl.transfer.json_tables import INDEX
 from kvctl.transfer.jsonl import Fields, key_text, parse_fields, value_text
 from kvctl.transfer.key_template import KeyTemplate
 from kvctl.transfer.reader_types import InputReport, LoadedRecord, RefusedRecordError, quote_text
 from kvctl_node.errors import InvalidRequestError
+
+_INVALID_KEY_TYPES = {"{": "an object", "[": "an array", "t": "true", "f": "false", "n": "null"}
+"""The JSON values that cannot be part of a key, by their first character."""
 
 
 def parse_object(
@@ -40,14 +43,14 @@ def parse_object(
 
 def _key_part(fields: Fields, path: str, template: KeyTemplate) -> str:
     raw = _field(fields, path, template.option)
-    if is_object(raw):
+    if kind := _INVALID_KEY_TYPES.get(chr(memoryview(raw)[0])):
         raise InvalidRequestError(
             f"invalid record: the key must be a string or a number, but {quote_text(path)} is "
-            "an object",
+            f"{kind}",
             hint=field_hint(template.option, members(raw), f"{path}."),
         )
-    if not template.is_plain and bytes(raw) in (b"null", b'""'):
-        raise InvalidRequestError(f"invalid record: field {quote_text(path)} is null or empty")
+    if not template.is_plain and bytes(raw) == b'""':
+        raise InvalidRequestError(f"invalid record: field {quote_text(path)} is empty")
     return key_text(raw)
 
 

@@ -72,3 +72,16 @@ def test_an_invalid_template_loads_nothing(options, kvctl, store):
 def test_a_template_is_suggested_for_a_compound_key(options, is_suggested, kvctl, store):
     outcome = kvctl("load", "--key", *options.split(), stdin=ORDERS)
     assert ("--key-template" in outcome.stderr) is is_suggested
+
+
+@pytest.mark.parametrize("value", [b"true", b"[1]", b"null", b"{}"])
+def test_a_field_of_the_wrong_type_is_named(value, kvctl, store):
+    outcome = kvctl("load", "-q", "--key-template={a}:{b}", stdin=b'[{"a":1,"b":%s}]' % value)
+    assert (outcome.code, "'b'" in outcome.stderr) == (1, True)
+
+
+@pytest.mark.parametrize("template", ["x:{user}", "{1}:{2}"])
+def test_a_file_without_a_header_gets_the_option_that_it_needs(template, kvctl, store):
+    outcome = kvctl("load", "--key-template", template, stdin=b"al,1,tea\nbo,1,jam\n")
+    assert (outcome.code, "--no-header" in outcome.stderr) == (2, True)
+    assert "'key'" not in outcome.stderr

@@ -154,6 +154,7 @@ def _transfer_rows() -> Iterator[Row]:
     for command, option, stdin, value in (
         ("load", "--format map", b'{"k":"v","key":"x","value":"y"}', b"v"),
         ("load --value b", "--key c", b"a,b,c\nx,v,k\n", b"v"),
+        ("load --value b", "--key-template {c}", b"a,b,c\nx,v,k\n", b"v"),
         ("load --key a", "--value c", b"a,b,c\nk,x,v\n", b"v"),
         ("load --key 1 --value 2", "--header", b"k,name\n", None),
         ("load --format csv --no-header", "--delimiter :", b"k:v,w\n", b"v,w"),
