@@ -53,7 +53,7 @@ class CopiesPane(VerticalScroll):
         yield self._notes
 
     def on_mount(self) -> None:
-        self.run_worker(self._keep_current)
+        self.run_worker(self._keep_current())
 
     async def _keep_current(self) -> None:
         """Read the copies until the pane is removed."""

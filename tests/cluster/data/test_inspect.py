@@ -184,8 +184,8 @@ def test_inspect_matches_the_storage_of_every_node(
         write_randomly(cluster, nodes, rng)
         cluster.flush(*rng.sample(nodes, 3))
 
-        # Without repair messages, the new node cannot finish streaming, so its ranges keep moving.
-        cluster.link("*<>*", drop=True, kind="repair")
+        # Without Merkle messages, the new node cannot finish streaming, so its ranges keep moving.
+        cluster.link("*<>*", drop=True, kind="merkle")
         assert run("node", "add", "--dc", "a", "--no-wait").code == 0
         wait_until(lambda: any(cluster.where(key).moving for key in KEYS))
         moving = next(place for place in map(cluster.where, KEYS) if place.moving)
