@@ -101,8 +101,8 @@ class StatusDocument(Document, kw_only=True):
     level: str | UnsetType = UNSET
     """Default consistency level. `local` and `each` wait for majorities of data centers instead of
     the R and W in `quorum`. Present only in `kvctl status`, if there are named data centers."""
-    split: str = ""
-    """Which nodes have conflicting topologies. Empty unless their responses prove a split."""
+    split: str | UnsetType = UNSET
+    """Which nodes have conflicting topologies. Present only if their responses prove a split."""
 
 
 class BeliefDocument(Document, kw_only=True):
