@@ -3,6 +3,9 @@
 A command's module is imported only when the command runs, so that `kvctl get` does not pay for the
 imports of other commands. The summaries are therefore duplicated here, and a test checks that they
 match the command docstrings.
+
+The dashboard, the lab and the demos are built on this package, so each defines the command that
+launches it.
 """
 
 from __future__ import annotations
@@ -15,118 +18,262 @@ class CommandEntry(NamedTuple):
 
     module: str
     summary: str
-    is_group: bool
+    is_group: bool = False
     """Whether the module's commands are subcommands of this entry."""
-    default_command: str
+    default_command: str = ""
     """The subcommand to run if none is named, or "" if a subcommand is required."""
-    is_read_only: bool
+    is_read_only: bool = False
+    """Whether the command is read-only with any options."""
 
 
-_TABLE = """
-Clusters
-    up          cluster      Start a cluster, creating it if it does not exist.
-    down        cluster      Stop a cluster; add --purge to delete its data.
-    ls*         cluster      List the clusters on this machine.
-    doctor      cluster      Diagnose problems with clusters; add --fix to repair them.
-    gateway     gateway/     Serve the cluster to Redis or HTTP clients.
-    exec        exec         Run a command with the cluster's environment variables set.
-    config      config/      Validate, show, change and explain settings.
-Nodes
-    status*     status       Show the state and health of each node.
-    start       lifecycle    Start nodes and wait until they are ready.
-    stop        lifecycle    Stop nodes gracefully.
-    restart     lifecycle    Stop nodes gracefully and start them again.
-    kill        lifecycle    Kill nodes immediately (SIGKILL).
-    pause       lifecycle    Suspend nodes so that they stop responding (SIGSTOP).
-    resume      lifecycle    Resume paused nodes (SIGCONT).
-    wipe        lifecycle    Erase all data on the selected nodes and restart them.
-    flush       storage      Write each node's memtable to a new SSTable.
-    compact     storage      Merge each node's SSTables into one.
-    salvage     storage      Keep a node's readable records, and set the rest aside.
-    autoscale   autoscale/   Scale the cluster automatically with load.
-    node        node/        Add, remove, replace and resize nodes.
-    nodetool    nodetool     Run nodetool on a node of a local Cassandra cluster.
-Data
-    put         put          Store a value under a key.
-    get*        get          Print the value of a key.
-    del         put          Delete a key, or all keys with a prefix.
-    incr        incr         Add to a counter, and print the new total.
-    set         sets/        Add elements to a set, or remove them.
-    scan*       scan         List keys and values, optionally by prefix.
-    conflicts*  conflicts    List keys that have conflicting versions (siblings).
-    resolve     conflicts    Replace a key's siblings with a single value.
-    load        load_dump    Import records from JSON, JSON Lines, CSV or TSV.
-    dump*       load_dump    Export all records as JSON Lines or CSV.
-    backup      backup       Back up all records, including siblings, to a directory.
-    restore     backup       Restore a backup into a cluster.
-    recover     recover      Restore the records in lost+found that the cluster lacks.
-Faults
-    partition   faults       Partition the network between groups of nodes.
-    isolate     faults       Disconnect a node from its peers, in one or both directions.
-    link        faults       Delay, drop or duplicate messages on individual network links.
-    clock       faults       Set the wall clock of nodes ahead or back.
-    disk        faults       Simulate a full or slow disk on nodes.
-    faults*     faults       List active faults and how many messages each affected.
-    heal        faults       Remove one or all injected faults.
-    reset       reset        Heal all faults and start all nodes; --purge erases the data.
-Replication
-    hints       hints        Show the hints stored for unreachable nodes.
-    handoff     hints        Deliver pending hints now and wait until none remain.
-    merkle*     repair       Compare two nodes' Merkle trees without repairing them.
-    repair      repair       Run anti-entropy repair to synchronize replicas.
-Inspection and testing
-    dashboard*  dashboard.cli Monitor the cluster and inject faults in a terminal UI.
-    ring*       ring         Show each node's share of the token ring.
-    where*      ring         Show the replicas and fallback nodes for a key.
-    inspect*    inspect      Show each node's copy of a key, or one node's records.
-    why*        why          Explain the write history of a key.
-    gossip*     gossip       Show which peers each node considers up, suspect or down.
-    wait*       gossip       Wait until the cluster meets a condition.
-    logs*       logs         Print node logs in chronological order.
-    events*     logs         Print structured node events in chronological order.
-    watch*      watch        Stream changes to keys as they happen.
-    metrics*    metrics      Print node metrics in OpenMetrics format.
-    check       check        Test a store's consistency guarantees under injected faults.
-    bench       bench        Measure throughput and latency, verifying every read.
-Demos
-    demo        demos.cli    Run a guided failure demo, or list the demos.
-    lab         lab.cli/open Step through a simulated cluster one message at a time.
-    run         demos.cli    Run a scenario file.
-Help
-    help*       help         Read a manual page, or list all pages.
-    schema*     schema       Print the JSON Schema of a command's -o json output.
-    version*    help         Print the kvctl, data format and protocol versions.
-Shell
-    completion* completion/  Set up shell completion for bash, zsh or fish.
-"""
-"""The name, module (in `kvctl.cli.commands`) and summary of each command.
-
-A `*` marks a command that is read-only with any options. A `/` marks a group, and may be followed
-by the group's default subcommand. A dotted module is relative to `kvctl`: the dashboard, the lab
-and the demos are built on this package, so each defines the command that launches it.
-"""
-
-
-def _parse_table(table: str) -> dict[str, dict[str, CommandEntry]]:
-    sections: dict[str, dict[str, CommandEntry]] = {}
-    for line in table.strip().splitlines():
-        if not line.startswith(" "):
-            section = sections[line] = {}
-            continue
-        name, location, summary = line.split(maxsplit=2)
-        module, group, default_command = location.partition("/")
-        entry = CommandEntry(
-            f"kvctl.{module}" if "." in module else f"kvctl.cli.commands.{module}",
-            summary,
-            bool(group),
-            default_command,
-            name.endswith("*"),
-        )
-        section[name.rstrip("*")] = entry
-    return sections
-
-
-SECTIONS = _parse_table(_TABLE)
+SECTIONS: dict[str, dict[str, CommandEntry]] = {
+    "Clusters": {
+        "up": CommandEntry(
+            "kvctl.cli.commands.cluster", "Start a cluster, creating it if it does not exist."
+        ),
+        "down": CommandEntry(
+            "kvctl.cli.commands.cluster", "Stop a cluster; add --purge to delete its data."
+        ),
+        "ls": CommandEntry(
+            "kvctl.cli.commands.cluster", "List the clusters on this machine.", is_read_only=True
+        ),
+        "doctor": CommandEntry(
+            "kvctl.cli.commands.cluster",
+            "Diagnose problems with clusters; add --fix to repair them.",
+        ),
+        "gateway": CommandEntry(
+            "kvctl.cli.commands.gateway",
+            "Serve the cluster to Redis or HTTP clients.",
+            is_group=True,
+        ),
+        "exec": CommandEntry(
+            "kvctl.cli.commands.exec", "Run a command with the cluster's environment variables set."
+        ),
+        "config": CommandEntry(
+            "kvctl.cli.commands.config",
+            "Validate, show, change and explain settings.",
+            is_group=True,
+        ),
+    },
+    "Nodes": {
+        "status": CommandEntry(
+            "kvctl.cli.commands.status",
+            "Show the state and health of each node.",
+            is_read_only=True,
+        ),
+        "start": CommandEntry(
+            "kvctl.cli.commands.lifecycle", "Start nodes and wait until they are ready."
+        ),
+        "stop": CommandEntry("kvctl.cli.commands.lifecycle", "Stop nodes gracefully."),
+        "restart": CommandEntry(
+            "kvctl.cli.commands.lifecycle", "Stop nodes gracefully and start them again."
+        ),
+        "kill": CommandEntry("kvctl.cli.commands.lifecycle", "Kill nodes immediately (SIGKILL)."),
+        "pause": CommandEntry(
+            "kvctl.cli.commands.lifecycle", "Suspend nodes so that they stop responding (SIGSTOP)."
+        ),
+        "resume": CommandEntry("kvctl.cli.commands.lifecycle", "Resume paused nodes (SIGCONT)."),
+        "wipe": CommandEntry(
+            "kvctl.cli.commands.lifecycle", "Erase all data on the selected nodes and restart them."
+        ),
+        "flush": CommandEntry(
+            "kvctl.cli.commands.storage", "Write each node's memtable to a new SSTable."
+        ),
+        "compact": CommandEntry(
+            "kvctl.cli.commands.storage", "Merge each node's SSTables into one."
+        ),
+        "salvage": CommandEntry(
+            "kvctl.cli.commands.storage", "Keep a node's readable records, and set the rest aside."
+        ),
+        "autoscale": CommandEntry(
+            "kvctl.cli.commands.autoscale",
+            "Scale the cluster automatically with load.",
+            is_group=True,
+        ),
+        "node": CommandEntry(
+            "kvctl.cli.commands.node", "Add, remove, replace and resize nodes.", is_group=True
+        ),
+        "nodetool": CommandEntry(
+            "kvctl.cli.commands.nodetool", "Run nodetool on a node of a local Cassandra cluster."
+        ),
+    },
+    "Data": {
+        "put": CommandEntry("kvctl.cli.commands.put", "Store a value under a key."),
+        "get": CommandEntry(
+            "kvctl.cli.commands.get", "Print the value of a key.", is_read_only=True
+        ),
+        "del": CommandEntry("kvctl.cli.commands.put", "Delete a key, or all keys with a prefix."),
+        "incr": CommandEntry(
+            "kvctl.cli.commands.incr", "Add to a counter, and print the new total."
+        ),
+        "set": CommandEntry(
+            "kvctl.cli.commands.sets", "Add elements to a set, or remove them.", is_group=True
+        ),
+        "scan": CommandEntry(
+            "kvctl.cli.commands.scan",
+            "List keys and values, optionally by prefix.",
+            is_read_only=True,
+        ),
+        "conflicts": CommandEntry(
+            "kvctl.cli.commands.conflicts",
+            "List keys that have conflicting versions (siblings).",
+            is_read_only=True,
+        ),
+        "resolve": CommandEntry(
+            "kvctl.cli.commands.conflicts", "Replace a key's siblings with a single value."
+        ),
+        "load": CommandEntry(
+            "kvctl.cli.commands.load_dump", "Import records from JSON, JSON Lines, CSV or TSV."
+        ),
+        "dump": CommandEntry(
+            "kvctl.cli.commands.load_dump",
+            "Export all records as JSON Lines or CSV.",
+            is_read_only=True,
+        ),
+        "backup": CommandEntry(
+            "kvctl.cli.commands.backup", "Back up all records, including siblings, to a directory."
+        ),
+        "restore": CommandEntry("kvctl.cli.commands.backup", "Restore a backup into a cluster."),
+        "recover": CommandEntry(
+            "kvctl.cli.commands.recover",
+            "Restore the records in lost+found that the cluster lacks.",
+        ),
+    },
+    "Faults": {
+        "partition": CommandEntry(
+            "kvctl.cli.commands.faults", "Partition the network between groups of nodes."
+        ),
+        "isolate": CommandEntry(
+            "kvctl.cli.commands.faults",
+            "Disconnect a node from its peers, in one or both directions.",
+        ),
+        "link": CommandEntry(
+            "kvctl.cli.commands.faults",
+            "Delay, drop or duplicate messages on individual network links.",
+        ),
+        "clock": CommandEntry(
+            "kvctl.cli.commands.faults", "Set the wall clock of nodes ahead or back."
+        ),
+        "disk": CommandEntry("kvctl.cli.commands.faults", "Simulate a full or slow disk on nodes."),
+        "faults": CommandEntry(
+            "kvctl.cli.commands.faults",
+            "List active faults and how many messages each affected.",
+            is_read_only=True,
+        ),
+        "heal": CommandEntry("kvctl.cli.commands.faults", "Remove one or all injected faults."),
+        "reset": CommandEntry(
+            "kvctl.cli.commands.reset",
+            "Heal all faults and start all nodes; --purge erases the data.",
+        ),
+    },
+    "Replication": {
+        "hints": CommandEntry(
+            "kvctl.cli.commands.hints", "Show the hints stored for unreachable nodes."
+        ),
+        "handoff": CommandEntry(
+            "kvctl.cli.commands.hints", "Deliver pending hints now and wait until none remain."
+        ),
+        "merkle": CommandEntry(
+            "kvctl.cli.commands.repair",
+            "Compare two nodes' Merkle trees without repairing them.",
+            is_read_only=True,
+        ),
+        "repair": CommandEntry(
+            "kvctl.cli.commands.repair", "Run anti-entropy repair to synchronize replicas."
+        ),
+    },
+    "Inspection and testing": {
+        "dashboard": CommandEntry(
+            "kvctl.dashboard.cli",
+            "Monitor the cluster and inject faults in a terminal UI.",
+            is_read_only=True,
+        ),
+        "ring": CommandEntry(
+            "kvctl.cli.commands.ring",
+            "Show each node's share of the token ring.",
+            is_read_only=True,
+        ),
+        "where": CommandEntry(
+            "kvctl.cli.commands.ring",
+            "Show the replicas and fallback nodes for a key.",
+            is_read_only=True,
+        ),
+        "inspect": CommandEntry(
+            "kvctl.cli.commands.inspect",
+            "Show each node's copy of a key, or one node's records.",
+            is_read_only=True,
+        ),
+        "why": CommandEntry(
+            "kvctl.cli.commands.why", "Explain the write history of a key.", is_read_only=True
+        ),
+        "gossip": CommandEntry(
+            "kvctl.cli.commands.gossip",
+            "Show which peers each node considers up, suspect or down.",
+            is_read_only=True,
+        ),
+        "wait": CommandEntry(
+            "kvctl.cli.commands.gossip",
+            "Wait until the cluster meets a condition.",
+            is_read_only=True,
+        ),
+        "logs": CommandEntry(
+            "kvctl.cli.commands.logs", "Print node logs in chronological order.", is_read_only=True
+        ),
+        "events": CommandEntry(
+            "kvctl.cli.commands.logs",
+            "Print structured node events in chronological order.",
+            is_read_only=True,
+        ),
+        "watch": CommandEntry(
+            "kvctl.cli.commands.watch", "Stream changes to keys as they happen.", is_read_only=True
+        ),
+        "metrics": CommandEntry(
+            "kvctl.cli.commands.metrics",
+            "Print node metrics in OpenMetrics format.",
+            is_read_only=True,
+        ),
+        "check": CommandEntry(
+            "kvctl.cli.commands.check",
+            "Test a store's consistency guarantees under injected faults.",
+        ),
+        "bench": CommandEntry(
+            "kvctl.cli.commands.bench", "Measure throughput and latency, verifying every read."
+        ),
+    },
+    "Demos": {
+        "demo": CommandEntry("kvctl.demos.cli", "Run a guided failure demo, or list the demos."),
+        "lab": CommandEntry(
+            "kvctl.lab.cli",
+            "Step through a simulated cluster one message at a time.",
+            is_group=True,
+            default_command="open",
+        ),
+        "run": CommandEntry("kvctl.demos.cli", "Run a scenario file."),
+    },
+    "Help": {
+        "help": CommandEntry(
+            "kvctl.cli.commands.help", "Read a manual page, or list all pages.", is_read_only=True
+        ),
+        "schema": CommandEntry(
+            "kvctl.cli.commands.schema",
+            "Print the JSON Schema of a command's -o json output.",
+            is_read_only=True,
+        ),
+        "version": CommandEntry(
+            "kvctl.cli.commands.help",
+            "Print the kvctl, data format and protocol versions.",
+            is_read_only=True,
+        ),
+    },
+    "Shell": {
+        "completion": CommandEntry(
+            "kvctl.cli.commands.completion",
+            "Set up shell completion for bash, zsh or fish.",
+            is_group=True,
+            is_read_only=True,
+        ),
+    },
+}
 """The command entries, grouped by their heading in `kvctl --help`."""
 COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 ALIASES: dict[str, tuple[str, ...]] = {
