@@ -555,9 +555,9 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.cli.commands.schema": {"schema_of": "build_schema", "structs_within": "find_structs"},
     "kvctl.cli.context": {
-        "commands_in": "load_commands",
-        "fields_of": "group_parameters",
-        "take_options": "extract_options",
+        "commands_in": "kvctl.cli.registration:load_commands",
+        "fields_of": "kvctl.cli.parsing:group_parameters",
+        "take_options": "kvctl.cli.parsing:extract_options",
     },
     "kvctl.cli.error_handler": {"report": "report_exception", "shown_hint": "hint_with_cluster"},
     "kvctl.cli.options": {

@@ -2,15 +2,18 @@
 
 `kvctl get user:1` runs as follows:
 
-1. `app` looks up the command in `registry` and imports only the module that defines it.
-2. `context` derives the command's parameters from its function signature. Typer extracts the
-   options (`typer_adapter`), and `parameters` converts the strings to the annotated types. Global
-   options may come before or after the command name.
-3. `context` checks that the cluster's engine has the capability that the command needs. The command
-   function (in `commands.get`) then calls the engine's client. It has no logic of its own.
+1. `app` looks up the command in `registry` and imports only the module that defines it, where the
+   `@command` decorator from `registration` marks its function.
+2. `parsing` derives the command's parameters from the function's signature, and adds the
+   `global_options`. Typer extracts the options (`typer_adapter`), and `parameters` converts the
+   strings to the annotated types.
+3. `execution` checks that the cluster's engine has the capability that the command needs, and calls
+   the function (in `commands.get`). That has no logic of its own: it gets a client from its
+   `context`, and calls it.
 4. `kvctl.terminal` prints the result as a table, plain rows or JSON. The result object produces its
    own JSON (`kvctl.client.results`), whose types are defined in `kvctl.schemas`.
-5. `error_handler` turns any exception into a message, a hint and an exit code.
+5. `error_handler` turns any exception into a message, a hint and an exit code. If the cluster was
+   unreachable, `diagnosis` first checks whether it is running.
 
 Startup time matters when `get` runs in a shell loop, so a command's module is imported only when
 the command runs. This is the standard way to defer imports: keep imports at the top of the file,

@@ -10,15 +10,12 @@ import signal
 import sys
 from collections.abc import Sequence
 
-from kvctl.cli.context import (
-    Command,
-    GlobalOptions,
-    extract_options,
-    group_parameters,
-    load_commands,
-)
 from kvctl.cli.error_handler import report_exception
+from kvctl.cli.execution import run_command
+from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.parameters import RawValues
+from kvctl.cli.parsing import Command, extract_options, group_parameters
+from kvctl.cli.registration import load_commands
 from kvctl.cli.registry import ALIASES, COMMANDS, IMPLIED_SUBCOMMANDS
 from kvctl.cli.suggestions import hint_for_command, hint_for_subcommand
 from kvctl.engine.base import Engine
@@ -73,7 +70,7 @@ def _run(words: list[str], given: RawValues, engine: Engine | None) -> ExitCode 
     elif "help" in given:
         Output(None).content(_help(command).encode())
     elif isinstance(command, Command):
-        return command.run(rest, given, engine)
+        return run_command(command, rest, given, engine)
     else:
         print_error_lines(_help(command) if command else _first_screen())
         return ExitCode.USAGE

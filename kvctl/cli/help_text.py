@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from importlib import import_module
 
-from kvctl.cli.context import Command, GlobalOptions, group_parameters, load_commands
+from kvctl.cli.global_options import GlobalOptions
+from kvctl.cli.parsing import Command, group_parameters
+from kvctl.cli.registration import load_commands
 from kvctl.cli.registry import COMMANDS, SECTIONS
 from kvctl.cli.typer_adapter import render_help, typer_command
 

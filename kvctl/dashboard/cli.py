@@ -17,9 +17,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from msgspec import Struct
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import Keyspace, Theme, check_mutually_exclusive
 from kvctl.cli.parameters import Between
+from kvctl.cli.registration import command
 from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.asciicast import write_cast
 from kvctl.dashboard.feeds.live import LiveFeed

@@ -12,7 +12,8 @@ from typing import Annotated
 
 import msgspec
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
+from kvctl.cli.registration import command
 from kvctl.demos.cluster_fixture import Timing
 from kvctl.demos.library import (
     COURSE,

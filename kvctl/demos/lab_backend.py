@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 
 from kvctl.cli.app import find_command
-from kvctl.cli.context import Command
 from kvctl.cli.parameters import RawValues
+from kvctl.cli.parsing import Command
 from kvctl.demos.command_executor import CommandResult, run_on_engine
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario, ScenarioCluster

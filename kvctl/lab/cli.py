@@ -14,9 +14,10 @@ from typing import Annotated, BinaryIO, Literal
 
 from msgspec.structs import replace
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import NODE_COUNT, Theme, complete_settings
 from kvctl.cli.parameters import Between, Names
+from kvctl.cli.registration import command
 from kvctl.engine.config_diff import CHANGEABLE
 from kvctl.errors import ExitCode
 from kvctl.lab.assertions.parser import parse_assertion

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kvctl.cli.app import find_command
-from kvctl.cli.context import all_commands
+from kvctl.cli.registration import all_commands
 from kvctl.cli.registry import COMMANDS
 from kvctl.text.command_hints import QUOTED
 from kvctl_node.errors import InvalidRequestError

@@ -20,7 +20,9 @@ import msgspec
 
 import kvctl.pytest_plugin
 from kvctl.cli.commands.schema import SCHEMAS, build_schema
-from kvctl.cli.context import GlobalOptions, all_commands, group_parameters
+from kvctl.cli.global_options import GlobalOptions
+from kvctl.cli.parsing import group_parameters
+from kvctl.cli.registration import all_commands
 from kvctl.cli.registry import ALIASES
 from kvctl.demos.library import scenario_names
 from kvctl.demos.scenario import Scenario

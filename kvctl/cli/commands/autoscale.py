@@ -7,8 +7,9 @@ from typing import Annotated
 
 import msgspec
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.parameters import Between
+from kvctl.cli.registration import command
 from kvctl.cluster.lifecycle.sidecars import autoscale_document
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.engine.capabilities import Capability

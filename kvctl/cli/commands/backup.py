@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Annotated
 
 from kvctl.cli.confirm import confirm_inferred_cluster
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, check_directory_path, complete_from
+from kvctl.cli.registration import command
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode

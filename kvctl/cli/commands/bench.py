@@ -12,9 +12,10 @@ from kvctl.bench.runner import BenchReport, LocalStore, SimulatedStore, run_benc
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.cli.commands.load_external_store import connect
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
+from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.stores.target import RequestOptions

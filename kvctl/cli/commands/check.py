@@ -33,7 +33,7 @@ from kvctl.check.verdict import (
     tolerated_note,
     unknown_reasons,
 )
-from kvctl.cli.context import Invocation, command, group_parameters
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import (
     Level,
     Mode,
@@ -45,6 +45,8 @@ from kvctl.cli.options import (
     complete_from,
 )
 from kvctl.cli.parameters import Between, Names, Seconds
+from kvctl.cli.parsing import group_parameters
+from kvctl.cli.registration import command
 from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode

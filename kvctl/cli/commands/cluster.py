@@ -17,7 +17,7 @@ from kvctl.analysis.quorum_summary import describe_configured_sizes
 from kvctl.api import Cluster
 from kvctl.cli.commands.lifecycle import report_nodes_on_interrupt
 from kvctl.cli.confirm import confirm_inferred_cluster, inferred_ephemeral_cluster
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.error_handler import hint_with_cluster
 from kvctl.cli.options import (
     NODE_COUNT,
@@ -29,6 +29,7 @@ from kvctl.cli.options import (
     split_settings,
 )
 from kvctl.cli.parameters import Between, Parameter, Seconds
+from kvctl.cli.registration import command
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note

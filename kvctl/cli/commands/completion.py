@@ -14,15 +14,11 @@ from pathlib import Path
 from typing import Annotated, Literal
 
 from kvctl.cli.app import COMPLETION_VARIABLE, find_command
-from kvctl.cli.context import (
-    Command,
-    GlobalOptions,
-    Invocation,
-    command,
-    group_parameters,
-    load_commands,
-)
+from kvctl.cli.context import Invocation
+from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.parameters import Parameter, RawValues
+from kvctl.cli.parsing import Command, group_parameters
+from kvctl.cli.registration import command, load_commands
 from kvctl.cli.registry import COMMANDS
 from kvctl.errors import ExitCode, OutputError
 from kvctl_node.errors import InvalidRequestError

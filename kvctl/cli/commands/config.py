@@ -21,9 +21,10 @@ import msgspec
 from msgspec import UNSET
 
 from kvctl.analysis.quorum_summary import describe_configured_sizes
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import STDIN_PATH, complete_settings, read_config_file, split_settings
 from kvctl.cli.parameters import Names
+from kvctl.cli.registration import command
 from kvctl.cli.suggestions import equivalent_hint
 from kvctl.cluster.config.explain import explain as explain_quorum
 from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes

@@ -11,9 +11,10 @@ import sys
 from contextlib import closing
 from typing import Annotated
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.merge_command import run_merge_command
 from kvctl.cli.options import DcOptions, Explain, Key, Limit, Prefix, Via, check_mutually_exclusive
+from kvctl.cli.registration import command
 from kvctl.cli.render.explain import EXPLAINED_MAX, explain_siblings
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
 from kvctl.cli.render.siblings import (

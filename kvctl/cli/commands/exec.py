@@ -9,8 +9,10 @@ import sys
 from collections.abc import Iterable
 from typing import Annotated
 
-from kvctl.cli.context import Invocation, command, extract_options
+from kvctl.cli.context import Invocation
 from kvctl.cli.parameters import Parameter, RawValues
+from kvctl.cli.parsing import extract_options
+from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.gateway.gateway_types import HTTP_VARIABLES
 from kvctl.paths import cluster_names

@@ -22,9 +22,10 @@ from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.impairments import Impairments
 from kvctl.analysis.quorum_summary import describe_quorum
 from kvctl.analysis.request_model import RequestModel
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage
+from kvctl.cli.registration import command
 from kvctl.cli.render.faults import format_effect, format_expiry, format_links
 from kvctl.client.client import fetch_description
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing

@@ -8,9 +8,10 @@ from typing import Annotated, Any, Literal
 
 from msgspec.structs import replace
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import check_mutually_exclusive
 from kvctl.cli.parameters import Between
+from kvctl.cli.registration import command
 from kvctl.cluster.lifecycle.sidecars import gateway_document
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.engine.capabilities import Capability

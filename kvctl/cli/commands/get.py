@@ -12,8 +12,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Literal
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, ReadQuorum, RequestMode, Trace, Via
+from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import KeyNotFoundError, conflict_hint, maybe_trace, show_siblings
 from kvctl.cli.suggestions import hint_for_pattern
 from kvctl.engine.capabilities import Capability

@@ -12,8 +12,9 @@ import msgspec
 
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import join_with_and
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, known_nodes
+from kvctl.cli.registration import command
 from kvctl.cli.render.explain import explain_gossip, group_suspicions
 from kvctl.cli.render.faults import format_effect, format_links
 from kvctl.engine.base import Engine

@@ -8,8 +8,10 @@ from pathlib import Path
 from typing import Annotated
 
 from kvctl.cli.app import find_command
-from kvctl.cli.context import Command, Invocation, all_commands, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.help_text import group_help, help_text
+from kvctl.cli.parsing import Command
+from kvctl.cli.registration import all_commands, command
 from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.manual.catalog import (
     SECTION_ALIASES,

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, Literal
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, known_nodes
 from kvctl.cli.parameters import Names
+from kvctl.cli.registration import command
 from kvctl.cli.render.explain import explain_hints
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.engine.capabilities import Capability

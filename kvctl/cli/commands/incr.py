@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import (
     DcOptions,
     ExplainWrite,
@@ -16,6 +16,7 @@ from kvctl.cli.options import (
     Via,
     WriteQuorum,
 )
+from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import run_write, show_put
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import InvalidRequestError

@@ -8,8 +8,9 @@ from typing import Annotated
 
 from kvctl.analysis.copy_table import HEADINGS, PROPOSAL_NOTE, copy_rows, describe_problem
 from kvctl.analysis.stored_records import describe_record
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
+from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.key_copies import stored_versions
 from kvctl.errors import ExitCode

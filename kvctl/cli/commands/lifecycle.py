@@ -16,9 +16,10 @@ from kvctl.cli.confirm import (
     confirm_inferred_cluster,
     inferred_ephemeral_cluster,
 )
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
+from kvctl.cli.registration import command
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterNotFoundError, ExitCode

@@ -22,9 +22,10 @@ from typing import IO, Annotated, Literal
 from kvctl.cli.commands.load_external_store import ExternalLoader, connect, ensure_schema
 from kvctl.cli.commands.load_options import InputOptions
 from kvctl.cli.commands.load_preview import LoadPreview
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, Prefix, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between
+from kvctl.cli.registration import command
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.client.batch_protocols import KeyRecord
 from kvctl.client.scans import pages_of

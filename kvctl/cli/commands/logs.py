@@ -22,9 +22,10 @@ from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import format_fields, is_clean_background_exchange
 from kvctl.analysis.happened_before import SHIVIZ_PATTERN, event_key, shiviz_log
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import complete_from, known_nodes
 from kvctl.cli.parameters import Between, Names, Seconds
+from kvctl.cli.registration import command
 from kvctl.client.arguments import check_key
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.protocols import NodeLogs

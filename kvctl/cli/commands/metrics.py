@@ -10,8 +10,9 @@ from pathlib import Path
 from socket import gaierror
 from typing import Annotated
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import check_mutually_exclusive
+from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import PortTakenError
 from kvctl.metrics.exposition import (

@@ -9,9 +9,10 @@ from typing import Annotated
 from msgspec import Struct
 
 from kvctl.cli.confirm import confirm, is_interactive
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import NODE_COUNT, complete_dcs, known_nodes
 from kvctl.cli.parameters import Names
+from kvctl.cli.registration import command
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.engine.capabilities import Capability

@@ -6,8 +6,9 @@ import os
 import sys
 from typing import Annotated
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
+from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 
 

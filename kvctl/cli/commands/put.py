@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
 from kvctl.cli.confirm import confirm_inferred_cluster
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import (
     Context,
     DcOptions,
@@ -23,6 +23,7 @@ from kvctl.cli.options import (
     check_mutually_exclusive,
 )
 from kvctl.cli.parameters import Between, Ttl
+from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import run_write, show_put
 from kvctl.cli.suggestions import hint_for_pattern, usage_hint
 from kvctl.engine.capabilities import Capability

@@ -10,7 +10,8 @@ from typing import IO, Annotated
 
 from msgspec.structs import replace
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
+from kvctl.cli.registration import command
 from kvctl.cluster.lost_found.counter_totals import CounterTotals, counter_totals
 from kvctl.cluster.lost_found.diagnoses import next_step
 from kvctl.cluster.lost_found.recover import Recovery, Result

@@ -10,9 +10,10 @@ from msgspec.structs import replace
 
 from kvctl.analysis.merkle_diff import KeyDiff, Pair, TreeLevel, TreePosition
 from kvctl.analysis.merkle_lookup import fetch_level
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, complete_dcs, known_nodes
 from kvctl.cli.parameters import Between, Names
+from kvctl.cli.registration import command
 from kvctl.cli.render.explain import explain_exchanges
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.engine.capabilities import Capability

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Annotated
 
 from kvctl.cli.confirm import confirm_inferred_cluster
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
+from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.restore_health import recover
 from kvctl.engine.up_options import UpOptions

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Annotated
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, Keyspace, known_nodes
 from kvctl.cli.parameters import Names
+from kvctl.cli.registration import command
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cli.render.explain import explain_placement, explain_ring
 from kvctl.client.arguments import check_key

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, Limit, Prefix, ReadQuorum, Via
+from kvctl.cli.registration import command
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
 from kvctl.cli.render.siblings import format_content
 from kvctl.client.results import GetResult, plain_value

@@ -12,7 +12,8 @@ import msgspec
 from msgspec.inspect import StructType, multi_type_info
 
 from kvctl.check.history.operation import HistoryLine
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
+from kvctl.cli.registration import command
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.engine.reports import ClusterSummary, DoctorFinding
 from kvctl.schemas import cassandra, cluster, data, faults, lab, replication, reports, settings

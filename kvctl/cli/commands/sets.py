@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, InitialTtl, Key, RequestMode, Trace, Via, WriteQuorum
+from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import maybe_trace, show_put
 from kvctl.engine.capabilities import Capability
 from kvctl.text.plural import pluralize

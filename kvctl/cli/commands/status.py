@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from kvctl.analysis.quorum_health import missing_quorums
 from kvctl.analysis.quorum_summary import describe_sizes
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import Keyspace
+from kvctl.cli.registration import command
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
 from kvctl.cluster.monitoring.gateway_health import failing_gateways

@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Annotated
 
 from kvctl.cli.confirm import confirm_inferred_cluster
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
 from kvctl.cli.parameters import Names
+from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.storage import StorageDocument

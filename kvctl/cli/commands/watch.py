@@ -26,9 +26,10 @@ from operator import attrgetter
 from typing import Annotated
 
 from kvctl.analysis.cluster_view.event_sequence import EventPosition
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
 from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between, Seconds
+from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import format_content
 from kvctl.client import GetResult, KeyValueClient
 from kvctl.client.observing import observe_key

@@ -14,7 +14,8 @@ from kvctl.analysis.key_history import WriteEffect, format_dot, history_entries,
 from kvctl.analysis.log_gaps import LogGaps
 from kvctl.analysis.typed_values import explain_parts
 from kvctl.cli.commands.logs import mentions_key
-from kvctl.cli.context import Invocation, command
+from kvctl.cli.context import Invocation
+from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import describe_dot, format_sibling, is_tombstone
 from kvctl.client.arguments import check_key
 from kvctl.client.observing import observe_key

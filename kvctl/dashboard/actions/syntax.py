@@ -10,8 +10,8 @@ from inspect import Signature
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kvctl.cli.app import find_command
-from kvctl.cli.context import Command
 from kvctl.cli.parameters import Parameter, RawValues
+from kvctl.cli.parsing import Command
 from kvctl.text.command_hints import command_arguments, command_line
 from kvctl_node.errors import InvalidRequestError
 

@@ -8,7 +8,8 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.cli.commands import delete_prefix
 from kvctl.cli.commands.schema import build_schema
-from kvctl.cli.context import GlobalOptions, Invocation
+from kvctl.cli.context import Invocation
+from kvctl.cli.global_options import GlobalOptions
 from kvctl.dashboard.actions.commands import resolve_typed
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up, view_after
 

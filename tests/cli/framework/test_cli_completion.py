@@ -13,7 +13,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cli import options
-from kvctl.cli.context import all_commands
+from kvctl.cli.registration import all_commands
 from tests.cli.cli_run import Command, CommandResult
 from tests.dashboard.end_to_end.terminal import Terminal
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kvctl.cli.app import main
-from kvctl.cli.context import all_commands
+from kvctl.cli.registration import all_commands
 from kvctl.engine import registry
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability

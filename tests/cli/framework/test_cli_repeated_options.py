@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.cli.context import all_commands
 from kvctl.cli.parameters import SELECTING_OPTIONS
+from kvctl.cli.registration import all_commands
 from kvctl.paths import ClusterDirectory
 from tests.cli.cli_run import Command
 

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cli.context import GlobalOptions, Invocation
+from kvctl.cli.context import Invocation
+from kvctl.cli.global_options import GlobalOptions
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 

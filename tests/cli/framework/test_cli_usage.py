@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 
 from kvctl.cli.app import check_options
-from kvctl.cli.context import GlobalOptions, all_commands, group_parameters
 from kvctl.cli.equivalents import equivalents
+from kvctl.cli.global_options import GlobalOptions
+from kvctl.cli.parsing import group_parameters
+from kvctl.cli.registration import all_commands
 from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.cli.suggestions import hint_for_command
 from kvctl_node import VERSION

@@ -13,8 +13,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.cli.context import GlobalOptions, all_commands
+from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.parameters import MAY_BE_EMPTY, Between, Milliseconds, Parameter, Percentage, Seconds
+from kvctl.cli.registration import all_commands
 from kvctl.errors import HomeError, NodeStartError
 from kvctl.paths.lock import hold_lock, read_holder
 from kvctl.terminal.output import escape_line

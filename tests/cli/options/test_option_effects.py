@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cli.context import GlobalOptions, all_commands
+from kvctl.cli.global_options import GlobalOptions
+from kvctl.cli.registration import all_commands
 from kvctl.cli.registry import COMMANDS as CLI_COMMANDS
 from kvctl.cli.registry import SECTIONS
 from kvctl.dashboard.actions.commands import COMMANDS, ClusterCommand, resolve_typed

@@ -19,8 +19,8 @@ from textual.widgets import Input
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.cli.app import find_command
-from kvctl.cli.context import Command
 from kvctl.cli.parameters import RawValues
+from kvctl.cli.parsing import Command
 from kvctl.cli.registry import COMMANDS as CLI_COMMANDS
 from kvctl.dashboard.actions import resolve
 from kvctl.dashboard.actions.action import Action

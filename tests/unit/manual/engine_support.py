@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from kvctl.cassandra.engine import CassandraEngine
 from kvctl.cassandra.local.engine import LocalCassandraEngine
-from kvctl.cli.context import Command, all_commands
+from kvctl.cli.parsing import Command
+from kvctl.cli.registration import all_commands
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.capabilities import Capability
 

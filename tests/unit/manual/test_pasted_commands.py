@@ -9,8 +9,8 @@ import re
 
 import pytest
 
-from kvctl.cli.context import all_commands
 from kvctl.cli.help_text import FIRST_SCREEN
+from kvctl.cli.registration import all_commands
 from tests.unit.manual.generated import ROOT
 
 DOCUMENTS = ("README.md", ".github/*.md", "kvctl/manual/topics/*.md", "sample_configs/*.toml")

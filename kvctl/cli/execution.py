@@ -1,0 +1,72 @@
+"""Execution of one command, from converting its arguments to closing its engine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+from kvctl.cli.context import Invocation
+from kvctl.cli.diagnosis import diagnose_unreachable
+from kvctl.cli.parameters import RawValues
+from kvctl.cli.parsing import Command
+from kvctl.engine.base import Engine
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.errors import ClusterUnreachableError, ExitCode
+
+
+def run_command(
+    command: Command, words: list[str], given: RawValues, engine: Engine | None = None
+) -> ExitCode | None:
+    """Convert the arguments and call the command function, on `engine` if one is given.
+
+    Raises `InvalidRequestError` if the arguments are invalid or the engine cannot run them.
+    """
+    values = command.parse_arguments(words, given)
+    options = values.pop("global_options")
+    invocation = Invocation(
+        options,
+        ignore_broken_pipe=command.ignore_broken_pipe,
+        supports_diagrams=bool(command.diagrams),
+        engine=engine,
+        given=given,
+    )
+    if dash := command.find_dash(words):  # It may really be a key or a value.
+        invocation.out.warn(dash.message, dash.hint)
+    for param in command.parameters:
+        if warning := param.repetition_warning(given.get(param.name, ())):
+            invocation.out.warn(warning, param.repetition_hint)
+    try:
+        with _lock_timeout(options.timeout):
+            if command.needs is not None and command.unless not in given:
+                _require_support(command, invocation, given)
+            return command.function(invocation, **values)
+    except ClusterUnreachableError as error:
+        if invocation.used_engine is None:
+            raise
+        raise diagnose_unreachable(invocation.used_engine, error) from error
+    finally:
+        invocation.close()
+
+
+def _require_support(command: Command, invocation: Invocation, given: RawValues) -> None:
+    """Check the engine's capabilities, and suggest `--target` if it would accept a rejected URL."""
+    engine = invocation.engine
+    try:
+        command.check_capabilities(engine, given)
+    except UnsupportedError as error:
+        if command.unless == "target" and "://" in engine.name:
+            rerun = invocation.suggest(command.path, options=["--target", engine.name])
+            error.hint = f"run `{rerun}` if you intend to use this cluster"
+        raise
+
+
+@contextmanager
+def _lock_timeout(timeout_s: float | None) -> Iterator[None]:
+    """Apply `--timeout`, if it was given, to the waits for the registry's lock in the block."""
+    with ExitStack() as stack:
+        if timeout_s:
+            from kvctl.paths.lock import command_timeout_s  # noqa: PLC0415 - fast startup
+
+            token = command_timeout_s.set(timeout_s)
+            stack.callback(command_timeout_s.reset, token)
+        yield

@@ -1,0 +1,165 @@
+"""Parsing of a command line into the arguments of the command's function."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Container, Iterable, Sequence
+from functools import cache, cached_property
+from typing import Any, get_type_hints
+
+from msgspec import Struct
+
+from kvctl.cli.global_options import GlobalOptions, output_option
+from kvctl.cli.options import known_nodes
+from kvctl.cli.parameters import Parameter, RawValues
+from kvctl.cli.registry import COMMANDS
+from kvctl.cli.suggestions import hint_for_extra_argument, usage_hint
+from kvctl.engine.base import Engine
+from kvctl.engine.capabilities import Capability
+from kvctl.errors import ExitCode
+from kvctl.terminal.output import OutputFormat
+from kvctl.text.dashes import SubstitutedDash, find_substituted_dash
+from kvctl_node.errors import InvalidRequestError
+
+
+@cache
+def group_parameters(group: type[Struct]) -> tuple[Parameter, ...]:
+    """Return a `Parameter` for each field of an option group."""
+    hints = get_type_hints(group, include_extras=True)
+    defaults = group()
+    return tuple(Parameter(name, hints[name], getattr(defaults, name)) for name in hints)
+
+
+def extract_options(
+    command: str,
+    words: list[str],
+    options: Iterable[Parameter],
+    given: RawValues,
+    *,
+    interspersed: bool = True,
+) -> list[str]:
+    """Add each option's raw values to `given`, and return the positional arguments.
+
+    If `interspersed` is false, parsing stops at the first positional argument. Raises
+    `InvalidRequestError` if an option is unknown or lacks a value.
+    """
+    if not any(word.startswith("-") for word in (words if interspersed else words[:1])):
+        return words
+    from kvctl.cli.typer_adapter import read_options  # noqa: PLC0415 - Typer is a third of a `get`'s run time
+
+    flagged = [option for option in options if option.flags]
+    return read_options(command, list(words), flagged, given, interspersed=interspersed)
+
+
+OptionParser = Callable[[str, list[str], Iterable[Parameter], RawValues], list[str]]
+"""A function like `extract_options`."""
+
+
+class Command:
+    """A registered command: its function, parameters and help text."""
+
+    def __init__(self, name: str, function: Callable[..., ExitCode | None]) -> None:
+        self.name = name
+        self.module = function.__module__
+        self.function = function
+        self.ignore_broken_pipe = False
+        self.needs: Capability | None = None
+        """The capability that the engine must have, or None if the command needs no cluster."""
+        self.unless: str | None = None
+        """An option that makes the command use something other than the selected cluster."""
+        self.diagrams: Sequence[OutputFormat] = ()
+        """The diagram formats that the help and shell completion list for this command."""
+        self.parser: OptionParser | None = None
+        """The function to use instead of `extract_options`, which accepts options anywhere."""
+        text, _, self.examples = (inspect.getdoc(function) or "").partition("\n\nExamples:\n")
+        self.summary, _, self.description = text.partition("\n\n")
+
+    @property
+    def path(self) -> str:
+        """The full command name including its group, such as `node add`."""
+        groups = (name for name, entry in COMMANDS.items() if entry.is_group)
+        group = next((name for name in groups if COMMANDS[name].module == self.module), "")
+        return f"{group} {self.name}".strip()
+
+    @cached_property
+    def _groups(self) -> dict[str, type[Struct]]:
+        hints = get_type_hints(self.function)
+        groups = {name: hint for name, hint in hints.items() if isinstance(hint, type(Struct))}
+        return {**groups, "global_options": GlobalOptions}
+
+    @cached_property
+    def parameters(self) -> list[Parameter]:
+        """All arguments and options, with the global options last."""
+        hints = get_type_hints(self.function, include_extras=True)
+        parameters: list[Parameter] = []
+        for name, parameter in list(inspect.signature(self.function).parameters.items())[1:]:
+            if name in self._groups:
+                parameters += group_parameters(self._groups[name])
+            else:
+                is_argument = parameter.kind is not parameter.KEYWORD_ONLY
+                parameters.append(
+                    Parameter(name, hints[name], parameter.default, is_argument=is_argument)
+                )
+        for option in group_parameters(GlobalOptions):
+            lists_diagrams = option.name == "output" and self.diagrams
+            parameters.append(output_option(self.diagrams) if lists_diagrams else option)
+        return parameters
+
+    def parse_options(self, words: list[str], given: RawValues) -> list[str]:
+        """Add the options in `words` to `given`, and return the positional arguments.
+
+        Raises `InvalidRequestError` if an option is unknown or lacks a value.
+        """
+        parser = self.parser or extract_options
+        return parser(self.path, words, self.parameters, given)
+
+    def parse_values(self, words: list[str], given: RawValues) -> dict[str, Any]:
+        """Bind the positional arguments, and return the converted value of every parameter.
+
+        Raises `InvalidRequestError` if an argument is missing, unexpected or invalid.
+        """
+        for param in self.parameters:
+            if not param.flags and words:
+                given[param.name], words = (
+                    (words, []) if param.is_variadic else (words[:1], words[1:])
+                )
+        if words:
+            nodes = known_nodes(given.get("cluster", [None])[-1])
+            raise InvalidRequestError(
+                f"unexpected argument {words[0]!r}",
+                hint=hint_for_extra_argument(self.path, words[0], nodes),
+            )
+        for param in self.parameters:
+            if param.default is inspect.Parameter.empty and param.name not in given:
+                missing = f"missing {'option' if param.flags else 'argument'} {param}"
+                raise InvalidRequestError(missing, hint=usage_hint(self.path))
+        return {
+            param.name: param.parse(given[param.name]) if param.name in given else param.default
+            for param in self.parameters
+        }
+
+    def parse_arguments(self, words: list[str], given: RawValues) -> dict[str, Any]:
+        """Like `parse_values`, but collect the options of each group into its Struct."""
+        try:
+            values = self.parse_values(words, given)
+        except InvalidRequestError as error:
+            if dash := self.find_dash(words):
+                raise InvalidRequestError(dash.message, hint=dash.hint) from error
+            raise
+        for name, group in self._groups.items():
+            values[name] = group(**{field: values.pop(field) for field in group.__struct_fields__})
+        return values
+
+    def find_dash(self, words: list[str]) -> SubstitutedDash | None:
+        """Return an argument that looks like one of the options with the wrong kind of dash."""
+        flags = [flag for param in self.parameters for flag in param.flags]
+        return find_substituted_dash(words, flags)
+
+    def check_capabilities(self, engine: Engine, given: Container[str]) -> None:
+        """Raise `UnsupportedError` if the engine cannot run this command with these parameters."""
+        if self.needs is None:
+            return
+        engine.require(self.needs, f"`kvctl {self.path}`")
+        for param in self.parameters:
+            if param.needs is not None and param.name in given:
+                engine.require(param.needs, f"`kvctl {self.path} {param}`")

@@ -1,0 +1,70 @@
+"""The `command` decorator, and the lookup of the commands that it has registered.
+
+A command function's first parameter receives the `Invocation`, and the others are parsed from the
+command line as described in `parameters`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from importlib import import_module
+from typing import TypeVar
+
+from kvctl.cli.parsing import Command, OptionParser
+from kvctl.cli.registry import COMMANDS
+from kvctl.engine.capabilities import Capability
+from kvctl.errors import ExitCode
+from kvctl.terminal.output import DIAGRAM_FORMATS, OutputFormat
+
+_registered: list[Command] = []
+
+
+def load_commands(module: str) -> dict[str, Command]:
+    """Import a module and return its commands by name."""
+    import_module(module)
+    return {
+        registered.name: registered for registered in _registered if registered.module == module
+    }
+
+
+def all_commands() -> Iterator[Command]:
+    """Yield every command, importing all command modules."""
+    for module in dict.fromkeys(entry.module for entry in COMMANDS.values()):
+        yield from load_commands(module).values()
+
+
+CommandFunctionT = TypeVar("CommandFunctionT", bound=Callable[..., ExitCode | None])
+
+
+def command(
+    name: str,
+    *,
+    needs: Capability | None = None,
+    unless: str | None = None,
+    ignore_broken_pipe: bool = False,
+    diagrams: bool | Sequence[OutputFormat] = False,
+    parser: OptionParser | None = None,
+) -> Callable[[CommandFunctionT], CommandFunctionT]:
+    """Return a decorator that registers a function as a command.
+
+    The function's docstring is the help text: the first line is the summary, and the examples are
+    shown below the options. The function returns an exit code, or None for success.
+
+    `needs` is the capability that the cluster's engine must have. It is not checked if the option
+    named `unless` is given.
+
+    Set `ignore_broken_pipe` to keep the command running after stdout is closed. Use it for commands
+    that make changes or whose exit code is their result. `diagrams` lists the diagram formats that
+    the command can print, or is True for all of them. `parser` replaces `extract_options`.
+    """
+
+    def register(function: CommandFunctionT) -> CommandFunctionT:
+        definition = Command(name, function)
+        definition.needs, definition.unless = needs, unless
+        definition.ignore_broken_pipe = ignore_broken_pipe
+        definition.parser = parser
+        definition.diagrams = DIAGRAM_FORMATS if diagrams is True else diagrams or ()
+        _registered.append(definition)
+        return function
+
+    return register
