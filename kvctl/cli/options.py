@@ -142,6 +142,13 @@ For = Annotated[
     "Time after which the action is undone automatically, such as 10s.",
     Capability.TIMED_ACTIONS,
 ]
+IfRevision = Annotated[
+    int | None,
+    "Revision that the key must have. A key that does not exist has revision 0.",
+    Between(0),
+    Capability.REVISIONS,
+]
+IfValue = Annotated[bytes | None, "V", "Value that the key must have."]
 Keyspace = Annotated[
     str | None,
     "KEYSPACE",

@@ -29,16 +29,16 @@ class CommandEntry(NamedTuple):
 SECTIONS: dict[str, dict[str, CommandEntry]] = {
     "Clusters": {
         "up": CommandEntry(
-            "kvctl.cli.commands.cluster", "Start a cluster, creating it if it does not exist."
+            "kvctl.cli.commands.up", "Start a cluster, creating it if it does not exist."
         ),
         "down": CommandEntry(
-            "kvctl.cli.commands.cluster", "Stop a cluster; add --purge to delete its data."
+            "kvctl.cli.commands.down", "Stop a cluster; add --purge to delete its data."
         ),
         "ls": CommandEntry(
-            "kvctl.cli.commands.cluster", "List the clusters on this machine.", is_read_only=True
+            "kvctl.cli.commands.ls", "List the clusters on this machine.", is_read_only=True
         ),
         "doctor": CommandEntry(
-            "kvctl.cli.commands.cluster",
+            "kvctl.cli.commands.doctor",
             "Diagnose problems with clusters; add --fix to repair them.",
         ),
         "gateway": CommandEntry(
@@ -102,7 +102,9 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "get": CommandEntry(
             "kvctl.cli.commands.get", "Print the value of a key.", is_read_only=True
         ),
-        "del": CommandEntry("kvctl.cli.commands.put", "Delete a key, or all keys with a prefix."),
+        "del": CommandEntry(
+            "kvctl.cli.commands.delete", "Delete a key, or all keys with a prefix."
+        ),
         "incr": CommandEntry(
             "kvctl.cli.commands.incr", "Add to a counter, and print the new total."
         ),
@@ -120,20 +122,20 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             is_read_only=True,
         ),
         "resolve": CommandEntry(
-            "kvctl.cli.commands.conflicts", "Replace a key's siblings with a single value."
+            "kvctl.cli.commands.resolve", "Replace a key's siblings with a single value."
         ),
         "load": CommandEntry(
-            "kvctl.cli.commands.load_dump", "Import records from JSON, JSON Lines, CSV or TSV."
+            "kvctl.cli.commands.load", "Import records from JSON, JSON Lines, CSV or TSV."
         ),
         "dump": CommandEntry(
-            "kvctl.cli.commands.load_dump",
+            "kvctl.cli.commands.dump",
             "Export all records as JSON Lines or CSV.",
             is_read_only=True,
         ),
         "backup": CommandEntry(
             "kvctl.cli.commands.backup", "Back up all records, including siblings, to a directory."
         ),
-        "restore": CommandEntry("kvctl.cli.commands.backup", "Restore a backup into a cluster."),
+        "restore": CommandEntry("kvctl.cli.commands.restore", "Restore a backup into a cluster."),
         "recover": CommandEntry(
             "kvctl.cli.commands.recover",
             "Restore the records in lost+found that the cluster lacks.",
@@ -171,10 +173,10 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             "kvctl.cli.commands.hints", "Show the hints stored for unreachable nodes."
         ),
         "handoff": CommandEntry(
-            "kvctl.cli.commands.hints", "Deliver pending hints now and wait until none remain."
+            "kvctl.cli.commands.handoff", "Deliver pending hints now and wait until none remain."
         ),
         "merkle": CommandEntry(
-            "kvctl.cli.commands.repair",
+            "kvctl.cli.commands.merkle",
             "Compare two nodes' Merkle trees without repairing them.",
             is_read_only=True,
         ),
@@ -194,7 +196,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             is_read_only=True,
         ),
         "where": CommandEntry(
-            "kvctl.cli.commands.ring",
+            "kvctl.cli.commands.where",
             "Show the replicas and fallback nodes for a key.",
             is_read_only=True,
         ),
@@ -212,7 +214,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             is_read_only=True,
         ),
         "wait": CommandEntry(
-            "kvctl.cli.commands.gossip",
+            "kvctl.cli.commands.wait",
             "Wait until the cluster meets a condition.",
             is_read_only=True,
         ),
@@ -220,7 +222,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             "kvctl.cli.commands.logs", "Print node logs in chronological order.", is_read_only=True
         ),
         "events": CommandEntry(
-            "kvctl.cli.commands.logs",
+            "kvctl.cli.commands.events",
             "Print structured node events in chronological order.",
             is_read_only=True,
         ),
@@ -260,7 +262,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             is_read_only=True,
         ),
         "version": CommandEntry(
-            "kvctl.cli.commands.help",
+            "kvctl.cli.commands.version",
             "Print the kvctl, data format and protocol versions.",
             is_read_only=True,
         ),

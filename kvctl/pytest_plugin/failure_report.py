@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 
 from kvctl.api import Cluster
+from kvctl.cli.commands.events import format_event
 from kvctl.cli.commands.faults import FAULT_COLUMNS
-from kvctl.cli.commands.logs import format_event
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult, Version
 from kvctl.engine.reports import UP

@@ -1,6 +1,10 @@
 """The command implementations. `kvctl.cli.registry` maps each command name to its module.
 
-Each module defines one command, a command group, or a few commands with the same dependencies. The
-exceptions are `load_options`, `load_external_store` and `load_verify`, which are helpers for
-`load_dump`.
+A command or command group is in the module of the same name, except that `del` is in `delete`, and
+`set` is in `sets`. A module such as `load_verify` or `delete_prefix` is a part of the command that
+its name starts with. Three families of similar commands share a module each:
+
+* Nodes (`lifecycle`): `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `wipe`.
+* Faults (`faults`): `partition`, `isolate`, `link`, `clock`, `disk`, `faults` and `heal`.
+* Storage (`storage`): `flush`, `compact` and `salvage`.
 """

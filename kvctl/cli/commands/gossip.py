@@ -1,8 +1,7 @@
-"""`kvctl gossip` and `wait`: show each node's liveness view, and wait for a condition."""
+"""`kvctl gossip`: show each node's liveness view."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, product
@@ -13,19 +12,15 @@ import msgspec
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import join_with_and
 from kvctl.cli.context import Invocation
-from kvctl.cli.options import Explain, known_nodes
+from kvctl.cli.options import Explain
 from kvctl.cli.registration import command
 from kvctl.cli.render.explain import explain_gossip, group_suspicions
 from kvctl.cli.render.faults import format_effect, format_links
-from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP, ClusterStatus
-from kvctl.engine.wait_syntax import parse_seen, validate_condition
-from kvctl.errors import ClusterNotFoundError, WrongEngineError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.logs import read_events
-from kvctl.processes.polling import poll
-from kvctl.schemas.cluster import BeliefDocument, GossipDocument, WaitDocument
+from kvctl.schemas.cluster import BeliefDocument, GossipDocument
 from kvctl.terminal.output import Table
 from kvctl.text.durations import format_duration
 from kvctl.text.node_names import summarize_list
@@ -34,8 +29,6 @@ from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import MemberBelief
 
-_CREATION_POLL_S = 0.05
-_CONDITIONS = ("ready", "converged", "hints=0", "noticed")
 _STATE_BY_EVENT = {"member_suspected": "suspected", "member_down": "down"}
 _PROCESS_MESSAGES = {
     DEAD: "{0} is dead ({1}); run `kvctl start {0}` to restart it.",
@@ -137,77 +130,6 @@ def _format_counter(liveness: MemberBelief | BeliefDocument | None) -> str:
     relay = f" via {liveness.via}" if liveness.via else ""
     state = "" if liveness.state == "up" else f" ({liveness.state})"
     return f"{liveness.heartbeat}{relay}{state}"
-
-
-@command("wait", needs=Capability.WAIT, ignore_broken_pipe=True)
-def wait(
-    run: Invocation,
-    condition: Annotated[
-        list[str],
-        "CONDITION",
-        "Condition to wait for: ready, converged, hints=0, noticed or 'seen n3=down'.",
-        lambda cluster: [*_CONDITIONS, *(f"seen {node}=down" for node in known_nodes(cluster))],
-    ],
-) -> None:
-    """Wait until the cluster meets a condition.
-
-    If the condition is not met within --timeout (default: 30s), the command reports what it is
-    still waiting for and exits with code 124. With an explicit --timeout, it also waits for the
-    cluster to be created, and exits with code 5 if it is not.
-
-    Examples:
-      kvctl wait ready                     all nodes are up and can reach each other
-      kvctl wait converged --timeout 1m    no hints, gossip agrees, replicas match
-      kvctl wait hints=0                   all hints have been delivered
-      kvctl wait 'seen n3=down'            all other nodes have marked n3 down
-      kvctl wait noticed                   all nodes have detected unreachable peers
-    """
-    text = " ".join(condition)
-    seconds = _wait_for_cluster(run, text) if run.options.timeout else 0.0
-    if seconds:  # Waiting for the cluster to be created has used part of the timeout.
-        left_s = max(round(run.wait_timeout_s - seconds, 1), 0.1)
-    else:
-        run.note_if_stopped()
-        left_s = run.wait_timeout_s
-    seconds += run.engine.wait(text, timeout_s=left_s)
-    if run.out.is_json:
-        run.out.json_line(WaitDocument(text, round(seconds, 3)))
-    else:
-        run.out.note_if_table(f"condition {text!r} met after {format_duration(seconds)}")
-
-
-def _wait_for_cluster(run: Invocation, condition: str) -> float:
-    """Wait for a concurrent `kvctl up` to create the cluster, and return the seconds waited.
-
-    Returns 0 if the cluster exists. Raises `ClusterNotFoundError` if it does not appear in time.
-    """
-    name = run.engine.name  # An ambiguous selection fails here, as it does for `up`.
-    if _exists(run.engine):
-        return 0.0
-    seen = parse_seen(condition)
-    node = seen[0] if seen else ""
-    validate_condition(condition, (node,))  # The new cluster may have a node of any name.
-    run.out.note(f"waiting for cluster {name!r} to be created")
-    started_s = time.monotonic()
-    for _ in poll(run.wait_timeout_s, every_s=_CREATION_POLL_S):
-        # Reopen the engine each time, because the new cluster may use a different one.
-        if _exists(run.open_engine()):
-            return time.monotonic() - started_s
-    raise ClusterNotFoundError(
-        f"cluster {name!r} was not created within {format_duration(run.wait_timeout_s)}",
-        hint="run `kvctl up` to create it, or `kvctl ls` to list clusters",
-    )
-
-
-def _exists(engine: Engine) -> bool:
-    try:
-        engine.running_nodes()
-    except (ClusterNotFoundError, WrongEngineError):  # Another engine's cluster has just appeared.
-        return False
-    return True
-
-
-# ------------------------------------------------------------------ suspicion
 
 
 def _explain_suspicion(

@@ -1,4 +1,4 @@
-"""`kvctl help` and `version`: show or export the manual, and print version information."""
+"""`kvctl help`: show or export the manual."""
 
 from __future__ import annotations
 
@@ -27,24 +27,7 @@ from kvctl.manual.man import man_page
 from kvctl.manual.mechanisms import find_mechanism
 from kvctl.manual.pages import page_source
 from kvctl.terminal.output import Table, load_renderer
-from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.protocol.codec import PROTOCOL_VERSION
-from kvctl_node.storage.migrations import FORMAT_VERSION
-
-# ------------------------------------------------------------------ version
-
-
-@command("version")
-def version(run: Invocation) -> None:
-    """Print the kvctl, data format and protocol versions."""
-    run.out.item(
-        {"version": VERSION, "data_format": FORMAT_VERSION, "protocol": PROTOCOL_VERSION},
-        f"kvctl {VERSION}, data format {FORMAT_VERSION}, protocol {PROTOCOL_VERSION}",
-    )
-
-
-# ------------------------------------------------------------------ man pages
 
 
 def complete_topics(_: str | None) -> Iterable[str]:

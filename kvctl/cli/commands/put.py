@@ -1,20 +1,20 @@
-"""`kvctl put` and `del`: write a value or a tombstone for one key.
+"""`kvctl put`: write a value for one key.
 
 `put KEY -` reads the value from stdin as raw bytes.
 """
 
 from __future__ import annotations
 
-import os
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
-from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import (
     Context,
     DcOptions,
     ExplainWrite,
+    IfRevision,
+    IfValue,
     Key,
     RequestMode,
     Trace,
@@ -22,29 +22,19 @@ from kvctl.cli.options import (
     WriteQuorum,
     check_mutually_exclusive,
 )
-from kvctl.cli.parameters import Between, Ttl
+from kvctl.cli.parameters import Ttl
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import run_write, show_put
-from kvctl.cli.suggestions import hint_for_pattern, usage_hint
 from kvctl.engine.capabilities import Capability
-from kvctl.errors import ExitCode
 from kvctl.terminal.streams import open_stdin
 from kvctl_node.config.fixed_settings import VALUE_SIZE_HINT
 from kvctl_node.errors import InvalidRequestError, TooLargeError
 
 if TYPE_CHECKING:
     from kvctl.client import PutResult
-    from kvctl.client.operations import WriteOptions
+
 
 _HINT_NO_VALUE = "use `kvctl put KEY VALUE`, or `kvctl put KEY -` to read from a file or pipe"
-
-IfRevision = Annotated[
-    int | None,
-    "Revision that the key must have. A key that does not exist has revision 0.",
-    Between(0),
-    Capability.REVISIONS,
-]
-IfValue = Annotated[bytes | None, "V", "Value that the key must have."]
 
 
 @command("put", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
@@ -136,105 +126,3 @@ def _read_stdin(run: Invocation) -> bytes:
             hint=VALUE_SIZE_HINT if can_move else "use a smaller value",
         )
     return value
-
-
-@command("del", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
-def delete(
-    run: Invocation,
-    key: Annotated[bytes | None, "KEY", "Key to delete."] = None,
-    *,
-    key_prefix: Annotated[
-        bytes | None, "--prefix", "PREFIX", "Prefix of the keys to delete."
-    ] = None,
-    dry_run: Annotated[bool, "List the keys that --prefix matches, and delete nothing."] = False,
-    w: WriteQuorum = None,
-    mode: RequestMode = None,
-    context: Context = None,
-    if_revision: IfRevision = None,
-    if_value: IfValue = None,
-    via: Via = None,
-    explain: ExplainWrite = False,
-    at: DcOptions,
-    trace: Trace = None,
-) -> ExitCode:
-    """Delete a key, or all keys with a prefix.
-
-    A delete is a write, so it needs a write quorum, and a delete that is concurrent with a put
-    creates a conflict. Deleting a key that does not exist is not an error. To remove a node from
-    the cluster, use `kvctl node rm NODE`.
-
-    A delete removes only the versions that it reads (see `kvctl put --help`). A delete can miss a
-    write when R+W <= N, and the key then keeps that value.
-
-    The --if options work as in `kvctl put`.
-
-    With --prefix, the command prints the number of deleted keys. It is not atomic, so keys that are
-    written meanwhile may survive. If it fails partway, it reports what remains and exits with
-    code 4.
-
-    Examples:
-      kvctl del user:1
-      kvctl del lock:db --if-value alice    release a lock only if you still hold it
-      kvctl del --prefix session: --dry-run
-    """
-    check_mutually_exclusive(prefix=key_prefix, context=context, if_revision=if_revision)
-    check_mutually_exclusive(prefix=key_prefix, context=context, if_value=if_value)
-    check_mutually_exclusive(prefix=key_prefix, trace=trace)
-    check_mutually_exclusive(prefix=key_prefix, explain=explain)
-    if key_prefix is not None:
-        if key is not None:
-            hint = ""
-            if key_prefix.startswith(b"-"):  # In `del tmp/ --prefix -q`, -q became the prefix.
-                options = ["--prefix", os.fsdecode(key), os.fsdecode(key_prefix)]
-                hint = f"run `{run.suggest('del', options=options)}` to match keys by prefix"
-            raise InvalidRequestError("KEY and --prefix cannot be used together", hint=hint)
-        if not dry_run and not confirm_inferred_cluster(run, "delete keys from"):
-            return ExitCode.NO
-        _delete_prefix(run, key_prefix, at, {"w": w, "mode": mode, "via": via}, dry_run=dry_run)
-        return ExitCode.DONE
-    if key is None:
-        raise InvalidRequestError("missing argument KEY", hint=usage_hint("del"))
-    if dry_run:
-        raise InvalidRequestError("--dry-run requires --prefix")
-    with run.connect(at, w=w) as client:
-        write = partial(
-            client.delete, key, context=context, w=w, mode=mode, level=at.level, via=via,
-            if_revision=if_revision, if_value=if_value,
-        )  # fmt: skip
-        show = partial(_show_delete, run, context)
-        run_write(run, client, "delete", write, show, trace=trace, explain=explain)
-    return ExitCode.DONE
-
-
-def _delete_prefix(
-    run: Invocation, prefix: bytes, at: DcOptions, options: WriteOptions, *, dry_run: bool
-) -> None:
-    from kvctl.cli.commands import delete_prefix  # noqa: PLC0415 - keeps `put` fast to start
-
-    with run.connect(at, w=options["w"]) as client:
-        if dry_run:
-            delete_prefix.preview_prefix(run, client, prefix, options["via"])
-        else:
-            delete_prefix.delete_prefix(run, client, prefix, options)
-
-
-def _show_delete(
-    run: Invocation, context: str | None, result: PutResult, extra: dict[str, Any]
-) -> None:
-    has_clock = Capability.SIBLINGS in run.engine.capabilities
-    is_first_write = has_clock and sum(count for _, count in result.version) == 1
-    # Nodes up to release 0.7.0 never report `was_absent`.
-    if context is not None or result.degraded or not (result.was_absent or is_first_write):
-        show_put(run, result, "deleted", extra)
-        return
-    if run.out.is_json:
-        run.out.json_line({**result.to_json(), "found": False, **extra})
-    else:
-        run.out.note_if_table(f"key '{result.text}' not found; nothing to delete")
-        if hint := hint_for_pattern(result.text):
-            run.out.note_if_table(f"hint: {hint}")
-    if result.text in run.engine.config.names:  # `kvctl rm n5` probably meant the node.
-        run.out.warn(
-            f"{result.text} is a node, but this command only deletes keys",
-            hint=f"run `kvctl node rm {result.text}` to remove the node",
-        )

@@ -13,7 +13,7 @@ from kvctl.analysis.event_format import join_with_and
 from kvctl.analysis.key_history import WriteEffect, format_dot, history_entries, trace_history
 from kvctl.analysis.log_gaps import LogGaps
 from kvctl.analysis.typed_values import explain_parts
-from kvctl.cli.commands.logs import mentions_key
+from kvctl.cli.commands.events import mentions_key
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import describe_dot, format_sibling, is_tombstone

@@ -104,7 +104,7 @@ def test_foreground_up_exits_with_code_130_when_interrupted(
 ) -> None:
     supervised("up", up_report(created=True, started=("n1",), seconds=1.0))
     wait = Mock(side_effect=KeyboardInterrupt)
-    monkeypatch.setattr("kvctl.cli.commands.cluster.wait_for_removal", wait)
+    monkeypatch.setattr("kvctl.cli.commands.up.wait_for_removal", wait)
     down = supervised("down", None)
     outcome = kvctl("up", "--fg")
     assert outcome.code == 130

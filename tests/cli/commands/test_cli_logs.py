@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from kvctl.cli.commands import logs
+from kvctl.cli import log_reader
 from kvctl.paths import ClusterDirectory, open_cluster
 from kvctl.processes import logs as node_files
 from kvctl.processes.log_tail import LogTail
@@ -102,7 +102,7 @@ def test_follow_picks_up_new_nodes_and_stops_when_the_cluster_is_deleted(
 
     steps = iter((join, lambda: None, directory.remove))
     monkeypatch.setattr(node_files, "MEMBERSHIP_POLL_INTERVAL_S", 0.0)
-    monkeypatch.setattr(logs, "sleep_while_stdout_open", lambda _: next(steps)())
+    monkeypatch.setattr(log_reader, "sleep_while_stdout_open", lambda _: next(steps)())
     outcome = kvctl("logs", "-f")
     assert outcome.code == 0
     assert outcome.text.endswith("n6 serves\n")
@@ -181,7 +181,7 @@ def test_follow_prints_new_events_until_interrupted(
         with path.open("ab") as file:
             file.write(following)
 
-    monkeypatch.setattr(logs, "sleep_while_stdout_open", append_next_event)
+    monkeypatch.setattr(log_reader, "sleep_while_stdout_open", append_next_event)
     outcome = kvctl("events", "-f", "--tail", "0", "-o", "jsonl")
     assert outcome.code == 130
     assert [line["kind"] for line in outcome.lines] == ["new", "newer"]

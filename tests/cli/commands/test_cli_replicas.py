@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvctl.cli.commands.repair import EXPLAINED_KEYS_MAX
+from kvctl.cli.commands.merkle import EXPLAINED_KEYS_MAX
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.repair import Replicas
 from kvctl.processes import polling

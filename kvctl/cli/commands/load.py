@@ -1,4 +1,4 @@
-"""`kvctl load` and `dump`: streaming import and export of records.
+"""`kvctl load`: import a stream of records.
 
 `load` keeps many requests in flight, but never two for the same key, so the last record for a key
 wins. A file is sorted by token a few thousand lines at a time (see
@@ -12,43 +12,32 @@ from __future__ import annotations
 
 import io
 import os
-import re
 import stat
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack
-from itertools import chain
-from typing import IO, Annotated, Literal
+from typing import IO, Annotated
 
 from kvctl.cli.commands.load_external_store import ExternalLoader, connect, ensure_schema
 from kvctl.cli.commands.load_options import InputOptions
 from kvctl.cli.commands.load_preview import LoadPreview
 from kvctl.cli.context import Invocation
-from kvctl.cli.options import DcOptions, Prefix, ReadQuorum, Target, WriteQuorum
+from kvctl.cli.options import DcOptions, Target, WriteQuorum
 from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
-from kvctl.client.batch_protocols import KeyRecord
-from kvctl.client.scans import pages_of
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.stores.client_adapter import StoreClient
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
 from kvctl.text.escaping import shell_join
-from kvctl.text.plural import pluralize
-from kvctl.transfer import csv_dump
 from kvctl.transfer.format_detection import read_entries
 from kvctl.transfer.input_stream import GZIP_SIGNATURE, PackedInputError, read_chunks
-from kvctl.transfer.jsonl import record_document
 from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, InputReport, ReadOptions
 from kvctl.transfer.token_sort import in_ring_order
 from kvctl_node.errors import InvalidRequestError
 
-_SORTED_PAGE_RECORDS = 32
-"""The number of records that `dump --sort` writes at once."""
-
-_FILE_NAME = r"\.{0,2}/[^*]*|[^*]*\.(jsonl?|ndjson|[ct]sv|tab|txt|[gx]z|bz2|zst|zip|out|dump|bak)"
 _InFlight = Annotated[
     int | None,
     "Maximum number of requests in flight (default: 256 or 20 per node, whichever is larger).",
@@ -207,98 +196,3 @@ def _open_input(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:
             hint = "specify a file, or run `kvctl restore DIR` if the directory is a backup"
         raise InvalidRequestError(f"cannot read {file}: {error.strerror}", hint) from error
     return stream, info.st_size if stat.S_ISREG(info.st_mode) else None
-
-
-@command("dump", needs=Capability.KEY_VALUE, unless="target")
-def dump(
-    run: Invocation,
-    prefix: Prefix = b"",
-    *,
-    r: ReadQuorum = None,
-    sort: Annotated[bool, "Sort records by key (in memory) so that dumps can be compared."] = False,
-    format: Annotated[
-        Literal["jsonl", "csv"],
-        "Output format: `jsonl` writes one JSON record per line, and `csv` writes the columns "
-        "`key`, `value` and `enc` (the encoding) and escapes spreadsheet formulas.",
-    ] = "jsonl",
-    target: Target = "",
-    at: DcOptions,
-) -> ExitCode:
-    """Export all records as JSON Lines or CSV.
-
-    The output depends on --format, not on -o. `kvctl load` can import either format, including
-    siblings, counters, sets and expiry times. Records are streamed in token order, so memory use
-    stays bounded. Deleted and expired keys are omitted. A dump is not a snapshot: a key written
-    during the dump can have either its old or its new value.
-
-    With --target, keys that the record format cannot represent, such as Redis lists, are skipped
-    with a warning, and the exit code is 1.
-
-    Examples:
-      kvctl dump > all.jsonl
-      kvctl dump --format csv > all.csv
-      kvctl dump user: | gzip > users.gz
-      diff <(kvctl -c a dump --sort) <(kvctl -c b dump --sort)
-      kvctl dump | kvctl load --target etcd://localhost:2379
-    """
-    show_progress = not run.out.quiet and not run.out.is_terminal
-    with (
-        connect(run, target, at, r=r) as client,
-        Progress("dump", enabled=show_progress) as progress,
-    ):
-        if isinstance(client, StoreClient):
-            _mention_other_databases(run, client.target.other_databases())
-        results: Iterable[KeyRecord] = client.scan(prefix, r=r)
-        if format == "csv":
-            run.out.content(csv_dump.header_row())
-        pages = pages_of(results)
-        if sort:
-            pages = _sorted_by_key(pages)
-        for page in pages:
-            with run.out.batched():
-                for result in page:
-                    if not result.found:
-                        continue
-                    if format == "csv":
-                        run.out.content(csv_dump.dump_row(record_document(result)))
-                    else:
-                        run.out.json_line(record_document(result))
-                    progress.advance()
-    if not progress.records and not target:
-        run.engine.warn_if_no_records_table()
-    if progress.records or not prefix:
-        run.out.note(f"exported {pluralize(progress.records, 'record')}")
-    else:
-        _explain_empty_dump(run, prefix)
-    skipped: dict[str, int] = client.skipped if isinstance(client, StoreClient) else {}
-    for template, count in skipped.items():
-        run.out.warn(f"skipped {template.format(pluralize(count, 'key'))}")
-    return ExitCode.NO if skipped else ExitCode.DONE
-
-
-def _mention_other_databases(run: Invocation, key_counts: dict[str, int]) -> None:
-    if key_counts:
-        others = (f"{name} ({pluralize(count, 'key')})" for name, count in key_counts.items())
-        run.out.warn(
-            f"exporting only database 0; other databases with keys: {', '.join(others)}",
-            hint="to select a database, put its number after the port, as in "
-            f"HOST:PORT/{next(iter(key_counts))}",
-        )
-
-
-def _sorted_by_key(pages: Iterable[Sequence[KeyRecord]]) -> Iterator[Sequence[KeyRecord]]:
-    records = sorted(chain.from_iterable(pages), key=lambda record: record.key)
-    for first in range(0, len(records), _SORTED_PAGE_RECORDS):
-        yield records[first : first + _SORTED_PAGE_RECORDS]
-
-
-def _explain_empty_dump(run: Invocation, prefix: bytes) -> None:
-    """Report that no key has the prefix, which may have been meant as a pattern or a file name."""
-    text = os.fsdecode(prefix)
-    run.out.note(f"exported 0 records: no key has the prefix '{text}'")
-    run.warn_if_pattern("dump", prefix)
-    if re.fullmatch(_FILE_NAME, text, re.IGNORECASE):
-        run.out.warn(
-            f"no file was written: '{text}' is a key prefix, not a file name",
-            hint=f"run `{run.suggest('dump')} > {shell_join(text)}` to export to that file",
-        )

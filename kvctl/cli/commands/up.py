@@ -1,11 +1,10 @@
-"""Commands that manage entire clusters: `up`, `down`, `ls` and `doctor`."""
+"""`kvctl up`: start a cluster, creating it if it does not exist."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
-from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Literal
@@ -14,11 +13,8 @@ from msgspec import Struct
 from msgspec.structs import asdict
 
 from kvctl.analysis.quorum_summary import describe_configured_sizes
-from kvctl.api import Cluster
 from kvctl.cli.commands.lifecycle import report_nodes_on_interrupt
-from kvctl.cli.confirm import confirm_inferred_cluster, inferred_ephemeral_cluster
 from kvctl.cli.context import Invocation
-from kvctl.cli.error_handler import hint_with_cluster
 from kvctl.cli.options import (
     NODE_COUNT,
     Level,
@@ -33,18 +29,15 @@ from kvctl.cli.registration import command
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
-from kvctl.cluster.home import Home
 from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.cluster.processes.orphans import stop_leftover_processes
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.config_diff import setting_names
-from kvctl.engine.registry import inventory_of
-from kvctl.engine.reports import DoctorFinding, UpReport
+from kvctl.engine.reports import UpReport
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import (
     ClusterNotFoundError,
-    ExitCode,
     LockedError,
     NodeStartError,
     RunningElsewhereError,
@@ -52,13 +45,11 @@ from kvctl.errors import (
 )
 from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.settings import GatewaySettings, read_settings
-from kvctl.paths import cluster_directory, cluster_names
+from kvctl.paths import cluster_directory
 from kvctl.processes.discovery import GRACE_S
 from kvctl.processes.foreground_marker import wait_for_removal
 from kvctl.schemas.cluster import UpDocument
-from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.text.durations import format_duration
-from kvctl.text.node_names import summarize_list
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import slow_write_notes
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
@@ -322,110 +313,3 @@ def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
             run.out.note(limit)
         for note in slow_write_notes(config):
             run.out.note(note)
-
-
-@command("down", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
-def down(
-    run: Invocation, *, purge: Annotated[bool, "Delete the cluster and all of its data."] = False
-) -> ExitCode:
-    """Stop a cluster; add --purge to delete its data.
-
-    Each node finishes its current work before it exits. A node that does not exit within the
-    timeout is killed; no acknowledged writes are lost.
-
-    Examples:
-      kvctl down              stop all nodes and keep their data
-      kvctl down --purge      stop all nodes and delete the cluster
-    """
-    deletes_data = purge or inferred_ephemeral_cluster(run) is not None
-    if deletes_data and not confirm_inferred_cluster(run, "delete"):
-        return ExitCode.NO
-    report = run.engine.down(purge=purge, grace_s=run.options.timeout or 10.0)
-    if report.killed:
-        run.out.warn(
-            f"killed {summarize_list(report.killed)} after the graceful shutdown timed out"
-        )
-    if run.out.is_json:
-        run.out.json_line(report)
-    elif report.purged:
-        run.out.note(f"stopped and deleted cluster {report.cluster!r}")
-    elif report.stopped or report.killed:
-        run.out.note(f"stopped cluster {report.cluster!r}; run `kvctl up` to start it again")
-    else:
-        run.out.note(f"cluster {report.cluster!r} was not running")
-    return ExitCode.DONE
-
-
-@command("ls")
-def ls(run: Invocation) -> None:
-    """List the clusters on this machine."""
-    clusters = Home().clusters()
-    columns: Columns = {
-        "NAME": "name",
-        ">NODES": "nodes",
-        ">RUNNING": "running",
-        "EPHEMERAL": lambda cluster: "yes" if cluster.ephemeral else "no",
-        "EXPIRES": lambda cluster: _format_timestamp(cluster.expires_ms),
-        "PROBLEM": "problem",
-    }
-    run.out.result({"clusters": clusters}, Table.from_items(clusters, columns), clusters)
-    if not clusters:
-        run.out.note_if_table("no clusters found; run `kvctl up` to create one")
-
-
-def _format_timestamp(at_ms: int) -> str:
-    if not at_ms:
-        return "-"
-    return datetime.fromtimestamp(at_ms / 1000).isoformat(sep=" ", timespec="seconds")
-
-
-@command("doctor", ignore_broken_pipe=True)
-def doctor(
-    run: Invocation,
-    *,
-    fix: Annotated[bool, "Repair the problems that can be fixed automatically."] = False,
-) -> ExitCode:
-    """Diagnose problems with clusters; add --fix to repair them.
-
-    Checks all clusters for orphaned processes, stale process records, unreadable configuration
-    files, wrong file permissions, nodes that reject writes, and data in lost+found. Exits with
-    code 1 if any problem remains. Injected faults are listed but do not count as problems, nor do
-    entries in lost+found whose data the cluster has rebuilt. --fix checks the records of every
-    entry against the cluster, but never deletes an entry (see `kvctl help lost+found`).
-
-    Examples:
-      kvctl doctor            list problems and what --fix would do
-      kvctl doctor --fix      repair them
-    """
-    findings = Home(lock_wait_s=run.wait_timeout_s).doctor(fix=fix)
-    # A remedy that contains a path is printed below the table. A table cell could wrap it in the
-    # middle of the path, and the command could then not be pasted.
-    is_wrapped = run.out.is_terminal and run.out.format is OutputFormat.TABLE
-    below = [finding for finding in findings if is_wrapped and "/" in finding.fix]
-    columns: Columns = {
-        "KIND": "kind",
-        "SUBJECT": "subject",
-        "FINDING": "message",
-        "REMEDY": lambda finding: "see below" if finding in below else _remedy(finding),
-    }
-    run.out.result({"findings": findings}, Table.from_items(findings, columns), findings)
-    for finding in below:
-        run.out.line(f"{finding.subject}: {_remedy(finding)}")
-    if not findings:
-        run.out.note_if_table("no problems found")
-    for name in cluster_names():
-        directory = cluster_directory(name)
-        if inventory := inventory_of(directory):
-            faults = inventory.active_faults(directory.path)
-        else:
-            faults = Cluster(name=name).network.persisted_faults()
-        if faults:  # Injected faults are intentional, but often explain puzzling behavior.
-            run.out.note(f"{name}: {hint_with_cluster(active_faults_note(faults), name)}")
-    is_healthy = all(finding.fixed or finding.informational for finding in findings)
-    return ExitCode.DONE if is_healthy else ExitCode.NO
-
-
-def _remedy(finding: DoctorFinding) -> str:
-    if finding.fixed:
-        return f"done: {finding.fix}"
-    return f"--fix: {finding.fix}" if finding.fixable else finding.fix
