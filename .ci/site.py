@@ -25,7 +25,7 @@ from browser_lab import build_lab
 
 from kvctl.cli.registry import SECTIONS
 from kvctl.lab.puzzles.puzzle import all_puzzles
-from kvctl.manual.catalog import PAGE_GROUPS
+from kvctl.manual.catalog import FIRST_GROUP, GUIDE_GROUPS, page_groups
 
 ROOT = Path(__file__).resolve().parents[1]
 CONFIG = """\
@@ -60,7 +60,7 @@ PAGES = {
     "data-path.md": ROOT / ".github/DATA_PATH.md",
     "changes.md": ROOT / ".github/CHANGELOG.md",
     "storage.md": ROOT / "node/kvctl_node/storage/__init__.py",
-    **{f"manual/{path.name}": path for path in ROOT.glob("kvctl/manual/topics/*.md")},
+    **{f"manual/{path.name}": path for path in ROOT.glob("kvctl/manual/**/*.md")},
 }
 """The source of each page, by its path on the site."""
 _LINK = re.compile(r"(!?)\[([^]]*)\]\((?!https?:|#)([^)#]*)([^)]*)\)")
@@ -143,11 +143,11 @@ def write_docs(docs: Path) -> str:
         if page == "manual/learn.md":
             text = with_puzzle_links(text)
         (docs / page).write_text(text, encoding="utf-8")
-    groups: dict[str, list[str | dict[str, str]]] = {
-        title: [f"manual/{name}.md" for name in names.split()]
-        for title, names in PAGE_GROUPS.items()
-    }
-    groups["Getting started"][1:1] = [
+    groups: dict[str, list[str | dict[str, str]]] = {}
+    for title, names in page_groups().items():
+        kind = "Guides" if title in GUIDE_GROUPS else "Reference"
+        groups[f"{kind}: {title}"] = [f"manual/{name}.md" for name in names]
+    groups[f"Guides: {FIRST_GROUP}"][1:1] = [
         {"Overview and tour": "index.md"},
         {"Lab in your browser": "lab/index.html"},
     ]

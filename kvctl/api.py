@@ -901,7 +901,7 @@ class Cluster:
         """Change several settings atomically, as `kvctl config set` does.
 
         Quorum and autoscaler settings take effect immediately. The others take effect on each node
-        when it next starts. For Cassandra's settings, see `kvctl help cassandra`.
+        when it next starts. For Cassandra's settings, see `kvctl help cassandra settings`.
 
         Args:
             wanted: New values by full setting name, such as `{"repair.keys_per_s": 500}`. A value

@@ -25,7 +25,7 @@ UNUSED = re.compile(
     pygments/lexers/(?!__init__|_mapping|python|special)  # Only tracebacks are highlighted.
     | textual/(demo|tree-sitter)/
     | kvctl/(cassandra|demos|gateway|harness|pytest_plugin|stores|lab/browser/static)/
-    | kvctl/manual/topics/(?!dashboard)
+    | kvctl/manual/(guides/|reference/(?!dashboard))
     | (bin|_pyrepl|dbm|multiprocessing|pydoc_data|unittest|wsgiref|xml|xmlrpc)/
     | (_pydatetime|_pydecimal|_pyio|doctest|imaplib|mailbox|pdb|pickletools|pydoc)\.py
     | encodings/(cp(?!437)|mac_|iso)

@@ -99,5 +99,5 @@ def _encode_column(text: str, cql_type: str) -> bytes:
     except (ValueError, ArithmeticError, TypeError, struct.error) as error:
         raise InvalidRequestError(
             f"invalid {cql_type} value {text!r} in the partition key",
-            hint="see `kvctl help cassandra` for the syntax of partition keys",
+            hint="see `kvctl help cassandra-reference` for the syntax of partition keys",
         ) from error

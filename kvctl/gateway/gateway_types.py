@@ -77,7 +77,7 @@ class GatewayKind(ABC, Generic[SettingsT]):
         except (TypeError, UnicodeError, msgspec.ValidationError) as error:
             raise ConfigError(
                 f"invalid settings for the {self.label}: {error}",
-                hint=f"see `{self.settings_type.__name__}` in `kvctl help python`",
+                hint=f"see `{self.settings_type.__name__}` in `kvctl help api`",
             ) from error
         if not 0 <= settings.port <= _PORT_MAX:
             raise ConfigError(

@@ -91,8 +91,8 @@ def open_lab(
     """Step through a simulated cluster one message at a time.
 
     The lab runs the real node code in a single process, on a simulated network and clock. You
-    decide when each message is delivered and when time advances. See `kvctl help lab` for the list
-    of steps.
+    decide when each message is delivered and when time advances. See `kvctl help lab steps` for the
+    list of steps.
 
     Examples:
       kvctl lab -n 5                            open the lab with five nodes

@@ -1,7 +1,9 @@
 """The user manual, with a single source for the terminal, the repository and man pages.
 
-* `topics/*.md`: the pages. Each starts with a title and a one-line description. Tables between
-  `generated` comments are generated from the code.
+The pages are `index.md` and the Markdown files in the directories `guides` and `reference`. Each
+starts with a title and a one-line description. Tables between `generated` comments are generated
+from the code.
+
 * `pages`: reads pages and their sections, and turns links into `kvctl help` commands.
 * `catalog`: looks up pages, sections, glossary terms, Python names and exit codes.
 * `mechanisms`: finds the demo and the section for the name of a mechanism.

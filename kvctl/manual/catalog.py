@@ -5,24 +5,31 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from difflib import get_close_matches
+from itertools import chain
 from typing import NamedTuple
 
 from kvctl.manual.pages import exit_code_meaning, find_section, page_files, page_text
 from kvctl_node.errors import InvalidRequestError
 
-PAGE_GROUPS = {
-    "Getting started": "install failures dashboard coming-from",
-    "Concepts": "architecture keys data-types expiry guarantees",
-    "Learning and teaching": "learn lab assignments",
-    "Operations": "membership data-centers upgrade performance troubleshooting",
-    "Observability and testing": "testing simulate check scenarios copies monitoring",
-    "Integration": "scripts records redis http cassandra",
-    "Reference": "commands settings python json protocol glossary",
+FIRST_GROUP = "Start here"
+GUIDE_GROUPS = {
+    FIRST_GROUP: ("install", "keys", "failures", "dashboard", "testing", "learn"),
+    "Applications": ("python", "data-types", "expiry", "redis", "http", "cassandra", "scripts"),
+    "Testing": ("simulate", "check"),
+    "Operations": ("membership", "data-centers", "copies", "monitoring", "records", "upgrade"),
+    "Teaching": ("lab", "assignments"),
 }
-"""The sections of the `index` page and of the site's sidebar, with their pages in reading order."""
+"""The pages in `guides`, by subject and in reading order."""
+
+REFERENCE_GROUPS = {
+    "Concepts": ("architecture", "guarantees", "performance", "glossary"),
+    "Command line": ("commands", "coming-from", "troubleshooting"),
+    "Formats": ("settings", "scenarios", "json", "protocol"),
+}
+"""The pages in `reference` that do not belong to a guide, by subject."""
 
 PAGE_ALIASES = {
-    "api": "python",
+    "api": "python-reference",
     "habits": "coming-from",
     "members": "membership",
     "speed": "performance",
@@ -46,6 +53,18 @@ SECTION_ALIASES = {
     "traces": ("monitoring", "Tracing"),
 }
 """Names that open one section of a page, with the page and the section's title."""
+
+RENAMED_SECTIONS = {
+    ("cassandra", "differences from the built-in store"): "What does not carry over",
+    ("cassandra", "migrating data"): "Moving to Cassandra",
+    ("cassandra", "monitoring"): "Dashboard",
+    ("index", "getting started"): FIRST_GROUP,
+    ("index", "integration"): "Applications",
+    ("index", "learning and teaching"): "Teaching",
+    ("index", "observability and testing"): "Testing",
+    ("monitoring", "metric reference"): "Metrics",
+}
+"""The current title of a section, by its page and its lowercase title in an earlier release."""
 
 _HEADER = re.compile(r"# .+\n\n(.+)\n")
 _EXIT_CODE = re.compile(r"(?:exit )?(?:code )?(\d+)")
@@ -71,11 +90,24 @@ class Term(NamedTuple):
         )
 
 
+def reference_page(guide: str) -> str | None:
+    """Return the name of the reference page that belongs to a guide, if there is one."""
+    name = f"{guide}-reference"
+    return name if name in page_files() else None
+
+
+def page_groups() -> dict[str, tuple[str, ...]]:
+    """Return every page except the index, by its heading there and in the site's sidebar."""
+    guides = chain.from_iterable(GUIDE_GROUPS.values())
+    details = tuple(filter(None, map(reference_page, guides)))
+    return {**GUIDE_GROUPS, **REFERENCE_GROUPS, "Details for the guides": details}
+
+
 def topics() -> dict[str, str]:
-    """Return each page's one-line description by page name, sorted by name."""
+    """Return each page's one-line description by page name, in reading order."""
     descriptions = {}
-    for name, file in page_files().items():
-        header = _HEADER.match(file.read_text(encoding="utf-8"))
+    for name in chain(*page_groups().values(), ["index"]):
+        header = _HEADER.match(page_files()[name].read_text(encoding="utf-8"))
         assert header is not None, f"{name} must begin with a title and a one-line description"
         descriptions[name] = header[1]
     return descriptions
@@ -94,7 +126,7 @@ def topic_text(name: str) -> str:
     if page is None:
         raise InvalidRequestError(f"unknown help topic {name!r}", hint=_suggest_topic(name))
     if page in SECTION_ALIASES:
-        section = find_section(*SECTION_ALIASES[page])
+        section = _whole_section(*SECTION_ALIASES[page])
         assert section is not None, f"the section for {page} is missing"
         return section
     return page_text(page)
@@ -106,18 +138,33 @@ def section_text(name: str) -> str | None:
     page = find_page(first)
     if page in SECTION_ALIASES:
         page, _ = SECTION_ALIASES[page]
-    if page == "python":
-        return find_section(page, title) or _python_entry(title)
-    return find_section(page, title) if page in page_files() else None
+    if page is None:
+        return None
+    section = _whole_section(page, RENAMED_SECTIONS.get((page, title.lower()), title))
+    if section is None and page in ("python", "python-reference"):
+        return _python_entry(title)
+    return section
+
+
+def _whole_section(page: str, title: str) -> str | None:
+    """Return a section from a guide or its reference page, or from both if each has a part."""
+    guide = page.removesuffix("-reference")
+    reference = reference_page(guide)
+    introduction = find_section(guide, title)
+    details = find_section(reference, title) if reference else None
+    if introduction and details:
+        _, _, without_heading = details.partition("\n")
+        return introduction + without_heading
+    return introduction or details
 
 
 def _python_entry(name: str) -> str | None:
     """Return the reference for a public name, such as `GetResult` or `kvctl.Cluster.kill`."""
     name = name.removeprefix("kvctl.")
-    text = page_text("python")
+    text = page_text("python-reference")
     path = rf"(?:kvctl\.(?:[a-z_.]+\.)?)?{re.escape(name)}"
     if heading := re.search(rf"^##+ ({path})$", text, re.MULTILINE):
-        return find_section("python", heading[1])
+        return find_section("python-reference", heading[1])
     next_entry = r"^(?:\* )?\*\*kvctl\.|^#|^Subclasses of |\Z"
     entry = re.search(rf"\*\*{path}\*\*: .*?(?={next_entry})", text, re.MULTILINE | re.DOTALL)
     return entry[0].rstrip() + "\n" if entry else None

@@ -8,7 +8,9 @@ from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 
-_TOPICS = Path(__file__).parent / "topics"
+_MANUAL = Path(__file__).parent
+_PAGE_DIRECTORY = re.compile(r"(?<=\]\()(?:\.\./)?(?:guides|reference)/")
+"""Matches the directory in a link to a page. Page names are unique without it."""
 _COMMENT = re.compile(r"^<!-- .+ -->\n+", re.MULTILINE)
 """Matches the HTML comments that delimit a generated table."""
 _PICTURE = re.compile(r"^!\[[^]]*\]\(.+\)\n+", re.MULTILINE)
@@ -22,14 +24,18 @@ CROSS_REFERENCE = re.compile(
 """Matches a link to a manual page or section, such as `[Limits](keys.md#limits)`."""
 
 
-def page_files() -> dict[str, Path]:
+@cache
+def page_files() -> Mapping[str, Path]:
     """Return the path of each page by name, sorted by name."""
-    return {file.stem: file for file in sorted(_TOPICS.glob("*.md"), key=lambda file: file.stem)}
+    return {file.stem: file for file in sorted(_MANUAL.rglob("*.md"), key=lambda file: file.stem)}
 
 
 def page_source(name: str) -> str:
-    """Return the Markdown of a page, without pictures or the markers around generated tables."""
-    source = (_TOPICS / f"{name}.md").read_text(encoding="utf-8")
+    """Return the Markdown of a page, without pictures or the markers around generated tables.
+
+    Its links refer to other pages as if they were all in one directory.
+    """
+    source = _PAGE_DIRECTORY.sub("", page_files()[name].read_text(encoding="utf-8"))
     return _SOURCE_LINK.sub(r"\1 (`\2`)", _PICTURE.sub("", _COMMENT.sub("", source)))
 
 
@@ -54,8 +60,8 @@ def section_titles(name: str) -> Mapping[str, str]:
 
 
 def section(topic: str, heading: str) -> str:
-    """Return the text under a level-3 heading of a page, joined into one paragraph."""
-    text = page_text(topic).partition(f"\n### {heading}\n")[2].partition("\n#")[0]
+    """Return the text under a level-2 heading of a page, joined into one paragraph."""
+    text = page_text(topic).partition(f"\n## {heading}\n")[2].partition("\n#")[0]
     return " ".join(text.split())
 
 

@@ -109,7 +109,7 @@ def parse_url(text: str) -> StoreUrl:
         raise InvalidRequestError(
             "the URL must not contain a password because other users can read the command line",
             hint=f"set {scheme.password_variable}, or use a credentials file "
-            f"(see `kvctl help {url.scheme}`)",
+            f"(see `kvctl help {url.scheme}-reference`)",
         )
     password = url.password or os.environ.get(scheme.password_variable, "")
     if url.scheme == "redis" and url.uses_tls and url.user and not password:

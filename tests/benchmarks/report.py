@@ -16,7 +16,7 @@ import psutil
 
 from tests.benchmarks.loads import WORKLOADS, Result, Row
 
-PAGE = Path(__file__).parents[2] / "kvctl/manual/topics/performance.md"
+PAGE = Path(__file__).parents[2] / "kvctl/manual/reference/performance.md"
 _SECTION = re.compile(r"(?<=^## Results\n\n).*?(?=\n^## )", re.M | re.S)
 _HEADER = (
     "| In flight | Operation | Store | Ops/s | p50 (ms) | p99 (ms) | Server CPU (µs/op) "

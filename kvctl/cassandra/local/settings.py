@@ -74,7 +74,7 @@ _CONTROLLED_OPTIONS = {
     ),
     r"-Dcassandra\.(join_ring|replace_address\w*)(=.*)?": "joining the ring is managed by kvctl",
 }
-_HELP_HINT = "see `kvctl help cassandra` for the settings that you can change"
+_HELP_HINT = "see `kvctl help cassandra settings` for the settings that you can change"
 
 
 def merge_settings(current: Settings, changes: Mapping[str, object]) -> dict[str, str]:

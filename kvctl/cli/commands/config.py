@@ -213,7 +213,7 @@ def set_(
     cluster is created; choose them with `kvctl up --replicas` and `kvctl up --config`.
 
     On Cassandra, a name is a setting of cassandra.yaml, `jvm.heap_mb` or `jvm.options`, and the
-    value `default` removes a setting. See `kvctl help cassandra`.
+    value `default` removes a setting. See `kvctl help cassandra settings`.
 
     Examples:
       kvctl config set r=1 w=3

@@ -111,7 +111,7 @@ def http(
     The gateway stops and starts with the cluster. If the gateway process is killed, run `kvctl up`
     to restart it. Options that you omit keep their current values. The gateway listens on the
     loopback interface; without a token, any user on this machine can connect. It requires the
-    `http` extra. See `kvctl help http` for the API.
+    `http` extra. See `kvctl help http-reference` for the API.
 
     Examples:
       kvctl gateway http                        serve http://127.0.0.1:8098/kv/KEY

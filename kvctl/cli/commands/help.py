@@ -14,6 +14,9 @@ from kvctl.cli.parsing import Command
 from kvctl.cli.registration import all_commands, command
 from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.manual.catalog import (
+    FIRST_GROUP,
+    GUIDE_GROUPS,
+    REFERENCE_GROUPS,
     SECTION_ALIASES,
     definition_text,
     find_page,
@@ -26,7 +29,7 @@ from kvctl.manual.layout import fit_tables
 from kvctl.manual.man import man_page
 from kvctl.manual.mechanisms import find_mechanism
 from kvctl.manual.pages import page_source
-from kvctl.terminal.output import Table, load_renderer
+from kvctl.terminal.output import OutputFormat, Table, load_renderer
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -68,17 +71,33 @@ def show_help(
             )
         _write_manual(run, write)
     elif not topic:
-        descriptions = topics()
-        items = [{"topic": name, "about": text} for name, text in descriptions.items()]
-        run.out.result(
-            {"topics": items}, Table(("TOPIC", "DESCRIPTION"), list(descriptions.items())), items
-        )
-        run.out.note_if_table(
-            "hint: run `kvctl help TOPIC` to read a page, or `kvctl --help` for commands"
-        )
+        _list_pages(run)
     else:
         words = tuple(" ".join(topic).split())  # A quoted argument can contain several words.
         _show_topic(run, words or ("",))
+
+
+def _list_pages(run: Invocation) -> None:
+    """List the pages in reading order. The table describes only the first few, to fit a screen."""
+    descriptions = topics()
+    items = [{"topic": name, "about": text} for name, text in descriptions.items()]
+    is_table = run.out.format is OutputFormat.TABLE
+    described = GUIDE_GROUPS[FIRST_GROUP] if is_table else descriptions
+    rows = [(name, descriptions[name]) for name in described]
+    run.out.result({"topics": items}, Table(("TOPIC", "DESCRIPTION"), rows, FIRST_GROUP), items)
+    if not is_table:
+        return
+    for heading, groups in (("More guides", GUIDE_GROUPS), ("Reference", REFERENCE_GROUPS)):
+        run.out.line("")
+        run.out.line(heading)
+        for subject, pages in groups.items():
+            if subject != FIRST_GROUP:
+                run.out.wrapped_line(f"  {subject}: {', '.join(pages)}")
+    run.out.wrapped_line("  Most guides have a reference page too, such as python-reference.")
+    run.out.note(
+        "hint: run `kvctl help TOPIC` to read a page, `kvctl help index` to describe them all, "
+        "or `kvctl --help` for commands"
+    )
 
 
 def _show_topic(run: Invocation, words: tuple[str, ...]) -> None:

@@ -46,7 +46,7 @@ def inspect(
 
     A version such as n1:2 is the second write of the key that n1 coordinated. `no copy` means that
     a node has no record of the key. After `no answer` or `unreadable`, what it holds is unknown.
-    See `kvctl help copies` for the columns.
+    See `kvctl help copies columns` for the columns.
 
     Exits with code 1 if no node has a copy of KEY. The code is 3 if none was found but a node could
     not be read, or if the list for --node is incomplete.

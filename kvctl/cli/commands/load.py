@@ -75,9 +75,9 @@ def load(
     The format is detected from the content. By default, kvctl reads the JSON fields or the CSV or
     TSV columns named `key` and `value`. Use --key and --value to choose other fields or columns.
     Existing values are overwritten. If the input repeats a key, its last record wins, and the
-    summary counts the replacements. See `kvctl help records` for all formats. A record whose
-    `expires_ms` has passed is skipped and counted. A counter or a set replaces the key's current
-    value, so loading a file twice does not double a counter.
+    summary counts the replacements. A record whose `expires_ms` has passed is skipped and counted.
+    A counter or a set replaces the key's current value, so loading a file twice does not double a
+    counter. See `kvctl help records-reference` for all formats.
 
     A rejected record does not stop the import. Each reason for rejection is reported once, at the
     end. The exit code is 1 if any record was rejected. Otherwise, it is 4 if the outcome of any

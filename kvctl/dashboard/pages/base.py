@@ -181,7 +181,7 @@ class Page(Container):
     @property
     def HELP(self) -> str:  # type: ignore[override]
         """The page's section of the manual, which explains how to read it."""
-        return section("dashboard", self.NAME)
+        return section("dashboard-reference", self.NAME)
 
     @property
     def table(self) -> FixedTable:

@@ -45,7 +45,7 @@ WAITING = "connecting..."
 class _ManualHelp:
     """A mixin for pages whose help is in the manual, because they have no events to explain."""
 
-    HELP: ClassVar[Any] = property(lambda _: section("cassandra", "Dashboard"))
+    HELP: ClassVar[Any] = property(lambda _: section("cassandra-reference", "Dashboard"))
 
     def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
         return iter(())

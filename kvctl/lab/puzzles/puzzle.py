@@ -2,7 +2,7 @@
 
 A puzzle file is a lab script with a header of comments. The goal is the assertion on the last line,
 and any sequence of allowed steps that satisfies it is a solution. The steps in the file, if there
-are any, are the reference solution. `kvctl help assignments` documents the format.
+are any, are the reference solution. `kvctl help assignments-reference` documents the format.
 
     # Title
     # The task.
@@ -53,7 +53,7 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 
 LIBRARY = Path(__file__).parent / "library"
 EXPECT = "expect"
-_FORMAT_HINT = "see `kvctl help assignments` for the format"
+_FORMAT_HINT = "see `kvctl help assignments-reference` for the format"
 
 
 class Puzzle(NamedTuple):

@@ -52,7 +52,7 @@ def parse_rules(text: str) -> list[str]:
     for word in _RULE.findall(" ".join(text.split())):
         name = _standard_name(word)
         if name not in _NAMES:
-            hint = did_you_mean(word, _NAMES) or "run `kvctl help lab` to list the steps"
+            hint = did_you_mean(word, _NAMES) or "run `kvctl help lab steps` to list the steps"
             raise StepError(f"unknown step or option {word!r}", hint)
         rules.append(name)
     return rules

@@ -90,7 +90,7 @@ class _Database(Database):
 class FakeredisServer:
     """The data and the sessions of one run."""
 
-    hint = "see `kvctl help simulate` for what the simulated server lacks"
+    hint = "see `kvctl help simulate-reference` for what the simulated server lacks"
 
     def __init__(self, run: Run) -> None:
         self.run = run

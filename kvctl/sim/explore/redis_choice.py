@@ -60,7 +60,7 @@ def simulated_redis(gateway_reason: str, *, has_node_faults: bool) -> Iterator[S
             hint = f"this test runs on {server}, because {gateway_reason}; " + (
                 "run `pip install 'kvctl[simulate]'` to get the complete server"
                 if gateway_reason == fakeredis_problem()
-                else "see `kvctl help simulate` for how to use the complete server"
+                else "see `kvctl help simulate-reference` for how to use the complete server"
             )
             create = partial(GatewayServer, hint=hint, has_node_faults=has_node_faults)
         else:

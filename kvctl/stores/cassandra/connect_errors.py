@@ -14,10 +14,13 @@ from cassandra.connection import ConnectionShutdown
 from kvctl.stores.cassandra.failures import AUTH_OUTAGE_HINT, describe_error, is_auth_outage
 from kvctl_node.errors import UnavailableError
 
-LOGIN_HINT = "see `kvctl help cassandra` for how to set the username and password"
-TLS_HINT = "check SSL_CERTFILE and the TLS settings in cqlshrc (see `kvctl help cassandra`)"
+LOGIN_HINT = "see `kvctl help cassandra-reference` for how to set the username and password"
+TLS_HINT = (
+    "check SSL_CERTFILE and the TLS settings in cqlshrc (see `kvctl help cassandra-reference`)"
+)
 ENABLE_TLS_HINT = (
-    "set SSL_CERTFILE to the CA certificate, or enable TLS in cqlshrc (see `kvctl help cassandra`)"
+    "set SSL_CERTFILE to the CA certificate, or enable TLS in cqlshrc "
+    "(see `kvctl help cassandra-reference`)"
 )
 _TLS_PROBE_TIMEOUT_S = 2.0
 _BAD_CREDENTIALS = "0100"

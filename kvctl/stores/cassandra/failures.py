@@ -25,7 +25,7 @@ from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreErro
 
 DRIVER_ERRORS = (NoHostAvailable, DriverException, ErrorMessage, ConnectionException)
 """The exceptions of a failed request, which have no common base class."""
-GRANT_HINT = "GRANT the permission to this role; `kvctl help cassandra` lists the required grants"
+GRANT_HINT = "GRANT the permission to this role (see `kvctl help cassandra permissions`)"
 AUTH_OUTAGE_HINT = (
     "the node cannot read the system_auth keyspace; try again once it can reach more replicas"
 )

@@ -300,7 +300,7 @@ def test_help_resolves_topics_commands_and_glossary_terms(kvctl: Command) -> Non
         "json status": "The output of `kvctl status`",
         "Cluster.kill": "SIGKILL",
         "merkle tree": "$ kvctl ",
-        "failures Disk failures": "### Disk failures",
+        "failures Disk failures": "## Disk failures",
         "Tombstones": "$ kvctl ",
         "exit code 3": "code 3**: Unavailable: the request failed",
         "3": "code 3**: Unavailable: the request failed",
@@ -370,6 +370,13 @@ def test_help_lists_the_pages_and_shows_one_in_a_pager_on_a_terminal(
     assert kvctl("help", "exit-codes", terminal=True)[:2] == (0, b"")
     [page] = pages
     assert "124" in page and "```" not in page
+
+
+def test_help_begins_with_the_first_guides_and_fits_a_screen(kvctl: Command) -> None:
+    assert kvctl("help").text.startswith("install\t")
+    screen = kvctl("help", "-o", "table").text
+    assert screen.index("install") < screen.index("simulate") < screen.index("architecture")
+    assert len(screen.splitlines()) <= 21  # The hint and the prompt take three more rows.
 
 
 def test_the_version_command_reports_the_release_and_its_formats(kvctl: Command) -> None:

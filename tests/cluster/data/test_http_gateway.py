@@ -170,7 +170,7 @@ def test_a_dead_gateway_is_reported_not_exported_and_restarted(
 def test_the_manuals_script_resolves_a_conflict_and_the_gateways_are_independent(
     tmp_path: Path,
 ) -> None:
-    page = (Path(kvctl.__file__).parent / "manual/topics/http.md").read_text()
+    page = (Path(kvctl.__file__).parent / "manual/guides/http.md").read_text()
     [script] = re.findall(r"```js\n(.*?)```", page, re.DOTALL)
     (tmp_path / "merge.mjs").write_text(script)
     with Cluster(nodes=1) as cluster, cluster.client() as client:

@@ -17,7 +17,7 @@ from tests.unit.manual.generated import with_tables
 ROOT = Path(__file__).parents[3]
 README = "README"
 PAGES = {README: ROOT / "README.md"} | {
-    path.stem: path for path in sorted((ROOT / "kvctl/manual/topics").glob("*.md"))
+    path.stem: path for path in sorted((ROOT / "kvctl/manual").rglob("*.md"))
 }
 
 
@@ -45,7 +45,7 @@ def main() -> None:
     """Regenerate the pages named on the command line."""
     for name in sys.argv[1:] or PAGES:
         print(name)
-        page = with_tables(PAGES[name].read_text(encoding="utf-8"))
+        page = with_tables(PAGES[name])
         PAGES[name].write_text(with_outputs(page), encoding="utf-8")
 
 

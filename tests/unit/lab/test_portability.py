@@ -48,7 +48,7 @@ def test_the_lab_needs_no_sockets_processes_or_posix_modules() -> None:
 
 def test_the_help_needs_no_other_page_of_the_manual() -> None:
     """The bundle has only this page, and a link to a section reads the page that it points to."""
-    page = (ROOT / "kvctl/manual/topics/dashboard.md").read_text(encoding="utf-8")
+    page = (ROOT / "kvctl/manual/reference/dashboard-reference.md").read_text(encoding="utf-8")
     assert re.findall(r"[\w-]+\.md#[\w-]+", page) == []
 
 

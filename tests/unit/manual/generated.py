@@ -38,7 +38,7 @@ from kvctl.harness.workloads import WORKLOADS
 from kvctl.lab.assertions.metrics import METRICS
 from kvctl.lab.examples import EXAMPLES, example_summary
 from kvctl.lab.steps.grammar import STEPS
-from kvctl.manual.catalog import PAGE_GROUPS, topics
+from kvctl.manual.catalog import GUIDE_GROUPS, page_groups, topics
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl.schemas.base import class_definition, documented_fields
 from kvctl.text.write_waits import WRITE_RULES
@@ -60,12 +60,13 @@ _GENERATED_SECTION = re.compile(
 )
 
 
-def with_tables(page: str) -> str:
-    """Return `page` with its generated sections and cross-references brought up to date."""
+def with_tables(path: Path) -> str:
+    """Return a page with its generated sections and cross-references brought up to date."""
+    page = path.read_text(encoding="utf-8")
     page = _GENERATED_SECTION.sub(
         lambda section: f"{section[1]}\n{SECTIONS[section[2]]().strip()}\n\n{section[3]}", page
     )
-    return with_links(page)
+    return with_links(page, path.parent)
 
 
 def struct_description(struct: type) -> str:
@@ -304,13 +305,12 @@ def all_settings() -> str:
 def pages() -> str:
     """List every other manual page with its description, for the `index` page."""
     descriptions = topics()
-    listed = ["index", *" ".join(PAGE_GROUPS.values()).split()]
-    assert sorted(listed) == list(descriptions), "update PAGE_GROUPS"
-    sections = []
-    for group, names in PAGE_GROUPS.items():
-        rows = [(f"[{name}]({name}.md)", descriptions[name]) for name in names.split()]
-        sections += [f"## {group}", _table(("Page", "Description"), rows)]
-    return "\n\n".join(sections)
+    guides, reference = ["## Guides"], ["## Reference"]
+    for group, names in page_groups().items():
+        rows = [(f"[{name}]({name}.md)", descriptions[name]) for name in names]
+        sections = guides if group in GUIDE_GROUPS else reference
+        sections += [f"### {group}", _table(("Page", "Description"), rows)]
+    return "\n\n".join([*guides, *reference])
 
 
 _GUARANTEE_LABELS = {

@@ -17,7 +17,7 @@ Renew = Callable[..., bytes | None]
 
 @pytest.fixture(scope="module")
 def renew() -> Renew:
-    page = (ROOT / "kvctl/manual/topics/expiry.md").read_text(encoding="utf-8")
+    page = (ROOT / "kvctl/manual/guides/expiry.md").read_text(encoding="utf-8")
     [code] = re.findall(r"(?s)```python\n(.*?)```", page)
     names: dict[str, Any] = {}
     exec(code, names)

@@ -11,7 +11,7 @@ from tests.unit.manual.generated import ROOT
 from tests.unit.manual.links import with_links
 
 DOCUMENTS = [ROOT / "README.md", *sorted(ROOT.glob(".github/*.md"))]
-DOCUMENTS += sorted(ROOT.glob("kvctl/manual/topics/*.md"))
+DOCUMENTS += sorted(ROOT.glob("kvctl/manual/**/*.md"))
 
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
@@ -20,7 +20,7 @@ def test_every_relative_link_has_a_target(path) -> None:
     for file, anchor in re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", prose):
         target = path.parent / file if file else path
         assert target.exists(), file
-        if anchor and target.parent.name == "topics":
+        if anchor and "manual" in target.resolve().parts:
             assert anchor in section_titles(target.stem), file
 
 
@@ -28,7 +28,7 @@ def test_every_link_becomes_a_command_that_opens_its_target() -> None:
     text = "".join(map(topic_text, page_files()))
     assert not CROSS_REFERENCE.search(text)
     commands = {" ".join(shlex.split(words)) for words in re.findall(r"`kvctl help (.+?)`", text)}
-    assert "failures Disk failures" in commands
+    assert "failures-reference Disk failures" in commands
     sections = {words for words in commands if " " in words and find_page(words.split()[0])}
     assert {words for words in sections if not section_text(words)} == {"json NAME"}
 
@@ -40,8 +40,8 @@ def test_no_command_replaces_the_noun_of_a_sentence() -> None:
 
 
 def test_a_reference_to_a_merged_page_links_to_its_section() -> None:
-    assert (
-        with_links("See `kvctl help disks`.") == "See [Disk failures](failures.md#disk-failures)."
-    )
+    guides = page_files()["failures"].parent
+    link = "[Disk failures](../reference/failures-reference.md#disk-failures)"
+    assert with_links("See `kvctl help disks`.", guides) == f"See {link}."
     for command in ("Run `kvctl help disks`.", "    hint: see `kvctl help disks`"):
-        assert with_links(command) == command
+        assert with_links(command, guides) == command

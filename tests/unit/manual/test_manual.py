@@ -12,6 +12,7 @@ from rich.markdown import Markdown
 import kvctl
 from kvctl.cli.registry import COMMANDS
 from kvctl.manual.catalog import (
+    GUIDE_GROUPS,
     PAGE_ALIASES,
     definition_text,
     find_page,
@@ -27,13 +28,13 @@ from kvctl_node.errors import InvalidRequestError
 from tests.support.outdated import fail_as_outdated
 from tests.unit.manual.generated import ROOT, SECTIONS, with_tables
 
-PAGES = [ROOT / "README.md", *sorted((ROOT / "kvctl/manual/topics").glob("*.md"))]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "kvctl/manual").rglob("*.md"))]
 
 
 @pytest.mark.parametrize("path", PAGES, ids=lambda path: path.stem)
 def test_generated_sections_are_up_to_date(path: Path) -> None:
     page = path.read_text(encoding="utf-8")
-    current = with_tables(page)
+    current = with_tables(path)
     if page != current:
         command = f"python -m tests.cluster.examples {path.stem}"
         fail_as_outdated(path.name, page, current, update_command=command)
@@ -46,13 +47,19 @@ def test_no_backtick_span_crosses_a_line_break(name: str) -> None:
     assert [line for line in broken if not line.startswith("```")] == []
 
 
+def test_every_page_is_listed_and_is_in_the_directory_for_its_kind() -> None:
+    assert sorted(topics()) == sorted(path.stem for path in PAGES[1:]), "update catalog.py"
+    guides = {name for names in GUIDE_GROUPS.values() for name in names}
+    assert {path.stem for path in PAGES if path.parent.name == "guides"} == guides
+
+
 def test_every_generated_section_is_used_by_a_page() -> None:
     all_text = "\n".join(path.read_text(encoding="utf-8") for path in PAGES)
     assert [name for name in SECTIONS if f"<!-- generated: {name} -->" not in all_text] == []
 
 
 def test_the_api_reference_lists_every_public_name_and_no_internal_member() -> None:
-    page = topic_text("python")
+    page = topic_text("python-reference")
     assert [name for name in kvctl.__all__ if f".{name}" not in page] == ["__version__"]
     assert "### Cluster.kill" in page
     assert "begin_anew" not in page
@@ -91,14 +98,14 @@ def test_a_section_includes_its_subsections_and_stops_at_the_next_section() -> N
 
 
 def test_every_reference_to_a_json_schema_resolves() -> None:
-    references = re.findall(r"`kvctl help (json [\w-]+)`", topic_text("python"))
+    references = re.findall(r"`kvctl help (json [\w-]+)`", topic_text("python-reference"))
     assert references
     assert [name for name in references if section_text(name) is None] == []
 
 
 @pytest.mark.ci
 @pytest.mark.sample(every=4)
-@pytest.mark.parametrize("name", sorted(topics().keys() - {"python"}))  # It has no wide tables.
+@pytest.mark.parametrize("name", sorted(topics().keys() - {"python-reference"}))  # No wide tables.
 def test_no_table_is_truncated_at_80_columns(name: str) -> None:
     text = topic_text(name)
     console = Console(width=80)

@@ -17,7 +17,7 @@ from tests.unit.manual.generated import ROOT
 @pytest.mark.slow
 @kvctl.simulate(runs=1, faults=[])
 def test_the_python_recipe_works_on_a_deleted_key(sim) -> None:
-    page = (ROOT / "kvctl/manual/topics/python.md").read_text(encoding="utf-8")
+    page = (ROOT / "kvctl/manual/guides/python.md").read_text(encoding="utf-8")
     [code] = re.findall(r"(?s)## Resolving siblings.*?```python\n(.*?)```", page)
     client = sim.client()
     client.put("cart", "old")

@@ -13,7 +13,7 @@ from kvctl.cli.help_text import FIRST_SCREEN
 from kvctl.cli.registration import all_commands
 from tests.unit.manual.generated import ROOT
 
-DOCUMENTS = ("README.md", ".github/*.md", "kvctl/manual/topics/*.md", "sample_configs/*.toml")
+DOCUMENTS = ("README.md", ".github/*.md", "kvctl/manual/**/*.md", "sample_configs/*.toml")
 PROGRAMS = (
     *("kvctl", "python", "python3", "pytest", "pip", "pipx", "uv", "ruff", "mypy", "git", "docker"),
     *("curl", "redis-cli", "export", "time", "cd", "rm", "cat", "echo", "printf", "."),

@@ -24,7 +24,9 @@ def test_a_shared_attribute_is_listed_where_the_entry_says(name: str) -> None:
 
 @pytest.mark.parametrize("cls", [kvctl.Client, kvctl.Cluster])
 def test_a_method_lists_all_its_arguments_and_errors(cls: type) -> None:
-    methods = re.findall(rf"^### {cls.__name__}\.(\w+)$", topic_text("python"), re.MULTILINE)
+    methods = re.findall(
+        rf"^### {cls.__name__}\.(\w+)$", topic_text("python-reference"), re.MULTILINE
+    )
     assert methods
     for name in methods:
         method = getattr(cls, name)
