@@ -38,7 +38,11 @@ from kvctl.cluster.membership.diagnoses import membership_diagnoses
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
-from kvctl.cluster.monitoring.status import rebuild_warnings, write_rejection_warnings
+from kvctl.cluster.monitoring.status import (
+    has_flush_backlog,
+    rebuild_warnings,
+    write_rejection_warnings,
+)
 from kvctl.cluster.permissions import (
     access_diagnoses,
     collect_findings,
@@ -438,11 +442,10 @@ def _disk_diagnoses(state: LockedState) -> Iterator[Diagnosis]:
         if silent := [other for other in state.config.names if other not in snapshots]:
             advice = f"start or resume {', '.join(silent)}, then {advice}"
         yield Diagnosis("rebuilding", node, message, advice, informational=True)
-    for node, message in sorted(write_rejection_warnings(snapshots).items()):
-        advice = (
-            f"free some disk space so that writes can resume; run `kvctl -c {name} status` for "
-            "details"
-        )
+    for node, message in sorted(write_rejection_warnings(snapshots, state.config.storage).items()):
+        is_behind = has_flush_backlog(snapshots[node], state.config.storage)
+        remedy = "lower the write rate" if is_behind else "free some disk space"
+        advice = f"{remedy} so that writes can resume; run `kvctl -c {name} status` for details"
         yield Diagnosis("no_writes", node, message, advice)
 
 

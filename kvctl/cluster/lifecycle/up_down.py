@@ -103,7 +103,7 @@ def bring_up(
             announcements=announcements + port_messages + rebuilding,
             warnings=(
                 *(overlap_warnings(state.config) if is_new else ()),
-                *write_rejection_warnings(snapshots).values(),
+                *write_rejection_warnings(snapshots, state.config.storage).values(),
                 *sidecar_errors,
                 *([version_warning] if outdated else []),
             ),

@@ -48,7 +48,7 @@ from kvctl.processes.discovery import (
 )
 from kvctl.processes.presence import ELSEWHERE
 from kvctl.processes.supervisor import RUNNING
-from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config import ClusterConfig, NodeSpec, StorageConfig
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments
 from kvctl_node.protocol.status import NodeSnapshot
@@ -63,7 +63,6 @@ _HEALTH_WARNINGS = {
 """Messages for the degraded states that a serving node can report (`kvctl_node.core.admin`)."""
 _OTHER_VERSION = "still running kvctl {}; run `kvctl restart --all` to switch versions"
 _MARKED_LOST = "marked as lost by an unfinished removal; run `kvctl doctor` for the remedy"
-_NO_WRITES = "rejecting writes because its disk is full or it cannot flush"
 
 
 def locate_processes(
@@ -124,7 +123,7 @@ def run_health_check(
         process, snapshot = processes.get(name), snapshots.get(name)
         if process is not None and snapshot is not None and snapshot.nonce != process.nonce:
             snapshot = None  # a different process responded
-        health, reason = _node_health(directory, name, run, state, snapshot)
+        health, reason = _node_health(directory, name, run, state, snapshot, config.storage)
         notes = [reason, ELSEWHERE if name in elsewhere else "", losses.get(name, "")]
         notes += [_lost_note(name, views), streaming.get(name, "") if snapshot else ""]
         if name in outdated:
@@ -173,7 +172,7 @@ def rebuild_warnings(snapshots: Snapshots, config: ClusterConfig) -> dict[str, s
     """Return what `kvctl status` says about each rebuilding node, by node name."""
     streaming = _streaming_notes(snapshots, config)
     return {
-        name: "; ".join(filter(None, (*_problems(snapshot), streaming.get(name))))
+        name: "; ".join(filter(None, (*_problems(snapshot, config.storage), streaming.get(name))))
         for name, snapshot in snapshots.items()
         if snapshot.state == "rebuilding"
     }
@@ -195,10 +194,21 @@ def _loss_warnings(directory: ClusterDirectory, names: Sequence[str]) -> dict[st
     return warnings
 
 
-def write_rejection_warnings(snapshots: Snapshots) -> dict[str, str]:
+def has_flush_backlog(snapshot: NodeSnapshot, storage: StorageConfig) -> bool:
+    """Return True if a node has so many memtables to flush that it rejects writes."""
+    return snapshot.storage.frozen_memtables >= storage.frozen_memtables_max
+
+
+def _describe_rejection(snapshot: NodeSnapshot, storage: StorageConfig) -> str:
+    if has_flush_backlog(snapshot, storage):
+        return "rejecting writes because too many memtables are waiting to be flushed"
+    return "rejecting writes because its disk is full"
+
+
+def write_rejection_warnings(snapshots: Snapshots, storage: StorageConfig) -> dict[str, str]:
     """Return a warning for each node that rejects writes, by node name."""
     return {
-        name: f"{name} is {_NO_WRITES}"
+        name: f"{name} is {_describe_rejection(snapshot, storage)}"
         for name, snapshot in snapshots.items()
         if not snapshot.accepts_writes
     }
@@ -210,6 +220,7 @@ def _node_health(
     run: ClusterRun,
     state: ProcessState,
     snapshot: NodeSnapshot | None,
+    storage: StorageConfig,
 ) -> tuple[str, str]:
     """Return a node's state, and the reason if the node is unhealthy or degraded."""
     if state is ProcessState.GONE:
@@ -230,14 +241,14 @@ def _node_health(
         return UNRESPONSIVE, "the process is running but not responding"
     if snapshot.state in (JOINING, LEAVING):
         return snapshot.state, ""
-    return UP, "; ".join(filter(None, (*_problems(snapshot), _clock_warning(snapshot))))
+    return UP, "; ".join(filter(None, (*_problems(snapshot, storage), _clock_warning(snapshot))))
 
 
-def _problems(snapshot: NodeSnapshot) -> list[str]:
+def _problems(snapshot: NodeSnapshot, storage: StorageConfig) -> list[str]:
     """Return the problems of a node's storage, with "" for those that do not apply."""
     problems = [
         _HEALTH_WARNINGS.get(snapshot.state, ""),
-        "" if snapshot.accepts_writes else _NO_WRITES,
+        "" if snapshot.accepts_writes else _describe_rejection(snapshot, storage),
     ]
     if any(problems):
         problems += _problem_details(snapshot)

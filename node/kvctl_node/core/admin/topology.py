@@ -118,7 +118,8 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         leavers = [member for member in newest.members if member.role == MemberRole.LEAVING]
         is_receiver = ring.stream_sources or (leavers and not is_leaving)
         if is_receiver and not self.replica.storage.accepts_writes():
-            yield f"{ring.name} cannot receive data, because its disk is full or too slow"
+            cause = "too slow" if self.replica.storage.has_space() else "full"
+            yield f"{ring.name} cannot receive data, because its disk is {cause}"
         if newest.phase != Phase.PENDING:
             return
         if any(map(ring.owns, self.replica.merkle.corrupt.intersection(ring.moving))):

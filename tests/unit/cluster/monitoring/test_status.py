@@ -10,7 +10,8 @@ from kvctl.cluster.monitoring.status import _node_health
 from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessState
-from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.config import StorageConfig
+from kvctl_node.protocol.status import NodeSnapshot, StorageStats
 
 
 @pytest.mark.parametrize(
@@ -18,13 +19,17 @@ from kvctl_node.protocol.status import NodeSnapshot
     [
         (NodeSnapshot(), ""),
         (
+            NodeSnapshot(accepts_writes=False, storage=StorageStats(frozen_memtables=99)),
+            "rejecting writes because too many memtables are waiting to be flushed",
+        ),
+        (
             NodeSnapshot(state="read-only", accepts_writes=False),
-            "rejecting writes because its disk is full or it cannot flush",
+            "rejecting writes because its disk is full",
         ),
         (
             NodeSnapshot(state="corrupt", accepts_writes=False),
             "some records are corrupt and cannot be served; "
-            "rejecting writes because its disk is full or it cannot flush",
+            "rejecting writes because its disk is full",
         ),
         (
             NodeSnapshot(state="corrupt", quarantine_kept="there are no other owners"),
@@ -49,5 +54,7 @@ def test_degraded_node_is_up_with_a_reason(
     snapshot: NodeSnapshot, reason: str, tmp_path: Path
 ) -> None:
     directory = ClusterDirectory(tmp_path)
-    health = _node_health(directory, "n1", ClusterRun(), ProcessState.RUNNING, snapshot)
+    health = _node_health(
+        directory, "n1", ClusterRun(), ProcessState.RUNNING, snapshot, StorageConfig()
+    )
     assert health == ("up", reason)
