@@ -17,6 +17,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
+from msgspec import UNSET
+
 from kvctl.cluster.membership.progress import newest_response
 from kvctl.cluster.membership.splits import describe_split
 from kvctl.cluster.monitoring.admin_client import AdminClient
@@ -152,7 +154,7 @@ def run_health_check(
         epoch=max([1, *epochs]),
         nodes=tuple(map(node_status, config.nodes)),
         linearizable=config.linearizable,
-        split=describe_split(views),
+        split=describe_split(views) or UNSET,
     )
 
 
