@@ -331,7 +331,13 @@ def test_kvctl_imports_only_allowed_node_modules() -> None:
 
 def test_checkers_import_neither_clusters_nor_clients() -> None:
     """The checkers work on any store's history. Workloads and faults are in other packages."""
-    text_helpers = ("kvctl.text", "kvctl_node.config.parsing")
+    text_helpers = (
+        "kvctl.text.json_stream",
+        "kvctl.text.memory_guard",
+        "kvctl.text.problem_summary",
+        "kvctl.text.sizes",
+        "kvctl_node.config.parsing",
+    )
     allowed = ("kvctl.check", "kvctl.errors", "kvctl_node.errors", *text_helpers)
     assert imports_into(sources("kvctl/check"), "kvctl", "kvctl_node", allowed=allowed) == []
 
