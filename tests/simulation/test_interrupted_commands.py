@@ -109,7 +109,9 @@ def test_cluster_recovers_from_two_sides_removing_each_other(nodes, first, secon
         cluster.interrupt(prepare(cluster, first), first_step, is_fatal=True)
         if cluster.config.names != names:
             pytest.skip("the first removal is complete")
-        write(cluster, "first")
+        # Without a split, force-removing W nodes may lose their writes, as the command warns.
+        if cluster.topology(cluster.running()[0]).lost:
+            write(cluster, "first")
         was_interrupted = cluster.interrupt(prepare(cluster, second), step, is_fatal=True)
         write(cluster, "second")
         return was_interrupted
