@@ -520,7 +520,7 @@ NAMES: dict[str, dict[str, str]] = {
         "WhichShell": "ShellArgument",
         "offered": "completion_candidates",
     },
-    "kvctl.cli.commands.conflicts": {"merged": "kvctl.cli.commands.resolve:run_merge_command"},
+    "kvctl.cli.commands.conflicts": {"merged": "kvctl.cli.merge_command:run_merge_command"},
     "kvctl.cli.commands.exec": {"environment_of": "kvctl.cluster.env_vars:cluster_environment"},
     "kvctl.cli.commands.faults": {
         "COLUMNS": "FAULT_COLUMNS",

@@ -101,7 +101,7 @@ class FakeCluster:
     def deliver_hints(self, *nodes: str, timeout_s: float) -> SimpleNamespace:
         assert not timeout_s, "the dashboard must not wait for hints"
         self._do("push_hints", *nodes)
-        return SimpleNamespace(total=12)
+        return SimpleNamespace(total=12, failover_dc=None)
 
     def __getattr__(self, command: str) -> Callable[..., object]:
         if command.startswith("_"):
@@ -141,13 +141,18 @@ class FakeCluster:
         self.reads.append(key)
         versions = [make_version(value, [], dot, None) for dot, value in self.stored.items()]
         return SimpleNamespace(
-            found=True, siblings=versions, context="seen", type="value", revision=None
+            failover_dc=None,
+            found=True,
+            siblings=versions,
+            context="seen",
+            type="value",
+            revision=None,
         )
 
     def put(self, key: str, value: bytes | None, **_: object) -> SimpleNamespace:
         self._do("put", key, value)
         return SimpleNamespace(
-            context="seen", acked=("n1", "n2"), hinted={"n4": "n3"}, revision=None
+            failover_dc=None, context="seen", acked=("n1", "n2"), hinted={"n4": "n3"}, revision=None
         )
 
     def delete(self, key: str, **_: object) -> SimpleNamespace:

@@ -9,7 +9,7 @@ import shutil
 import pytest
 
 import kvctl
-from kvctl.cli.commands.conflicts import run_merge_command
+from kvctl.cli.merge_command import run_merge_command
 from tests.cli.cli_run import Command
 from tests.unit.manual.generated import ROOT
 
