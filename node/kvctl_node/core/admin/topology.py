@@ -360,7 +360,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             if forced.epoch > FORCED_EPOCH_MAX:
                 raise InvalidRequestError(
                     "the cluster has run out of epochs for forced membership changes",
-                    "run `kvctl backup`, and restore the backup into a new cluster",
+                    "run `kvctl backup DIR`, and restore the backup into a new cluster",
                 )
             self.consensus.force(forced, now)
         return self.on_changes(request, now)
