@@ -3,6 +3,7 @@
 * `cluster_view`: the immutable view, the observations, and the reducer that applies them.
 * `availability`: which ranges can still be read and written. `impairments` interprets the faults,
   and `request_model` predicts the requests for one range.
+* `range_strip`: a stretch of the ring in token order, which shows a range's preference list.
 * `quorum_health`: whether every range has its quorums, for a health check.
 * `quorum_summary`: the quorum sizes at a consistency level.
 * `verdict`: one sentence about what is wrong with a cluster.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Sequence
 from typing import Annotated
 
@@ -9,7 +10,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain, Keyspace, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
-from kvctl.cli.render.explain import explain_placement
+from kvctl.cli.render.explain import STRIP_WIDTH_MAX, explain_placement
 from kvctl.cli.render.ring_notes import current_ring, warn_of_unavailable_keyspaces
 from kvctl.client.arguments import check_key
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
@@ -18,6 +19,7 @@ from kvctl.engine.node_selectors import expand_selectors, node_groups
 from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
 from kvctl.terminal.output import OutputFormat, Table, escape_line
+from kvctl.terminal.streams import terminal_width
 
 
 @command("where", needs=Capability.RING)
@@ -44,7 +46,7 @@ def where(
 
     Examples:
       kvctl where user:1                    primary replicas, then fallback nodes
-      kvctl where user:1 --explain          explain the placement step by step
+      kvctl where user:1 --explain          draw the key's place on the ring, and explain it
       kvctl where user:1 --without n2,n3    placement if n2 and n3 were down
     """
     run.engine.inspect_keyspace(keyspace, table)
@@ -96,7 +98,13 @@ def _explain_placements(run: Invocation, snapshot: Ring, keys: Sequence[bytes]) 
     for key in keys:
         is_linearizable = key.decode().startswith(config.linearizable)
         sentences = explain_placement(
-            snapshot.active, key, config.quorum, level, is_linearizable=is_linearizable
+            snapshot.active,
+            key,
+            config.quorum,
+            level,
+            is_linearizable=is_linearizable,
+            dcs=config.centers,
+            width=terminal_width(sys.stderr) or STRIP_WIDTH_MAX,
         )
         run.out.explain(sentences)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from kvctl.analysis.event_format import join_with_and
+from kvctl.analysis.range_strip import FALLBACK_LEGEND, RangeStrip, plain_lines
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
@@ -20,10 +21,12 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.ring.partitioner import hash_of
+from kvctl_node.ring.preference_list import SINGLE_DC
 from kvctl_node.topology.active_ring import ActiveRing
 
 EXPLAINED_MAX = 3
 """The maximum number of conflicting keys to explain individually."""
+STRIP_WIDTH_MAX = 80
 _FEW_KEYS = 5
 _LEAF_COST_BYTES_MAX = 3000
 """The maximum cost of locating one differing leaf: 32 + 32 + 64 hashes plus the leaf's keys."""
@@ -43,10 +46,13 @@ def explain_placement(
     level: str = "",
     *,
     is_linearizable: bool = False,
+    dcs: Mapping[str, str] = SINGLE_DC,
+    width: int = STRIP_WIDTH_MAX,
 ) -> Iterator[str]:
     """Explain step by step how a key maps to its replicas.
 
-    `level` is the consistency level, or "" if the cluster has no named data centers.
+    `level` is the consistency level, or "" if the cluster has no named data centers. `dcs` has each
+    node's data center. The drawing of the ring fits in `width` columns.
     """
     ring = active.map
     name, position, partition = key.decode(), hash_of(key)[0], ring.partition_of(key)
@@ -56,6 +62,7 @@ def explain_placement(
     yield f"2. The token falls in range {partition}, one of {ring.partitions} equal token ranges."
     yield f"3. The preference list for range {partition} is {', '.join(primaries)}{others}."
     yield f"   The key belongs on the first N={ring.n} nodes on the list (its primary replicas)."
+    yield from _draw_strip(RangeStrip.from_ring(active, partition), dcs, width)
     yield "4. Ranges are assigned in advance to give each node a fair share (see `kvctl ring`)."
     yield (
         "   The replicas of a range are on different nodes, and in different zones if there are "
@@ -80,6 +87,18 @@ def explain_placement(
     yield from (f"   {sentence}" for sentence in rest)
     yield from (f"   {sentence}" for sentence in _explain_move(active, partition, quorum, level))
     yield from _explain_fallbacks(active, fallbacks, quorum.mode, level)
+
+
+def _draw_strip(strip: RangeStrip, dcs: Mapping[str, str], width: int) -> Iterator[str]:
+    def label(name: str) -> str:
+        return f"{name}@{dcs[name]}" if name in dcs else name
+
+    indent = " " * 5
+    lines = plain_lines(strip.lines(min(width, STRIP_WIDTH_MAX) - len(indent), label))
+    yield "   This is the ring around that range, clockwise from left to right:"
+    yield from (indent + line for line in lines)
+    if strip.fallbacks:
+        yield indent + FALLBACK_LEGEND
 
 
 def _explain_move(
