@@ -10,7 +10,8 @@
 * `key_history`: the writes that led to the current state of a key. `write_clock` says which
   writes one of them had seen, and `log_gaps` says why some can be missing.
 * `typed_values`: how the parts of a counter or a set combine.
-* `stored_records`: a record as one node stores it. `copy_table` compares a key's records.
+* `stored_records`: a record as one node stores it. `copy_table` compares a key's records,
+  and `key_verdict` sums up that comparison.
 * `merkle_diff`: where the Merkle trees of two nodes differ. `merkle_lookup` fetches the levels.
 * `divergence`: the ranges in which replicas differ, apart from writes in flight.
 * `happened_before`: the causal order of events.

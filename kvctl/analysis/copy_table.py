@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.analysis.stored_records import FormatValue, describe_record, format_dots
+from kvctl.analysis.write_clock import WriteClock, format_clock
 from kvctl.engine.key_copies import KeyCopies, display_dot
 from kvctl.schemas.copies import NodeCopy
 from kvctl_node.causality.dvvset import supersedes
 
-HEADINGS = ("NODE", "ROLE", "VERSION", "VALUE", "STORED IN", "COMPARISON")
+HEADINGS = ("NODE", "ROLE", "CLOCK", "VERSION", "VALUE", "STORED IN", "COMPARISON")
 PROPOSAL_NOTE = "each copy is a Paxos proposal, which may not be committed; only a read can tell"
 
 
@@ -19,29 +20,52 @@ class CopyRow(NamedTuple):
 
     node: str
     role: str
+    clock: str
     version: str
     value: str
     stored_in: str
     comparison: str
 
 
-def copy_rows(
-    copies: KeyCopies, copy: NodeCopy, format_value: FormatValue, *, repeat: bool = False
-) -> Iterator[CopyRow]:
-    """Yield a row for each version on one node.
+def copy_rows(copies: KeyCopies, copy: NodeCopy, format_value: FormatValue) -> Iterator[CopyRow]:
+    """Yield a row for each version on one node. Only the first has the cells of the whole copy."""
+    (version, value), *others = _version_cells(copies, copy, format_value)
+    role, clock, comparison = (
+        describe_role(copy),
+        describe_clock(copy),
+        describe_comparison(copies, copy),
+    )
+    yield CopyRow(copy.node, role, clock, version, value, copy.stored_in or "-", comparison)
+    for version, value in others:
+        yield CopyRow("", "", "", version, value, "", "")
 
-    Unless `repeat` is set, the cells that describe the whole copy appear only in the first row.
+
+def plain_rows(
+    copies: KeyCopies, copy: NodeCopy, format_value: FormatValue
+) -> Iterator[tuple[str, ...]]:
+    """Yield the rows for scripts, which fill every cell and have no clock.
+
+    A concurrent version is reported as one that the copy lacks.
     """
-    lines = [("-", f"({copy.result})")]
-    if copy.result == "copy":
-        stored = copies.objects[copy.node]
-        lines = describe_record(stored, copies.merged.context, copies.now_ms, format_value)
-    role, comparison = _describe_role(copy), describe_comparison(copies, copy)
-    for index, (version, value) in enumerate(lines):
-        if index == 0 or repeat:
-            yield CopyRow(copy.node, role, version, value, copy.stored_in or "-", comparison)
-        else:
-            yield CopyRow("", "", version, value, "", "")
+    role, comparison = describe_role(copy), _compare(copies, copy, concurrent=())
+    for version, value in _version_cells(copies, copy, format_value):
+        yield copy.node, role, version, value, copy.stored_in or "-", comparison
+
+
+def _version_cells(
+    copies: KeyCopies, copy: NodeCopy, format_value: FormatValue
+) -> list[tuple[str, str]]:
+    if copy.result != "copy":
+        return [("-", f"({copy.result})")]
+    stored = copies.objects[copy.node]
+    return describe_record(stored, copies.merged.context, copies.now_ms, format_value)
+
+
+def describe_clock(copy: NodeCopy) -> str:
+    """Format a copy's vector clock as `{n1:1 n4:1}`, or return `-` if it has none."""
+    if not copy.clock:
+        return "-"
+    return format_clock(WriteClock(saw=dict(copy.clock), unseen=copy.unseen), separator=" ")
 
 
 def describe_problem(copy: NodeCopy) -> str:
@@ -51,7 +75,8 @@ def describe_problem(copy: NodeCopy) -> str:
     return f"{copy.node} is unreadable: {copy.problem}"
 
 
-def _describe_role(copy: NodeCopy) -> str:
+def describe_role(copy: NodeCopy) -> str:
+    """Say why a node has a copy, and in what state the node is."""
     facts = []
     if copy.role in ("pending", "former"):
         facts.append(f"{copy.role} replica")
@@ -70,6 +95,19 @@ def _describe_role(copy: NodeCopy) -> str:
 
 def describe_comparison(copies: KeyCopies, copy: NodeCopy) -> str:
     """Say how a node's copy differs from the merge of all copies that were read."""
+    return _compare(copies, copy, concurrent_dots(copies, copy))
+
+
+def concurrent_dots(copies: KeyCopies, copy: NodeCopy) -> list[tuple[str, int]]:
+    """Return the versions that conflict with a copy, and that no node holds together with it."""
+    own = copies.held.get(copy.node, ())
+    if not own:
+        return []
+    met = {item for held in copies.held.values() if set(own) <= set(held) for item in held}
+    return [display_dot(item, copies.merged.context) for item in copies.versions if item not in met]
+
+
+def _compare(copies: KeyCopies, copy: NodeCopy, concurrent: Sequence[tuple[str, int]]) -> str:
     if copy.current is None:
         return "unknown"
     if copy.current and not copy.versions:
@@ -84,7 +122,9 @@ def describe_comparison(copies: KeyCopies, copy: NodeCopy) -> str:
         facts.append(f"superseded by {format_dots(sorted(successors))}")
     elif copy.superseded:
         facts.append(f"{format_dots(copy.superseded)} superseded")
-    if others := [dot for dot in copy.lacks if dot not in successors]:
+    if concurrent:
+        facts.append(f"concurrent with {format_dots(concurrent)}")
+    if others := [dot for dot in copy.lacks if dot not in successors and dot not in concurrent]:
         facts.append(f"lacks {format_dots(others)}")
     return "; ".join(facts)
 

@@ -71,14 +71,14 @@ def intersect(one: WriteClock, other: WriteClock) -> WriteClock:
     )
 
 
-def format_clock(clock: WriteClock) -> str:
+def format_clock(clock: WriteClock, separator: str = ", ") -> str:
     """Format a clock as `{n1:3, n2:1}`, followed by any gaps, as in `except n1:1..2`."""
     nodes = sorted(clock.saw, key=natural_order)
     gaps = ", ".join(
         f"{node}:{first}..{last}" if last > first else f"{node}:{first}"
         for node, first, last in clock.unseen
     )
-    entries = ", ".join(f"{node}:{clock.saw[node]}" for node in nodes)
+    entries = separator.join(f"{node}:{clock.saw[node]}" for node in nodes)
     vector = "{" + entries + "}"
     return f"{vector} except {gaps}" if gaps else vector
 

@@ -28,6 +28,7 @@ Its arguments and results:
   and the steps that run it.
 * `reports`: the results of `status`, `up`, `repair`, `ls` and `doctor`.
 * `key_copies`: the result of `inspect`, which compares the nodes' copies of a key.
+  `concurrent_versions` tells siblings from versions that have not met.
 * `status_warnings`: the warnings that `status` and the dashboard show.
 * `startup`: whether nodes that were started without waiting came up.
 * `repair_progress`: the keys done, the total and the time left of a rebuild, join or repair.

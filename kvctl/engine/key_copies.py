@@ -1,20 +1,29 @@
 """The comparison of the copies that the nodes hold of one key.
 
-All copies are merged as a read would merge them, and each is then compared with the result. Clocks
-play no part, except in marking versions as expired.
+All copies are merged as a read would merge them, and each is then compared with the result. Wall
+clocks play no part, except in marking versions as expired.
 
-Dots are displayed relative to the merged context. A node that lost its disk counts from 1 again, so
-relative to each copy's own context, two different writes could both appear as `n1:1`.
+Dots and vector clocks are displayed relative to the merged context. A node that lost its disk
+counts from 1 again, so relative to each copy's own context, two different writes could both appear
+as `n1:1`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from kvctl.client.results import TYPE_NAMES, encode_value
-from kvctl.schemas.copies import CopyResult, CopyRole, InspectDocument, NodeCopy, StoredVersion
-from kvctl_node.causality.causal_context import CausalContext, fold_dot
+from kvctl.engine.concurrent_versions import versions_held, visible_versions
+from kvctl.schemas.copies import (
+    CopyResult,
+    CopyRole,
+    InspectDocument,
+    KeyVerdict,
+    NodeCopy,
+    StoredVersion,
+)
+from kvctl_node.causality.causal_context import CausalContext, Dot, fold_dot
 from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     Sibling,
@@ -71,6 +80,10 @@ class KeyCopies:
         self.merged = EMPTY_OBJECT
         for stored in self.objects.values():
             self.merged = merge_objects(self.merged, stored, requests)
+        self.versions = visible_versions(self.merged, self.now_ms)
+        """The versions that a read of every copy would return."""
+        self.held = versions_held(self.objects, self.merged, self.now_ms)
+        """The part of `versions` that each node holds."""
 
         roles = _replica_roles(answers.values())
         other_role: CopyRole = "fallback" if roles else "unknown"
@@ -88,6 +101,7 @@ class KeyCopies:
                 for copy in copies
                 if copy.role != "fallback" or copy.result != "no copy"
             },
+            verdict=self._verdict(copies),
         )
 
     @property
@@ -95,12 +109,23 @@ class KeyCopies:
         """The nodes that did not answer or are unreadable."""
         return [copy for copy in self.document.nodes.values() if copy.current is None]
 
+    def _verdict(self, copies: Sequence[NodeCopy]) -> KeyVerdict:
+        if len(self.versions) > 1:
+            return "siblings" if self.versions in self.held.values() else "concurrent"
+        if not self.merged.siblings:
+            return "unknown" if any(copy.current is None for copy in copies) else "absent"
+        replicas = {copy.current for copy in copies if copy.role != "fallback"}
+        if False in replicas:
+            return "stale"
+        return "unknown" if None in replicas else "converged"
+
     def _compare(self, node: str, role: CopyRole, reading: Reading) -> NodeCopy:
         answer = reading.answer or CopyAnswer()
         is_known = node in self.objects
         stored = self.objects.get(node, EMPTY_OBJECT)
         lacks = self._dots_only_in(self.merged, stored) if is_known else ()
         superseded = self._dots_only_in(stored, self.merged)
+        clock, unseen = display_clock(stored.context, self.merged.context)
         return NodeCopy(
             node=node,
             dc=self._dcs.get(node),
@@ -114,6 +139,8 @@ class KeyCopies:
             current=not (lacks or superseded) if is_known else None,
             lacks=lacks,
             superseded=superseded,
+            clock=clock if is_known else None,
+            unseen=unseen,
         )
 
     def _dots_only_in(
@@ -154,6 +181,29 @@ def display_dot(sibling: Sibling, context: CausalContext) -> tuple[str, int]:
     if sibling.actor == PAXOS_ACTOR:
         return "ballot", sibling.counter
     return fold_dot(sibling.dot, context)
+
+
+def display_clock(
+    context: CausalContext, numbering: CausalContext
+) -> tuple[tuple[tuple[str, int], ...], tuple[tuple[str, int, int], ...]]:
+    """Return the vector clock of `context` and its gaps, with counters as in `numbering`.
+
+    The context of a Paxos proposal has a ballot instead of a vector clock, so its clock is empty.
+    """
+    runs = [(actor, 1, highest) for actor, highest, _ in context.vector]
+    runs += [(actor, counter, counter) for actor, counter, _ in context.detached]
+    spans = sorted(
+        (*fold_dot(Dot(actor, first), numbering), last - first)
+        for actor, first, last in runs
+        if actor != PAXOS_ACTOR
+    )
+    clock: dict[str, int] = {}
+    unseen = []
+    for node, first, further in spans:
+        if first > (expected := clock.get(node, 0) + 1):
+            unseen.append((node, expected, first - 1))
+        clock[node] = first + further
+    return tuple(clock.items()), tuple(unseen)
 
 
 def _result(answer: CopyAnswer | None) -> CopyResult:

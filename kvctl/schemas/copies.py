@@ -9,6 +9,7 @@ from kvctl.schemas.base import Document
 
 CopyRole = Literal["replica", "pending", "former", "fallback", "unknown"]
 CopyResult = Literal["copy", "no copy", "no answer", "unreadable"]
+KeyVerdict = Literal["concurrent", "siblings", "stale", "unknown", "absent", "converged"]
 
 
 class StoredVersion(Document, kw_only=True):
@@ -63,6 +64,11 @@ class NodeCopy(Document, kw_only=True):
     """The dots of the versions in that merge that the node does not have."""
     superseded: tuple[tuple[str, int], ...]
     """The dots of the node's versions that another copy has superseded."""
+    clock: tuple[tuple[str, int], ...] | None = None
+    """The vector clock of the node's copy, as `[node, counter]` pairs. It is empty if the node has
+    no copy, and null if what it holds is unknown."""
+    unseen: tuple[tuple[str, int, int], ...] = ()
+    """The writes that `clock` covers but the copy has not seen, as `[node, first, last]`."""
 
     @property
     def values(self) -> tuple[bytes, ...] | None:
@@ -92,6 +98,11 @@ class InspectDocument(Document, kw_only=True):
     nodes: dict[str, NodeCopy]
     """The replicas in preference list order, followed by every other node that has a copy or could
     not be read, keyed by node name."""
+    verdict: KeyVerdict = "unknown"
+    """The first of these that applies. `concurrent`: the copies have conflicting versions, and no
+    node holds them all yet. `siblings`: some node does. `stale`: a replica is not `current`.
+    `unknown`: a replica could not be read, or no copy was found and some node could not be read.
+    `absent`: no node has a copy. `converged`: all replicas have the same copy."""
 
 
 class NodeRecordDocument(Document, kw_only=True):

@@ -6,7 +6,14 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Annotated
 
-from kvctl.analysis.copy_table import HEADINGS, PROPOSAL_NOTE, copy_rows, describe_problem
+from kvctl.analysis.copy_table import (
+    HEADINGS,
+    PROPOSAL_NOTE,
+    copy_rows,
+    describe_problem,
+    plain_rows,
+)
+from kvctl.analysis.key_verdict import describe_verdict
 from kvctl.analysis.stored_records import describe_record
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import known_nodes
@@ -44,6 +51,9 @@ def inspect(
     and hints are all shown. The nodes are not read at one instant, so a write in flight can make
     their copies differ.
 
+    On a terminal, the first line is the verdict, such as `converged`, `stale` or `conflict`, and
+    each copy has its vector clock. Plain output has neither, and JSON has both.
+
     A version such as n1:2 is the second write of the key that n1 coordinated. `no copy` means that
     a node has no record of the key. After `no answer` or `unreadable`, what it holds is unknown.
     See `kvctl help copies columns` for the columns.
@@ -72,12 +82,12 @@ def _compare_copies(run: Invocation, key: bytes) -> ExitCode:
     out, config = run.out, run.engine.config
     copies = run.engine.inspect(key, timeout_s=run.request_timeout_s)
     document = copies.document
-    is_plain = out.format is OutputFormat.PLAIN
+    rows_of = plain_rows if out.format is OutputFormat.PLAIN else copy_rows
     rows = [
-        row
-        for copy in document.nodes.values()
-        for row in copy_rows(copies, copy, out.format_value, repeat=is_plain)
+        row for copy in document.nodes.values() for row in rows_of(copies, copy, out.format_value)
     ]
+    if out.format is OutputFormat.TABLE:
+        out.wrapped_line(describe_verdict(copies))
     out.result(document, Table(HEADINGS, rows), document.nodes.values())
     if not out.is_json:
         out.note_truncated()

@@ -97,6 +97,7 @@ def _styles(copy: NodeCopy) -> CopyRow:
     return CopyRow(
         node="bold",
         role=role if copy.state == "up" else BAD,
+        clock="",
         version="",
         value="" if copy.versions else DIM,
         stored_in=DIM,

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-from kvctl.analysis.copy_table import CopyRow, copy_rows
+from kvctl.analysis.copy_table import CopyRow, copy_rows, plain_rows
+from kvctl.analysis.key_verdict import describe_verdict
 from kvctl.engine.key_copies import KeyCopies, Reading
 from kvctl_node.causality.crdt import Updater
-from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, encode_object, put_version
+from kvctl_node.causality.dvvset import (
+    EMPTY_OBJECT,
+    StoredObject,
+    encode_object,
+    merge_objects,
+    put_version,
+)
 from kvctl_node.causality.register import Proposal
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.inspect_messages import CopyAnswer, KeyPlacement
@@ -42,8 +49,8 @@ def test_a_concurrent_write_is_not_said_to_supersede() -> None:
     copies = compare(holds(apple), holds(write("n2#1", None, apple)), holds(write("n3#1", b"milk")))
     assert [(row.value, row.comparison) for row in rows(copies)] == [
         ("apple", "superseded by n2:1; lacks n3:1"),
-        ("(tombstone)", "lacks n3:1"),
-        ("milk", "lacks n2:1"),
+        ("(tombstone)", "concurrent with n3:1"),
+        ("milk", "concurrent with n2:1"),
     ]
 
 
@@ -91,3 +98,51 @@ def test_a_proposal_shows_its_revision_and_ballot() -> None:
     first, second, _ = rows(compare(*map(holds, proposals), key=b"lock"))
     assert (second.version, second.comparison) == ("revision 1, ballot 3", "highest ballot seen")
     assert first.comparison == "lacks ballot 3"
+
+
+def test_versions_are_siblings_only_once_a_node_holds_them_together() -> None:
+    bread, milk, eggs = (write(f"{node}#1", node.encode()) for node in NODES[:3])
+    both = merge_objects(bread, milk)
+    assert compare(holds(bread), holds(milk)).document.verdict == "concurrent"
+    assert compare(holds(both), holds(eggs)).document.verdict == "concurrent"
+    met = compare(holds(bread), holds(both))
+    assert (met.document.verdict, rows(met)[0].comparison) == ("siblings", "lacks n2:1")
+    assert "n2" in describe_verdict(met) and "n1" not in describe_verdict(met)
+
+
+def test_versions_that_a_read_would_combine_or_hide_are_no_conflict() -> None:
+    actors = ("n1#1", "n2#1")
+    pairs = [
+        [Updater(EMPTY_OBJECT, actor, 0, None).increment(1).stored for actor in actors],
+        [write(actor, None) for actor in actors],
+        [write("n1#1", b"token", expires_ms=50), write("n2#1", b"milk")],
+    ]
+    for pair in pairs:
+        assert compare(*(holds(stored, now_ms=50) for stored in pair)).document.verdict == "stale"
+
+
+def test_the_verdict_does_not_vouch_for_a_replica_that_was_not_read() -> None:
+    apple, silent = holds(write("n1#1", b"apple")), Reading("paused", problem="paused")
+    cases = {
+        "converged": compare(apple, apple, apple),
+        "stale": compare(apple, NO_COPY, silent),
+        "unknown": compare(apple, apple, silent),
+        "absent": compare(),
+    }
+    for verdict, copies in cases.items():
+        assert copies.document.verdict == verdict and verdict in describe_verdict(copies)
+    assert compare(NO_COPY, NO_COPY, NO_COPY, silent).document.verdict == "unknown"
+
+
+def test_a_clock_omits_the_writes_from_before_a_lost_disk() -> None:
+    before = write("n2#1", b"b", write("n1#1", b"a"))
+    copies = compare(holds(before), holds(write("n2#2", b"c")), Reading("paused", problem="paused"))
+    assert [row.clock for row in rows(copies)] == ["{n1:1 n2:1}", "{n2:2} except n2:1", "-"]
+    assert [copy.clock for copy in copies.document.nodes.values()][1:] == [(("n2", 2),), None]
+
+
+def test_plain_rows_keep_their_columns() -> None:
+    copies = compare(holds(write("n1#1", b"bread")), holds(write("n2#1", b"milk")))
+    assert list(plain_rows(copies, copies.document.nodes["n1"], bytes.decode)) == [
+        ("n1", "replica", "n1:1", "bread", "-", "lacks n2:1")
+    ]
