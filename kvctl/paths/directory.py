@@ -24,6 +24,7 @@ from kvctl_node.config.node_layout import (
     LOST_FOUND_FOLDER,
     LOST_FOUND_RECORDS,
     NODES_FOLDER,
+    SLOW_MOTION_FILE,
     STDERR_FILE,
     node_home,
 )
@@ -41,7 +42,7 @@ REMOVED_FOLDER = "removed"
 _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
     | {"autoscale.json", "gateway.json", "gateway.password", "http-gateway.json", "engine"}
-    | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER}
+    | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER, SLOW_MOTION_FILE}
 )
 _KVCTL_ENTRY_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-", "gateway-faults")
 """The prefixes of the other files that kvctl creates in a cluster directory.

@@ -127,6 +127,7 @@ class SimulatedHosts:
         self._wakeups: dict[str, float] = {}
         self.slept_ms = 0
         """The total time that has passed in `suspend_machine`."""
+        self._is_slow_motion = False
 
     # ------------------------------------------------------------ hooks for subclasses
 
@@ -164,6 +165,12 @@ class SimulatedHosts:
         Wall clocks advance, while monotonic clocks, timers and messages in flight stand still.
         """
         self.slept_ms += duration_ms
+
+    def set_slow_motion(self, is_on: bool) -> None:
+        """Take or end the lease on slow motion, which also applies to nodes that start later."""
+        self._is_slow_motion = is_on
+        for name in self.running():
+            self.node(name).parts.slow_motion.is_on = is_on
 
     # ------------------------------------------------------------ process lifecycle
 
@@ -213,6 +220,7 @@ class SimulatedHosts:
         # A float seed would go through `hash`, whose result depends on the platform's word size.
         seed = int(self.rng.random() * 2**61)
         host.node = Node(self.config, identity, host.storage, random.Random(seed))
+        host.node.parts.slow_motion.is_on = self._is_slow_motion
         host.node.start(self.host_time(host))
         self._turn(host, Arrivals())
         for other in self.running():

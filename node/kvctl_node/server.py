@@ -5,6 +5,7 @@
 
     CLUSTER_DIR/cluster.json        the cluster's configuration
     CLUSTER_DIR/keys/               CURVE keys (`kvctl_node.runtime.curve_keys`)
+    CLUSTER_DIR/slow-motion         a dashboard's lease (`kvctl_node.runtime.slow_motion_lease`)
     CLUSTER_DIR/nodes/n1/           the node's data and logs (`kvctl_node.config.node_layout`)
 
 The nonce is included in every status response, and distinguishes this process from a later one with
@@ -78,6 +79,7 @@ from kvctl_node.runtime.fd_limits import check_hard_limit, node_fd_budget, raise
 from kvctl_node.runtime.logs.event_log import EventLog
 from kvctl_node.runtime.logs.node_log import close_node_log, open_node_log
 from kvctl_node.runtime.logs.span_file import SpanFile
+from kvctl_node.runtime.slow_motion_lease import LeaseWatch
 from kvctl_node.runtime.stop_signal import StopSignal, pause_process
 from kvctl_node.runtime.transport.curve_sockets import PortTakenError
 from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
@@ -181,22 +183,19 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
         host_faults.register(node.admin)
         StorageCommands(storage).register(node.admin)
         resources.callback(fault_control.close)
-        links = transport.links
-        links.use_addresses(node.parts.addresses)
+        transport.links.use_addresses(node.parts.addresses)
         watch = DirectoryWatch(storage.commit_marker.check_in_place)
-        node.timers.runtime_timers = (watch, fault_control, transport, links)
+        lease = LeaseWatch(options.directory, node.parts.slow_motion)
+        lease.register(node.admin)
+        node.timers.runtime_timers = (watch, lease, fault_control, transport, transport.links)
         loop = EventLoop(node, storage, transport, event_log, clock)
         node.add_runtime_stats = loop.add_process_stats
         if config.tracing.one_in:
             spans = SpanFile(node_dir, config.name)
             resources.callback(spans.close)
             node.tracer.on_sampled = spans.write
-        logger.info(
-            "%s is serving requests (pid %d, generation %d)",
-            identity.name,
-            identity.pid,
-            identity.generation,
-        )
+        serving = "%s is serving requests (pid %d, generation %d)"
+        logger.info(serving, identity.name, identity.pid, identity.generation)
         _run(options, loop, storage, stop)
     return identity if stop.reloads else None
 

@@ -67,6 +67,7 @@ def three_nodes(options: Options, **changes: object) -> Options:
         "focus": "",
         "linger_s": 0.0,
         "awake_s": 0.0,
+        "slow_motion_s": 0.0,
     }
     return replace(options, **{**defaults, **changes})  # type: ignore[arg-type]
 

@@ -118,6 +118,8 @@ FOCUSES = {
 FOCUS_SHARE = 0.3
 SLEEP_SHARE = 0.1
 """The share of the seeds with faults in which the machine also sleeps."""
+SLOW_MOTION_SHARE = 0.25
+"""The share of the seeds that turn slow motion on and off."""
 RESTORE_SHARE = 0.2
 """The share of the remaining seeds that have the focus `restore`, which has many cases to cover."""
 RESTORE_SHAPES = ((1, 1), (2, 1), (3, 1), (2, 2), (2, 2), (3, 2), (3, 3), (3, 3), (3, 3), (4, 3))
@@ -225,6 +227,8 @@ class Options:
     """How long the faults continue after the clients have finished."""
     awake_s: float = 0.0
     """The mean time between two sleeps of the whole machine, or 0 if it never sleeps."""
+    slow_motion_s: float = 0.0
+    """The mean time for which slow motion stays on, or 0 if it is never turned on."""
 
     def config(self) -> ClusterConfig:
         """Build and validate the cluster configuration."""
@@ -294,6 +298,7 @@ def draw_options(seed: int, required: Collection[str] = ()) -> Options:
         _with_focus,
         _with_fault_budget,
         _with_sleep,
+        _with_slow_motion,
     )
     for step in steps:
         options = step(options, modes, random.Random(f"{seed} {step.__name__}"))
@@ -532,6 +537,12 @@ def _with_fault_budget(options: Options, modes: set[str], rng: random.Random) ->
 def _with_sleep(options: Options, modes: set[str], rng: random.Random) -> Options:
     if options.faults and rng.random() < SLEEP_SHARE:
         return replace(options, awake_s=rng.choice([1.0, 4.0]))
+    return options
+
+
+def _with_slow_motion(options: Options, modes: set[str], rng: random.Random) -> Options:
+    if rng.random() < SLOW_MOTION_SHARE:
+        return replace(options, slow_motion_s=rng.choice([0.5, 3.0, 60.0]))
     return options
 
 

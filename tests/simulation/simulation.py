@@ -49,6 +49,8 @@ STRAGGLERS_S = 2.0
 AUDIT_TIMEOUT_S = 0.6
 """The timeout of the backup that ends the safety phase, while the faults are still in place."""
 POLL_INTERVAL_S = 0.25
+SLOW_MOTION_OFF_S = 1.0
+"""The mean time for which slow motion stays off, in a run that uses it."""
 
 
 class Simulation(RecordingHosts):
@@ -143,6 +145,8 @@ class Simulation(RecordingHosts):
         for name in self.hosts:
             self.start(name)
         self.run_for(0.1)
+        if options.slow_motion_s:
+            self._toggle_slow_motion(random.Random(f"{options.seed} slow motion"), is_on=True)
         self.nemesis.begin()
         for number in range(1, options.clients + 1):
             user = User(number, self)
@@ -161,6 +165,15 @@ class Simulation(RecordingHosts):
         self.converge()
         self.check_final_state()
         (RestoreDrill if options.focus == "restore" else Epilogue)(self).play()
+
+    def _toggle_slow_motion(self, rng: random.Random, *, is_on: bool) -> None:
+        """Keep turning slow motion on and off in all phases, since it must not prevent progress."""
+        self.record_step(f"# slow motion {'on' if is_on else 'off'}")
+        self.set_slow_motion(is_on)
+        mean_s = self.options.slow_motion_s if is_on else SLOW_MOTION_OFF_S
+        self.time.after(
+            rng.expovariate(1 / mean_s), lambda: self._toggle_slow_motion(rng, is_on=not is_on)
+        )
 
     def check_final_state(self) -> None:
         super().check_final_state()

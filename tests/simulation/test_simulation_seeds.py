@@ -66,6 +66,7 @@ def test_a_range_of_seeds_covers_every_mode() -> None:
     assert {options.durability for options in drawn} == {"os", "fsync"}
     assert {options.is_fault_free for options in drawn} == {False, True}
     assert any(options.ttl_share and options.awake_s for options in drawn)
+    assert any(options.slow_motion_s and options.faults for options in drawn)
     assert any(options.ttl_share and len(options.kinds) >= 5 for options in drawn)
     tables = {
         "faults": Fault,

@@ -23,7 +23,9 @@ from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.core.admin.records import RecordHandlers
 from kvctl_node.core.admin.status import build_liveness_view
 from kvctl_node.core.admin.topology import TopologyHandlers
+from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.identity import NodeIdentity
+from kvctl_node.membership.member import Member
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.membership.service import MembershipService
 from kvctl_node.ports import StorageEngine
@@ -48,6 +50,7 @@ from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.peer_request_handlers import ReplicaService
+from kvctl_node.replication.slow_motion import SlowMotion
 from kvctl_node.replication.tombstone_gc import TombstoneGC
 from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 from kvctl_node.topology.addresses import AddressBook
@@ -93,16 +96,16 @@ class NodeParts:
         storage: StorageEngine,
         rng: random.Random,
     ) -> None:
-        limits, timing = config.limits, config.timing
         chain = TopologyLog(storage, initial_topology(config), may_be_stale=identity.forgot_votes)
-        self.ring = ring = ActiveRing(
-            identity.name, chain.newest.ring, config.centers, config.linearizable
-        )
+        ring = ActiveRing(identity.name, chain.newest.ring, config.centers, config.linearizable)
+        self.ring = ring
         self.outbox = outbox = _build_outbox(config, identity, ring)
         self.addresses = AddressBook(config)
         self.quorum = quorum = QuorumDefaults(config.quorum, config.level)
+        timing = config.timing
         liveness = PeerLiveness(ring.name, ring.peers(), dead_after_ms=timing.link_dead_after_ms)
-        self.handoff = handoff = HintedHandoff(ring, storage, liveness, outbox, limits, timing)
+        self.slow_motion = pace = SlowMotion(ring.name, liveness, self._gossip_record)
+        self.handoff = handoff = HintedHandoff(config, ring, storage, liveness, outbox, pace)
         self.replica = replica = _build_replica(config, identity, storage, ring, outbox)
         self.authority = replica.authority
         self.stray_cleanup = StrayCleanup(ring, replica, handoff, liveness, outbox, timing)
@@ -141,11 +144,14 @@ class NodeParts:
             streaming_tracker=self.streaming_tracker,
             quarantine=self.quarantine,
             handoff=handoff,
+            slow_motion=pace,
         )
-        paths = StorageTracer(replica)
-        tracer = RequestTracer(identity.name, outbox, clock, paths, one_in=config.tracing.one_in)
+        tracer = _build_tracer(config, replica, outbox, clock)
         here = CoordinatingNode(config, ring, quorum, liveness, replica, handoff, outbox, tracer)
         self.requests = RequestParts(here, self.membership, identity, self.acceptor, rng)
+
+    def _gossip_record(self, name: str) -> Member:
+        return self.membership.gossip.get_member(name)
 
 
 def _build_outbox(config: ClusterConfig, identity: NodeIdentity, ring: ActiveRing) -> Outbox:
@@ -157,6 +163,13 @@ def _build_outbox(config: ClusterConfig, identity: NodeIdentity, ring: ActiveRin
     outbox.ring_epoch = ring.map.epoch
     outbox.scale_event_rate(len(ring.map.members))
     return outbox
+
+
+def _build_tracer(
+    config: ClusterConfig, replica: Replica, outbox: Outbox, clock: ClusterClock
+) -> RequestTracer:
+    paths = StorageTracer(replica)
+    return RequestTracer(replica.identity.name, outbox, clock, paths, one_in=config.tracing.one_in)
 
 
 def _build_replica(

@@ -54,6 +54,8 @@ class StateKey(IntEnum):
     """The members that this member suspects first-hand (see `encode_suspicions`)."""
     KEEPS_HINTS = 12
     """1 if the member holds any hint or any record that belongs on another node, or else 0."""
+    RECOVERS_SLOWLY = 13
+    """1 while the member delivers hints or streams in slow motion, or else 0 or absent."""
 
 
 _BYTES_KEYS = (StateKey.NAME, StateKey.STORAGE_UUID, StateKey.RING_HASH, StateKey.ACCUSED)

@@ -204,6 +204,12 @@ class ComparisonsAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """The reason why the node is rebuilding, or "" if it is not."""
 
 
+class SlowMotionAnswer(msgspec.Struct, frozen=True):
+    """Whether a node is in slow motion."""
+
+    is_on: bool
+
+
 class RootsAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """A node's Merkle root for each peer. Two nodes have converged when their roots match."""
 
@@ -527,6 +533,8 @@ REPAIR_STATUS = AdminCommand("repair_status", SessionsRequest, ComparisonsAnswer
 MERKLE_ROOTS = AdminCommand("merkle_roots", NoArguments, RootsAnswer)
 MERKLE_HASHES = AdminCommand("merkle_hashes", HashesRequest, HashesAnswer)
 MERKLE_KEYS = AdminCommand("merkle_keys", KeysRequest, KeysAnswer)
+SLOW_MOTION = AdminCommand("slow_motion", NoArguments, SlowMotionAnswer)
+"""Make the node read the lease on slow motion now. Releases before 0.14.0 reject the command."""
 OPERATIONS = AdminCommand("operations", OperationsRequest, OperationsAnswer)
 FAULTS = AdminCommand("faults", NoArguments, FaultsAnswer)
 FAULT_SET = AdminCommand("fault_set", LinkFault, FaultsAnswer)

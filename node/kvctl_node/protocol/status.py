@@ -263,6 +263,8 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     """The token ranges counted in `unproven_partitions`."""
     streaming: StreamingStatus | None = None
     """The running or latest rebuild or bootstrap since the node started, if any."""
+    slow_motion: bool | None = None
+    """Whether the node paces recoveries for a dashboard, or None if its release cannot."""
     doubted_copies: int = 0
     """Number of records that replaced corrupt ones and that anti-entropy has not yet verified."""
     quarantine_kept: str = ""

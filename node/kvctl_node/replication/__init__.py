@@ -6,6 +6,7 @@
 * `bootstrap`: streaming of new ranges, and rebuilding after data loss.
 * `tombstone_gc`: garbage collection of tombstones.
 * `clock_gc`: garbage collection of vector clock entries.
+* `slow_motion`: pacing that makes a recovery slow enough to watch.
 * `coroutine_task`: generator-based tasks that span several turns.
 
 **How records are replicated.** The receiver merges a record into its own (`replica.local_replica`)

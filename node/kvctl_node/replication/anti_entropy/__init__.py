@@ -5,6 +5,7 @@
 * `exchange`: the initiating side, which descends from the root and repairs differing keys.
 * `responder`, `key_listing`: the responding side, which is stateless.
 * `exchange_plan`: the parameters of an exchange, and its rate limit.
+* `pacing`: the deadlines of exchanges in slow motion.
 * `progress`: estimates of the work that an exchange, a rebuild or a bootstrap has left.
 * `repair_batch`: the records that fit in one repair message.
 * `watermark_adoption`: what a disk learns about earlier GC rounds when an exchange ends.

@@ -14,6 +14,8 @@ ends as `interrupted`, and the next exchange starts again from the root.
 The pause in a background exchange is longer than any write can take, so keys that differed only
 because of a write in flight are equal by the second comparison.
 
+In slow motion, listings carry no records, and the differing keys are merged in small batches.
+
 A node whose disk is full still sends its records. That completes an exchange that streams from it.
 Any other exchange repairs the side that has space, and then ends as `interrupted`.
 """
@@ -56,6 +58,7 @@ from kvctl_node.replication.anti_entropy.watermark_adoption import adopt_waterma
 from kvctl_node.replication.coroutine_task import A, Awaited, Task, TaskRunner
 from kvctl_node.replication.replica.bulk_insert import merge_records
 from kvctl_node.replication.replica.local_replica import NO_RECORD
+from kvctl_node.replication.slow_motion import Throttle
 from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION, leaf_of
 
 ATTEMPTS_MAX = 3
@@ -112,6 +115,7 @@ class Exchange:
             pair.partitions if plan.partition is None else (plan.partition,)
         )
         self._speed = Speedometer()
+        self._throttle: Throttle | None = None
         self.is_advancing = False
         """Whether the peer has responded since the exchange began or last timed out."""
         self._runner = TaskRunner(context.outbox, context.config.timing.replica_timeout_ms)
@@ -281,7 +285,7 @@ class Exchange:
             tuple((key, record.digest) for key, record in records.items()),
             0,
             keys_max=keys_max,
-            with_copies=self.plan.mode is ExchangeMode.REPAIR,
+            with_copies=self.plan.mode is ExchangeMode.REPAIR and not self._context.pacing.is_on,
         )
 
     # ------------------------------------------------------------ key repair
@@ -301,11 +305,12 @@ class Exchange:
             self._recheck_keys += differing[:room]
             differing = differing[room:]
         self._differing += len(differing)
-        if self.plan.mode is not ExchangeMode.READ_ONLY:
-            changed = self._merge([copy for reply in replies for copy in reply.copies])
-            remaining = self._differing_keys({key: theirs[key] for key in differing})
-            yield from self._repair_keys(remaining, changed)
-        self._progress.keys_handled += len(differing)
+        if self.plan.mode is ExchangeMode.READ_ONLY:
+            self._progress.keys_handled += len(differing)
+            return
+        changed = self._merge([copy for reply in replies for copy in reply.copies])
+        remaining = self._differing_keys({key: theirs[key] for key in differing})
+        yield from self._repair_at_pace(remaining, changed, len(differing))
 
     def _differing_keys(self, theirs: Mapping[bytes, bytes]) -> list[bytes]:
         """Return the keys whose local digest differs from the peer's."""
@@ -321,8 +326,33 @@ class Exchange:
             [reply] = yield from self._request([request], MerkleKeysReply)
             differing = self._differing_keys(dict(reply.entries))
             self._differing += len(differing)
-            yield from self._repair_keys(differing, set())
-            self._progress.keys_handled += len(batch)
+            yield from self._repair_at_pace(differing, set(), len(batch))
+
+    def _repair_at_pace(
+        self, keys: Sequence[bytes], changed: set[bytes], listed: int
+    ) -> Task[None]:
+        """Repair the keys that still differ out of `listed` keys, in batches if in slow motion."""
+        while keys and self._context.pacing.is_on:
+            self.state, self._level = ExchangeState.REPAIRING, "exchange"
+            backlog = self._progress.estimate_backlog() - (listed - len(keys))
+            if count := (yield from self._await_allowance(len(keys), backlog)):
+                yield from self._repair_keys(keys[:count], changed)
+                self._progress.keys_handled += count
+                keys, changed, listed = keys[count:], set(), listed - count
+        yield from self._repair_keys(keys, changed)
+        self._progress.keys_handled += listed
+
+    def _await_allowance(self, wanted: int, backlog: int) -> Task[int]:
+        """Return how many of the `wanted` keys may be repaired now, or 0 after a short wait."""
+        plan, pacing, now_s = self.plan, self._context.pacing, self._runner.now.monotonic_s
+        pacing.keep_open(plan.trigger, now_s)
+        self._throttle = self._throttle or pacing.new_throttle(
+            plan.trigger, self._progress, now_s, is_streaming=plan.is_streaming
+        )
+        count = self._throttle.take(now_s, wanted, backlog=backlog)
+        if not count:
+            yield self._throttle.next_step_s
+        return count
 
     def _repair_keys(self, keys: Sequence[bytes], changed: set[bytes]) -> Task[None]:
         """Merge these keys in both directions between this node and the peer.

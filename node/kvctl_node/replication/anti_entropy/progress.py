@@ -97,6 +97,21 @@ class ExchangeProgress:
 
     def estimate_keys_left(self, keys_done: int) -> int | None:
         """Estimate how much `keys_done` will still grow, or return None if it is too early."""
+        expected = self._estimate_keys_found()
+        if expected is None:
+            return None
+        # Concurrent exchanges and hints repair some of the keys first.
+        share = keys_done / self.keys_handled if self.keys_handled else 1.0
+        return round((expected - self.keys_handled) * share)
+
+    def estimate_backlog(self) -> int:
+        """Estimate how many keys remain to be handled, even before a partition is fully listed."""
+        expected = self._estimate_keys_found()
+        if expected is None:
+            expected = self._found.total() * len(self._differing or ()) / max(1, len(self._found))
+        return round(expected - self.keys_handled)
+
+    def _estimate_keys_found(self) -> float | None:
         if self._differing is None:
             return None
         expected: float = self._found.total()
@@ -107,9 +122,7 @@ class ExchangeProgress:
             average = sum(self._found[partition] for partition in sample) / len(sample)
             listed = sum(self._found[partition] for partition in self._unlisted)
             expected += max(0.0, average * len(self._unlisted) - listed)
-        # Concurrent exchanges and hints repair some of the keys first.
-        share = keys_done / self.keys_handled if self.keys_handled else 1.0
-        return round((expected - self.keys_handled) * share)
+        return expected
 
 
 class StreamingMeter:
@@ -133,6 +146,11 @@ class StreamingMeter:
     def on_streamed(self, partitions: Iterable[int]) -> None:
         """Record that one replica has sent everything that it has in these partitions."""
         self._copied |= self._partitions.intersection(partitions)
+
+    def share_of(self, partitions: Iterable[int], passed: Iterable[int]) -> float:
+        """Return the fraction of the ranges left to copy that are among `partitions`."""
+        left = self._partitions.difference(self._copied, passed)
+        return len(left.intersection(partitions)) / len(left) if left else 1.0
 
     def update(self, now: Instant, behind: set[int], passed: Collection[int]) -> None:
         """Take a sample.

@@ -10,7 +10,8 @@ Exchanges have these triggers:
 * **rebuild**, **move**, **doubt**: this node may be missing data (see
   `bootstrap.streaming_tracker`), and streams it from one replica at a time.
 
-A more urgent exchange preempts a background exchange.
+A more urgent exchange preempts a background exchange. In slow motion, hint delivery and streaming
+anywhere in the cluster also postpone it (see `pacing`).
 
 The scheduler also builds the Merkle tree in slices, at startup and periodically afterward.
 
@@ -42,12 +43,14 @@ from kvctl_node.replication.anti_entropy.exchange_plan import (
     RepairRateLimiter,
 )
 from kvctl_node.replication.anti_entropy.merkle_pair import PairTree, shared_partitions
+from kvctl_node.replication.anti_entropy.pacing import ExchangePacing
 from kvctl_node.replication.anti_entropy.progress import StreamingMeter
 from kvctl_node.replication.anti_entropy.responder import AntiEntropyResponder
 from kvctl_node.replication.bootstrap.sstable_quarantine import Quarantine
 from kvctl_node.replication.bootstrap.streaming_tracker import StreamingTracker
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
+from kvctl_node.replication.slow_motion import SlowMotion
 from kvctl_node.topology.active_ring import ActiveRing
 
 POLL_INTERVAL_S = 0.5
@@ -89,6 +92,7 @@ class AntiEntropyScheduler:
         streaming_tracker: StreamingTracker,
         quarantine: Quarantine,
         handoff: HintedHandoff,
+        slow_motion: SlowMotion,
     ) -> None:
         self._config = config.repair
         self._ring = ring
@@ -104,9 +108,11 @@ class AntiEntropyScheduler:
         rate = RepairRateLimiter(
             keys_per_s=self._config.keys_per_s, bytes_per_s=self._config.bytes_per_s
         )
-        self._context = ExchangeContext(config, ring, replica, liveness, outbox, rate)
-        self._responder = AntiEntropyResponder(ring, replica, outbox, self.pair_with)
+        self._slow_motion = slow_motion
         self._meter = StreamingMeter(ring, replica)
+        self._pacing = ExchangePacing(slow_motion, self._meter)
+        self._context = ExchangeContext(config, ring, replica, liveness, outbox, rate, self._pacing)
+        self._responder = AntiEntropyResponder(ring, replica, outbox, self.pair_with)
         self._pairs: dict[str, PairTree] = {}
         self._partners = self._find_partners()
         self._running: dict[str, Exchange] = {}
@@ -231,6 +237,8 @@ class AntiEntropyScheduler:
             peer = self._streaming_tracker.choose_streaming_source(self._available_sources(now))
             if peer:
                 self._start_exchange(ExchangePlan(peer, ExchangeMode.REPAIR, trigger), now)
+        is_streaming = self._streaming_exchange() is not None
+        self._slow_motion.announce(is_recovering=is_streaming or self._handoff.is_delivering)
         # Only one background exchange runs at a time, so start with the most overdue peer.
         for peer in sorted(self._partners, key=lambda item: self._due_s.get(item, 0.0)):
             if self._liveness.can_reach(peer):
@@ -258,6 +266,8 @@ class AntiEntropyScheduler:
             delay_s = RECONNECT_DELAY_S * (1 + self._stagger(peer))
             self._due_s[peer] = now.monotonic_s + min(delay_s, interval_s)
         elif now.monotonic_s >= due_s and not self._running:
+            if self._pacing.postpones_background(due_s, now.monotonic_s):
+                return
             self._due_s[peer] = now.monotonic_s + interval_s
             self._start_exchange(ExchangePlan(peer, ExchangeMode.BACKGROUND, "background"), now)
 
@@ -400,6 +410,7 @@ class AntiEntropyScheduler:
         snapshot.unproven_partitions = len(self._authority.rebuilding)
         snapshot.unproven = tuple(self._authority.rebuilding)
         snapshot.streaming = self.streaming_status()
+        snapshot.slow_motion = self._slow_motion.is_on
         snapshot.doubted_copies = len(self._authority.unverified_keys)
         snapshot.quarantine_kept = self._quarantine.kept_reason or ""
 

@@ -12,6 +12,7 @@ from kvctl_node.ports import Hint, HintedKey, Instant
 from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.replication.coroutine_task import TaskRunner
+from kvctl_node.replication.slow_motion import Throttle
 
 DC_PREFIX: Final = "@"
 """The prefix that marks a hint target as a data center."""
@@ -36,6 +37,10 @@ class HintDeliveryQueue:
         """The number of the last hint read, or 0 to start from the first hint."""
         self.page_hints = 0
         """The number of hints read since the last pause, which determines the next pause."""
+        self.is_deliverable = False
+        """Whether the target was reachable and delivery was not paused at the last attempt."""
+        self.throttle: Throttle | None = None
+        """The pace of the current delivery, or None outside slow motion."""
         self.has_unreadable = False
         """Whether a hint was skipped as unreadable since the last pass that redirected hints."""
         self.retained: set[int] = set()

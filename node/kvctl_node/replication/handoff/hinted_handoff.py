@@ -9,7 +9,7 @@ stores a second copy of the object in a separate database, and Riak also keeps a
 in rate-limited batches. Each message carries the record's current contents. Every missed write
 gives the hint a new number, and an acknowledgment clears only the number that was sent. Writes
 missed in the meantime, and lost messages, are thus resent in the next pass over the queue. Hints
-are durable, so delivery resumes after a restart.
+are durable, so delivery resumes after a restart. In `slow_motion`, the batches are smaller.
 
 **Remote data centers.** If all replicas of a key in an unreachable data center miss a write, they
 share one hint (`@b`). The record crosses the link once: one replica forwards it to the others, and
@@ -42,7 +42,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import structs
 
-from kvctl_node.config import LimitsConfig, TimingConfig
+from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Hint, HintedKey, Instant, Record, StorageEngine, StoredEntry
@@ -52,6 +52,7 @@ from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.handoff.hint_queue import DC_PREFIX, HintDeliveryQueue, SentHint
 from kvctl_node.replication.handoff.hint_targets import HintTargets
+from kvctl_node.replication.slow_motion import DURATION_S, SlowMotion, Throttle
 from kvctl_node.topology.active_ring import ActiveRing
 
 BATCH_BYTES = 4 * 1024 * 1024
@@ -67,19 +68,20 @@ class HintedHandoff:
 
     def __init__(
         self,
+        config: ClusterConfig,
         ring: ActiveRing,
         storage: StorageEngine,
         liveness: PeerLiveness,
         outbox: Outbox,
-        limits: LimitsConfig,
-        timing: TimingConfig,
+        slow_motion: SlowMotion,
     ) -> None:
         self._ring = ring
         self._storage = storage
         self._liveness = liveness
         self._outbox = outbox
-        self._limits = limits
-        self._timing = timing
+        self._limits = config.limits
+        self._timing = config.timing
+        self._slow_motion = slow_motion
         self._queues: dict[str, HintDeliveryQueue] = {}
         self._next_report_s = 0.0
         """When to log the next batch of hint events."""
@@ -105,6 +107,11 @@ class HintedHandoff:
     def count(self) -> int:
         """The total number of hints for all targets."""
         return sum(queue.count for queue in self._queues.values())
+
+    @property
+    def is_delivering(self) -> bool:
+        """Whether any hints are on their way to a reachable target."""
+        return any(queue.count and queue.is_deliverable for queue in self._queues.values())
 
     def has_room(self, target: str = "") -> bool:
         """Return whether there is room to store a hint for `target`.
@@ -290,8 +297,14 @@ class HintedHandoff:
                 queue.retained.clear()
             is_delivered = 0 < queue.count == len(queue.retained)
             queue.page_hints = 0
-            if reachable and not self._is_paused and not is_delivered:
-                sent = self._send_batch(target, queue, runner.now)
+            queue.is_deliverable = bool(reachable) and not self._is_paused and not is_delivered
+            if not (queue.is_deliverable and self._slow_motion.is_on):
+                queue.throttle = None
+            if queue.is_deliverable:
+                batch_size = yield from self._await_allowance(target, queue)
+                if not batch_size:
+                    continue
+                sent = self._send_batch(target, queue, batch_size, runner.now)
                 yield from self._await_acks(target, queue, sent)
             elif not reachable and (has_new_owners or self._ring.is_decommissioning):
                 self._redirect_hints(target, queue, runner.now)
@@ -302,13 +315,32 @@ class HintedHandoff:
                 pause_s = (queue.page_hints or self._window(target)) / self._limits.handoff_per_s
             yield runner.now.monotonic_s + pause_s
 
+    def _await_allowance(self, target: str, queue: HintDeliveryQueue) -> Task[int]:
+        """Return the size of the next batch. In slow motion, it may be 0 after a short wait.
+
+        Each queue has its own deadline, which begins when its hints become deliverable.
+        """
+        window, now_s = self._window(target), queue.runner.now.monotonic_s
+        if not (self._slow_motion.is_on and queue.count):
+            return window
+        queue.throttle = throttle = queue.throttle or Throttle(now_s, now_s + DURATION_S)
+        targets = [name for name, own in self._queues.items() if own.count and own.is_deliverable]
+        holder_rank, holders = self._slow_motion.rank_among_hint_holders()
+        rank = sum(name < target for name in targets) * holders + holder_rank
+        batch_size = throttle.take(
+            now_s, window, backlog=queue.count, rank=rank, of=holders * len(targets)
+        )
+        if not batch_size:
+            yield throttle.next_step_s
+        return batch_size
+
     def _window(self, target: str) -> int:
         """Return how many hints may be in flight to `target`. Data centers get a larger window."""
         factor = REMOTE_WINDOW_FACTOR if target[0] == DC_PREFIX else 1
         return min(factor * self._limits.handoff_in_flight_max, self._limits.handoff_per_s)
 
     def _next_hints(
-        self, target: str, queue: HintDeliveryQueue, now: Instant
+        self, target: str, queue: HintDeliveryQueue, page_size: int, now: Instant
     ) -> Iterator[tuple[HintedKey, Record, Hint]]:
         """Yield the next page of hints with their records.
 
@@ -316,7 +348,7 @@ class HintedHandoff:
         redirected. Neither kind is yielded. The hint of an unreadable record stays queued until the
         record is readable again, replaced or discarded.
         """
-        page = self._storage.hints.page(target, queue.cursor, self._window(target))
+        page = self._storage.hints.page(target, queue.cursor, page_size)
         queue.cursor = size_bytes = 0
         if not page:
             queue.on_pass_ended()
@@ -343,7 +375,7 @@ class HintedHandoff:
 
     def _redirect_hints(self, target: str, queue: HintDeliveryQueue, now: Instant) -> None:
         """Redirect an unreachable target's hints for an ownership change or decommission."""
-        for entry, _, _ in self._next_hints(target, queue, now):
+        for entry, _, _ in self._next_hints(target, queue, self._window(target), now):
             if self._ring.is_decommissioning:
                 self._abandon_for_decommission(target, entry)
 
@@ -373,11 +405,11 @@ class HintedHandoff:
     # ------------------------------------------------------------ delivery
 
     def _send_batch(
-        self, target: str, queue: HintDeliveryQueue, now: Instant
+        self, target: str, queue: HintDeliveryQueue, batch_size: int, now: Instant
     ) -> dict[int, SentHint]:
         """Send the next batch of hinted records, and return them by message ID."""
         sent: dict[int, SentHint] = {}
-        for entry, record, hint in self._next_hints(target, queue, now):
+        for entry, record, hint in self._next_hints(target, queue, batch_size, now):
             is_expired = now.wall_ms - hint.since_ms > self._timing.hint_ttl_ms
             if is_expired and not hint.counted and self._storage.accepts_writes():
                 self._count_drop(target, "expired")
