@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kvctl.transfer.key_template import TEMPLATE_HINT
+from kvctl.transfer.key_template import TEMPLATE_HINT, in_braces
 from kvctl.transfer.quoting import split_line
 from kvctl.transfer.reader_types import Line, ReadOptions, normalize_name, quote_names, quote_text
 from kvctl_node.config.parsing import is_integer
@@ -254,7 +254,9 @@ def _unknown_column_error(option: str, given: str, names: list[str]) -> InvalidR
     choices = f"one of {quote_names(names)}, or " if any(names) else ""
     if option == "--key" and re.search("[{,+]", given):
         return InvalidRequestError(f"unknown column {quote_text(given)}", hint=TEMPLATE_HINT)
-    return InvalidRequestError(
-        f"unknown column {quote_text(given)}",
-        hint=f"pass {option} {choices}a number from 1 to {len(names)}",
-    )
+    choices += f"a number from 1 to {len(names)}"
+    hint = f"pass {option} {choices}"
+    if option == "--key-template":
+        example = next(filter(None, map(str.strip, names)), "1")
+        hint = f"put a column in braces, {in_braces(example)}; use {choices}"
+    return InvalidRequestError(f"unknown column {quote_text(given)}", hint=hint)

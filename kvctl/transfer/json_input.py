@@ -62,6 +62,11 @@ def read_json(
     start = list(islice(texts, 1))
     if not start:
         return
+    if options.is_dump:
+        report.format = "json"
+        parse = partial(_parse_dump_record, options.key or DEFAULT_KEY, report)
+        yield from _entries(chain(start, texts), parse)
+        return
     fields = _fields_if_valid(start[0][1])
     report.format = "json" if options.format == "auto" else options.format
     key, names = options.key or DEFAULT_KEY, list(options.selected)
@@ -135,6 +140,12 @@ def _parse_record(report: InputReport, may_be_map: bool, text: bytes) -> _Record
         elif (hint := field_hint("--key", row)) and may_be_map:
             hint += ", or pass `--format map` to store each top-level field as a key"
         raise InvalidRequestError(error.message, hint=hint) from error
+
+
+def _parse_dump_record(template: KeyTemplate, report: InputReport, text: bytes) -> _Records:
+    """Parse a kvctl record, and apply a template whose only field is the key."""
+    record = parse_record(text, report.ignored_fields)
+    return [record._replace(key=template.render(record.key for _ in template.fields))]
 
 
 def _choose_table(fields: Fields, names: list[str], report: InputReport) -> JsonTable | None:

@@ -13,6 +13,11 @@ from kvctl_node.errors import InvalidRequestError
 
 _INVALID_KEY_TYPES = {"{": "an object", "[": "an array", "t": "true", "f": "false", "n": "null"}
 """The JSON values that cannot be part of a key, by their first character."""
+_DUMP_FIELDS = (
+    *({"value", "enc"}, {"expiring_value"}, {"type", "total"}, {"type", "elements"}),
+    *({"siblings"}, {"expiring_siblings"}, {"typed_siblings"}),
+)
+"""The fields that hold the content in each kind of record that `kvctl dump` writes."""
 
 
 def parse_object(
@@ -34,11 +39,28 @@ def parse_object(
     value = value_text(_field(fields, value_field, "--value") if value_field else text.strip())
     if value is None:
         raise RefusedRecordError(key, "the record has no value")
-    if "expires_ms" in fields:
-        report.warnings["records with an `expires_ms` field were stored without an expiry"] = (
-            f"omit {template.option} and --value to load a kvctl dump with its expiry times"
-        )
+    _warn_if_dump(fields, template, value_field, report)
     return LoadedRecord(key, (value.encode(),))
+
+
+def _warn_if_dump(
+    fields: Fields, template: KeyTemplate, value_field: str | None, report: InputReport
+) -> None:
+    """Warn if the object looks like one of kvctl's own records, and was not copied exactly."""
+    if template.option == "--key-template" and "key" in fields:
+        hint = "omit --value, and add `--format dump`" if value_field else "add `--format dump`"
+        hint += " to copy the values of a kvctl dump exactly, with their types and expiry times"
+        if not value_field and any(names <= fields.keys() for names in _DUMP_FIELDS):
+            report.warnings["the input looks like a dump, but each whole record became a value"] = (
+                hint
+            )
+            return
+        if value_field == "value" and bytes(fields.get("enc", b"")) == b'"base64"':
+            report.warnings["binary values were stored as base64 text"] = hint
+    else:
+        hint = f"omit {template.option} and --value to load a kvctl dump with its expiry times"
+    if "expires_ms" in fields:
+        report.warnings["records with an `expires_ms` field were stored without an expiry"] = hint
 
 
 def _key_part(fields: Fields, path: str, template: KeyTemplate) -> str:

@@ -9,6 +9,7 @@ import msgspec
 
 from kvctl.text.escaping import shell_join
 from kvctl.transfer.jsonl import Fields, decode_json, parse_fields
+from kvctl.transfer.key_template import in_braces
 from kvctl.transfer.reader_types import normalize_name, quote_names
 
 _LISTED_DEPTH_MAX = 4
@@ -68,6 +69,10 @@ def field_hint(option: str, fields: Fields, prefix: str = "") -> str:
         return ""
     likely = [path for path in paths if {*path.lower().split(".")} & {"key", "id", "_id", "pk"}]
     example = (likely or paths)[0]
+    if option == "--key-template":
+        return (
+            f"put one of the object's fields in braces, {in_braces(example)}: {quote_names(paths)}"
+        )
     if option != "--key" or len(example) > _LISTED_PATHS_MAX:
         return f"pass one of the object's fields to {option}: {quote_names(paths)}"
     return (

@@ -6,9 +6,11 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from kvctl.text.escaping import shell_join
 from kvctl_node.errors import InvalidRequestError
 
 TEMPLATE_HINT = "to build keys from several fields, pass `--key-template '{FIELD}:{FIELD}'`"
+_EXAMPLE_CHARS_MAX = 60
 _TOKEN = re.compile(r"\{\{|\}\}|\{(?P<field>[^{}]+)\}|(?P<stray>[{}])|[^{}]+")
 _SYNTAX_HINT = "put each field in braces, as in 'order:{user}:{id}', and double a literal brace"
 
@@ -33,6 +35,13 @@ class KeyTemplate(NamedTuple):
 
 
 DEFAULT_KEY = KeyTemplate(("key",))
+
+
+def in_braces(field: str) -> str:
+    """Return the part of a hint that shows how a template refers to a field."""
+    is_usable = len(field) <= _EXAMPLE_CHARS_MAX and not {*"{}"} & {*field}
+    template = f"{{{field if is_usable else 'FIELD'}}}"
+    return f"as in `{shell_join('--key-template', template)}`"
 
 
 def parse_key_template(text: str) -> KeyTemplate:

@@ -110,6 +110,8 @@ class ReadOptions(NamedTuple):
     skip_lines: int = 0
     encoding: str | None = None
     quoting: str | None = None
+    is_dump: bool = False
+    """Whether JSON objects are kvctl's own records, even if `key` is a template."""
 
     @property
     def selected(self) -> dict[str, str]:

@@ -16,10 +16,11 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Overrides for what `load` detects from the content."""
 
     format: Annotated[
-        Literal["auto", "json", "csv", "tsv", "map", "etcd", "consul"],
+        Literal["auto", "json", "csv", "tsv", "map", "etcd", "consul", "dump"],
         "Input format: `auto` to detect the format, `json` for JSON records, `csv` or `tsv` for "
-        "delimited text, `map` for a single JSON object that maps keys to values, or `etcd` or "
-        "`consul` for a base64 JSON export from that store.",
+        "delimited text, `map` for a single JSON object that maps keys to values, `etcd` or "
+        "`consul` for a base64 JSON export from that store, or `dump` to copy the output of "
+        "`kvctl dump` exactly, even with --key-template.",
     ] = "auto"
     key_name: Annotated[
         str | None,
@@ -84,9 +85,16 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
                 f"unknown encoding {self.encoding!r}",
                 hint="use a name such as windows-1252, latin-1 or shift-jis",
             ) from error
+        key, is_dump = self._key(), self.format == "dump"
+        if is_dump and (self.value_name or (key and set(key.fields) != {"key"})):
+            raise InvalidRequestError(
+                "--format dump copies whole records, so it can use no field other than `key`",
+                hint="omit --value, and use a template such as `--key-template 'copy:{key}'`",
+            )
         return ReadOptions(
-            format=self.format,
-            key=self._key(),
+            format="auto" if is_dump else self.format,  # A dump can be JSON or CSV.
+            is_dump=is_dump,
+            key=key,
             value=self.value_name,
             header=self.header if self.header or self.no_header else None,
             delimiter=delimiter,

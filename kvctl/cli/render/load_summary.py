@@ -17,12 +17,15 @@ from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, InputReport
 from kvctl_node.errors import StoreError
 
+_LONGER_TEMPLATE_HINT = "to keep every record, add a field that tells them apart to the template"
+
 
 class LoadReporter:
     """A reporter that prints the errors and final summary of an import."""
 
     def __init__(self, run: Invocation) -> None:
         self._out = run.out
+        self._has_template = bool(run.raw_values("key_template"))
         self.input = InputReport()
 
     def on_rejection(self, number: int, key: str, error: StoreError) -> None:
@@ -78,7 +81,9 @@ class LoadReporter:
                 self._out.note(f"hint: {hint}")
         self._out.note(loader.summary())
         if loader.replaced and report.has_key_fields:
-            self._out.note(f"hint: {TEMPLATE_HINT}")
+            self._out.note(
+                f"hint: {_LONGER_TEMPLATE_HINT if self._has_template else TEMPLATE_HINT}"
+            )
         if loader.repeated_keys.error:
             self._out.warn(f"could not count repeated keys: {loader.repeated_keys.error}")
         self.warn_about_input()

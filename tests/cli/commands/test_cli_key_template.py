@@ -85,3 +85,56 @@ def test_a_file_without_a_header_gets_the_option_that_it_needs(template, kvctl, 
     outcome = kvctl("load", "--key-template", template, stdin=b"al,1,tea\nbo,1,jam\n")
     assert (outcome.code, "--no-header" in outcome.stderr) == (2, True)
     assert "'key'" not in outcome.stderr
+
+
+DUMP = b"""\
+{"key":"photo","value":"/wA=","enc":"base64"}
+{"key":"token","expiring_value":"x","enc":"utf-8","expires_ms":4102444800000}
+{"key":"hits","type":"counter","total":42}
+{"key":"tags","type":"set","elements":["a","b"],"enc":"utf-8"}
+"""
+
+
+@pytest.mark.parametrize("dump_format", ["jsonl", "csv"])
+@pytest.mark.usefixtures("simulated")
+def test_a_dump_is_copied_exactly_under_new_keys(dump_format, kvctl):
+    kvctl("load", stdin=DUMP)
+    originals = kvctl("dump", "--sort").lines
+    dump = kvctl("dump", "--format", dump_format).stdout
+    outcome = kvctl("load", "--format", "dump", "--key-template", "copy:{key}", stdin=dump)
+    assert outcome.code == 0 and "warning" not in outcome.stderr
+    expected = [{**record, "key": f"copy:{record['key']}"} for record in originals]
+    assert len(expected) == 4 and kvctl("dump", "copy:", "--sort").lines == expected
+
+
+@pytest.mark.parametrize("line", DUMP.decode().splitlines())
+def test_a_json_dump_is_stored_whole_with_a_warning(line, kvctl, store):
+    outcome = kvctl("load", "-q", "--key-template", "copy:{key}", stdin=line.encode())
+    assert (outcome.code, list(stored_values(store).values())) == (0, [line])
+    assert "--format dump" in outcome.stderr
+
+
+@pytest.mark.parametrize(
+    ("content", "options", "warns"),
+    [(DUMP.splitlines()[0], ["--value", "value"], True), (b'{"key":1,"value":2}', [], False)],
+)
+def test_only_a_dump_gets_the_warning(content, options, warns, kvctl, store):
+    outcome = kvctl("load", "--key-template", "copy:{key}", *options, stdin=content)
+    assert ("--format dump" in outcome.stderr) is warns
+
+
+@pytest.mark.parametrize("options", ["--value value", "--key-template {enc}"])
+def test_a_dump_has_no_other_fields_to_choose(options, kvctl, store):
+    outcome = kvctl("load", "--format", "dump", *options.split(), stdin=DUMP)
+    assert (outcome.code, stored_values(store)) == (2, {})
+
+
+def test_repeated_keys_do_not_suggest_the_option_that_was_used(kvctl, store):
+    outcome = kvctl("load", "--key-template", "o:{id}", stdin=ORDERS)
+    assert "hint:" in outcome.stderr and "--key-template" not in outcome.stderr
+
+
+@pytest.mark.parametrize("content", [ORDERS, b'{"user":"al"}'])
+def test_the_hint_for_an_unknown_field_has_braces(content, kvctl, store):
+    outcome = kvctl("load", "--key-template", "o:{name}", stdin=content)
+    assert "--key-template '{user}'" in outcome.stderr
