@@ -8,7 +8,15 @@ from difflib import get_close_matches
 from itertools import chain
 from typing import NamedTuple
 
-from kvctl.manual.pages import exit_code_meaning, find_section, page_files, page_text
+from kvctl.manual.pages import (
+    exit_code_meaning,
+    find_section,
+    page_files,
+    page_text,
+    section_titles,
+)
+from kvctl.text.escaping import shell_join
+from kvctl.text.stems import word_stems
 from kvctl_node.errors import InvalidRequestError
 
 FIRST_GROUP = "Start here"
@@ -90,6 +98,23 @@ class Term(NamedTuple):
         )
 
 
+class Heading(NamedTuple):
+    """The heading of a section."""
+
+    page: str
+    title: str
+
+    @property
+    def command(self) -> str:
+        """The command that shows the section."""
+        return shell_join("kvctl", "help", self.page, *self.title.lower().split())
+
+    def text(self) -> str:
+        section = _whole_section(self.page, self.title)
+        assert section is not None, f"{self.page} has no section {self.title}"
+        return section
+
+
 def reference_page(guide: str) -> str | None:
     """Return the name of the reference page that belongs to a guide, if there is one."""
     name = f"{guide}-reference"
@@ -124,7 +149,7 @@ def topic_text(name: str) -> str:
     """Return a page as Markdown. Raise `InvalidRequestError` if there is no such page."""
     page = find_page(name)
     if page is None:
-        raise InvalidRequestError(f"unknown help topic {name!r}", hint=_suggest_topic(name))
+        raise unknown_topic(name)
     if page in SECTION_ALIASES:
         section = _whole_section(*SECTION_ALIASES[page])
         assert section is not None, f"the section for {page} is missing"
@@ -144,6 +169,23 @@ def section_text(name: str) -> str | None:
     if section is None and page in ("python", "python-reference"):
         return _python_entry(title)
     return section
+
+
+def find_headings(query: str) -> list[Heading]:
+    """Return the headings that contain every word of `query`, best match first.
+
+    A heading matches better if it has fewer other words, or else if it comes earlier in the manual.
+    """
+    wanted = set(word_stems(query))
+    if not wanted:
+        return []
+    found: dict[tuple[str, str], Heading] = {}
+    for page in chain(*page_groups().values()):
+        for title in section_titles(page).values():
+            if wanted <= set(word_stems(title)):
+                # A section that continues on the guide's reference page counts once.
+                found.setdefault((page.removesuffix("-reference"), title), Heading(page, title))
+    return sorted(found.values(), key=lambda heading: len(word_stems(heading.title)))
 
 
 def _whole_section(page: str, title: str) -> str | None:
@@ -202,6 +244,10 @@ def definition_text(name: str) -> str | None:
 def normalize_term(term: str) -> str:
     """Return a form of `term` that ignores case, punctuation and a plural."""
     return re.sub(r"[\W_]", "", term.lower()).removesuffix("s")
+
+
+def unknown_topic(name: str) -> InvalidRequestError:
+    return InvalidRequestError(f"unknown help topic {name!r}", hint=_suggest_topic(name))
 
 
 def _suggest_topic(name: str) -> str:

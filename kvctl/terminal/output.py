@@ -95,6 +95,8 @@ class Table(msgspec.Struct, frozen=True):
     columns: Sequence[str]
     rows: Sequence[Sequence[str]] = ()
     title: str = ""
+    optional: Sequence[str] = ()
+    """The headings of the columns that a narrow terminal omits, least important first."""
 
     @classmethod
     def from_items(cls, items: Iterable[object], columns: Columns, title: str = "") -> Table:
@@ -352,7 +354,12 @@ class Output:
         from kvctl.terminal.rich_render import render_table  # noqa: PLC0415 - slow to import
 
         rendered = render_table(
-            table.columns, table.rows, table.title, is_terminal=self.is_terminal, color=self.color
+            table.columns,
+            table.rows,
+            table.title,
+            is_terminal=self.is_terminal,
+            color=self.color,
+            optional=table.optional,
         )
         self.write(rendered.encode())
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import io
-import os
 from collections.abc import Sequence
 from typing import IO, cast
 
+from rich.cells import cell_len
 from rich.console import Console
 from rich.markdown import Markdown
 from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
@@ -25,6 +25,7 @@ _STYLES = {
     "dead": "bold red",
     "stopped": "dim",
 }
+_COLUMN_GAP = 2
 _PIPE_COLUMNS = 200
 """The maximum width of a table when stdout is not a terminal."""
 
@@ -36,8 +37,24 @@ def render_table(
     *,
     is_terminal: bool,
     color: bool,
+    optional: Sequence[str] = (),
 ) -> str:
-    """Render a table as a string. A `>` before a heading right-aligns its column."""
+    """Render a table as a string. A `>` before a heading right-aligns its column.
+
+    The `optional` columns are dropped, in that order, until the table fits without wrapping.
+    """
+    buffer = io.StringIO()
+    console = Console(
+        file=buffer,
+        force_terminal=is_terminal,
+        color_system="auto" if color else None,
+        highlight=False,
+        width=None if is_terminal else _PIPE_COLUMNS,
+        emoji=False,
+    )
+    if optional:
+        kept = _fitting_columns(columns, rows, optional, console.width)
+        columns, *rows = ([row[index] for index in kept] for row in (columns, *rows))
     # Wrap every string in `Fragment`. Otherwise Rich would parse a key like `cart[red]` as markup.
     caption = Text(escape_unprintable(title), style="table.title") if title else None
     # Make the table at least as wide as its title, so that the title is not wrapped.
@@ -53,16 +70,24 @@ def render_table(
         table.add_row(
             *(Text(escape_unprintable(cell), style=_STYLES.get(cell, "")) for cell in row)
         )
-    buffer = io.StringIO()
-    Console(
-        file=buffer,
-        force_terminal=is_terminal,
-        color_system="auto" if color else None,
-        highlight=False,
-        width=None if is_terminal else _PIPE_COLUMNS,
-        emoji=False,
-    ).print(table)
+    console.print(table)
     return buffer.getvalue()
+
+
+def _fitting_columns(
+    columns: Sequence[str], rows: Sequence[Sequence[str]], optional: Sequence[str], width: int
+) -> list[int]:
+    """Return the indexes of the columns that remain after dropping enough optional ones."""
+    headings = [column.lstrip(">") for column in columns]
+    widths = dict(
+        enumerate(max(map(cell_len, cells)) for cells in zip(headings, *rows, strict=True))
+    )
+    for heading in optional:
+        if sum(widths.values()) + _COLUMN_GAP * (len(widths) - 1) <= width:
+            break
+        if heading in headings:
+            del widths[headings.index(heading)]
+    return list(widths)
 
 
 class Bar:
@@ -88,9 +113,9 @@ class Bar:
             self._progress.refresh()
 
 
-def show_page(text: str, *, color: bool) -> None:
-    """Render Markdown and display it in a pager."""
-    os.environ.setdefault("LESS", "-FRX")  # Skip paging if the text fits on one screen.
-    console = Console(no_color=not color)
-    with console.pager(styles=color):
-        console.print(Markdown(text))
+def render_markdown(text: str, *, styled: bool) -> str:
+    """Render Markdown for the width of the terminal. Only styled text has escape codes."""
+    buffer = io.StringIO()
+    console = Console(file=buffer, force_terminal=True, color_system="auto" if styled else None)
+    console.print(Markdown(text))
+    return buffer.getvalue()

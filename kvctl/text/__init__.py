@@ -10,6 +10,7 @@
 * `durations`: parses and formats durations such as `1h30m`, and parses percentages.
 * `sizes`: formats a byte count, such as `1.5 MiB`.
 * `plural`: formats a count with its noun, such as `2 keys`.
+* `stems`: splits text into words, and reduces them to stems for searching.
 * `json_stream`: splits a stream into JSON objects, regardless of layout.
 * `memory_guard`: detects a lack of memory before the JSON decoder does.
 * `problem_summary`: groups the problems in an input file by cause.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -19,18 +20,23 @@ from kvctl.manual.catalog import (
     REFERENCE_GROUPS,
     SECTION_ALIASES,
     definition_text,
+    find_headings,
     find_page,
     find_term,
     section_text,
     topic_text,
     topics,
+    unknown_topic,
 )
 from kvctl.manual.layout import fit_tables
 from kvctl.manual.man import man_page
 from kvctl.manual.mechanisms import find_mechanism
 from kvctl.manual.pages import page_source
 from kvctl.terminal.output import OutputFormat, Table, load_renderer
+from kvctl.terminal.pager import page_output
 from kvctl_node.errors import InvalidRequestError
+
+_OTHER_HEADINGS_MAX = 3
 
 
 def complete_topics(_: str | None) -> Iterable[str]:
@@ -43,7 +49,7 @@ def show_help(
     topic: Annotated[
         list[str],
         "TOPIC",
-        "Manual page, glossary term, Python name, exit code or command.",
+        "Manual page, heading, glossary term, Python name, exit code or command.",
         complete_topics,
     ] = [],  # noqa: B006 - never modified
     *,
@@ -128,10 +134,23 @@ def _show_topic(run: Invocation, words: tuple[str, ...]) -> None:
         section = section_text(mechanism.topic) or topic_text(mechanism.topic)
         definition = definition_text(query)
         _display(run, f"{definition}\n{section}" if definition else section)
+    elif definition := definition_text(query):
+        _display(run, definition)
     else:
-        _display(run, definition_text(query) or topic_text(query))
+        _show_by_heading(run, query)
     if mechanism and mechanism.demo:
         run.out.note_if_table(f"hint: run `kvctl demo {mechanism.demo}` to see it in action")
+
+
+def _show_by_heading(run: Invocation, query: str) -> None:
+    """Show the section whose heading matches best, and name the other matches."""
+    headings = find_headings(query)
+    if not headings:
+        raise unknown_topic(query)
+    best, *others = headings
+    _display(run, best.text())
+    for heading in others[:_OTHER_HEADINGS_MAX]:
+        run.out.note(f"hint: see also `{heading.command}`")
 
 
 def _display(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
@@ -140,7 +159,7 @@ def _display(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
         run.out.json_line({"text": text})
     elif run.out.is_terminal and is_markdown:
         fitted = fit_tables(text, shutil.get_terminal_size().columns)
-        load_renderer().show_page(fitted, color=run.out.color)
+        page_output(run.out, partial(load_renderer().render_markdown, fitted))
     else:
         run.out.content(text.encode())
 

@@ -27,6 +27,7 @@ from kvctl_node.errors import UnavailableError
 
 STATUS_TIMEOUT_S = 1.0
 WATCH_INTERVAL_S = 1.0
+_OPTIONAL_COLUMNS = ("ZONE", "CAP", "ENDPOINT", "PID", "SHARE", "CONFL", "HINTS", "DC")
 
 
 @command("status", needs=Capability.STATUS)
@@ -44,7 +45,7 @@ def status(
 
     A node's state is one of up, unresponsive (running but not responding), paused, stopped, dead,
     joining or leaving. KEYS counts the keys that a node stores as a primary replica or fallback
-    node.
+    node. A narrow terminal omits minor columns, which `-o plain` always has.
 
     Injected faults and full disks are reported below the table, but the affected nodes still count
     as up. --check-quorum takes both into account, and tolerates the loss of nodes that no quorum
@@ -127,7 +128,8 @@ def _show(run: Invocation, status: ClusterStatus, *, is_default_keyspace: bool) 
     failing = failing_gateways(run.builtin().directory) if should_probe else {}
     if failing:
         document = replace(document, failing=tuple(kind.sidecar for kind in failing))
-    run.out.result(document, Table.from_items(status.nodes, columns, title))
+    table = Table.from_items(status.nodes, columns, title)
+    run.out.result(document, replace(table, optional=_OPTIONAL_COLUMNS))
     if status.linearizable:
         run.out.note_if_table(linearizable_note(status.linearizable))
     for warning in status_warnings(status, failing.values()):

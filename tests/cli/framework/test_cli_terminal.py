@@ -162,3 +162,20 @@ def test_resolve_truncates_replaced_values_only_on_a_terminal(
     stderr = kvctl("resolve", "k", "--pick", "n1:2").stderr
     assert stderr.startswith("replacing n1:1=aaaa")
     assert (len(stderr) > LARGE) is not is_terminal
+
+
+@pytest.mark.usefixtures("shop")
+@pytest.mark.parametrize("width", [40, 60])
+def test_a_narrow_status_drops_columns_instead_of_splitting_cells(
+    width: int, kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def table() -> list[list[str]]:
+        lines = kvctl("status", "--no-color", terminal=True).text.splitlines()
+        rows = [line.split() for line in lines]
+        return rows[[row[0] for row in rows].index("NODE") :]
+
+    wide = list(zip(*table(), strict=True))
+    monkeypatch.setenv("COLUMNS", str(width))
+    narrow = list(zip(*table(), strict=True))
+    assert set(narrow) < set(wide)
+    assert {"NODE", "STATE", "KEYS"} <= {column[0] for column in narrow}

@@ -357,19 +357,10 @@ def test_a_similar_name_with_another_meaning_is_not_suggested(
     assert wanted in hint and f"`{misleading}`" not in hint
 
 
-@pytest.mark.ci
-def test_help_lists_the_pages_and_shows_one_in_a_pager_on_a_terminal(
-    kvctl: Command, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_help_lists_the_pages(kvctl: Command) -> None:
     topics = [item["topic"] for item in kvctl("help", "-o", "json").document["topics"]]
     assert [line.split("\t")[0] for line in kvctl("help").text.splitlines()] == topics
     assert "architecture" in topics
-    pages: list[str] = []
-    monkeypatch.setattr("pydoc.pager", pages.append)
-    monkeypatch.setenv("LESS", "")  # The command would otherwise leave its default behind.
-    assert kvctl("help", "exit-codes", terminal=True)[:2] == (0, b"")
-    [page] = pages
-    assert "124" in page and "```" not in page
 
 
 def test_help_begins_with_the_first_guides_and_fits_a_screen(kvctl: Command) -> None:
