@@ -74,12 +74,14 @@ class BuiltinEngine(Engine):
     def config(self) -> ClusterConfig:
         return self.open()[1]
 
-    def open(self) -> tuple[ClusterDirectory, ClusterConfig]:
+    def open(self, *, accept_copy: bool = False) -> tuple[ClusterDirectory, ClusterConfig]:
         """Return the directory and configuration. Raises `ClusterNotFoundError`.
 
         The engine then stays with that cluster, even if another one becomes the default.
         """
-        directory, config = open_cluster(self.options.cluster, self.options.home)
+        directory, config = open_cluster(
+            self.options.cluster, self.options.home, accept_copy=accept_copy
+        )
         self.options = self.options._replace(cluster=directory.name)
         return directory, config
 
@@ -146,16 +148,17 @@ class BuiltinEngine(Engine):
         """The inspector, which is kept because it caches what it has read from files."""
         from kvctl.cluster.monitoring.inspector import Inspector
 
-        return Inspector(self.open()[0])
+        return Inspector(self.open(accept_copy=True)[0])
 
     def inspect(self, key: bytes, *, timeout_s: float) -> KeyCopies:
-        return self._inspector.copies(self.config, key, timeout_s)
+        _, config = self.open(accept_copy=True)
+        return self._inspector.copies(config, key, timeout_s)
 
     def node_records(
         self, node: str, prefix: bytes, *, timeout_s: float
     ) -> Iterator[RecordsAnswer]:
         """Yield the records that one node holds, in pages. See `Inspector.records`."""
-        config = self.config
+        _, config = self.open(accept_copy=True)
         return self._inspector.records(config, config.node(node).name, prefix, timeout_s)
 
     def gossip(self, *, timeout_s: float | None = None) -> Mapping[str, Mapping[str, MemberBelief]]:

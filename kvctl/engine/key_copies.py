@@ -64,6 +64,7 @@ class KeyCopies:
         answers = {node: reading.answer for node, reading in readings.items() if reading.answer}
         clocks = sorted(answer.now_ms for answer in answers.values() if answer.now_ms is not None)
         self.now_ms = clocks[len(clocks) // 2] if clocks else now_ms
+        self.node_names = config.names
         self._dcs = config.centers
         self.has_old_nodes = OLD_RELEASE in readings.values()
         self.objects = {

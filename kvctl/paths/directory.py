@@ -124,7 +124,8 @@ class ClusterDirectory:
             raise CopiedClusterError(
                 f"{self.path} was copied from {MadeAt.parse(config.made_at).path} and still uses "
                 "the encryption keys and ports of that cluster",
-                hint=f"run `kvctl -c {self.name} up` to make it an independent cluster",
+                hint=f"run `kvctl -c {self.name} up` to make it an independent cluster, or "
+                "`kvctl inspect KEY` to read it without changing it",
             )
         return config
 

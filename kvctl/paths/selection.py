@@ -146,15 +146,16 @@ def check_selection(cluster: object, home: object) -> Path | None:
 
 
 def open_cluster(
-    requested: str | None = None, home: Path | None = None
+    requested: str | None = None, home: Path | None = None, *, accept_copy: bool = False
 ) -> tuple[ClusterDirectory, ClusterConfig]:
     """Select a cluster, and return its directory and configuration.
 
     Raises the same errors as `choose_cluster`, `cluster_directory` and `ClusterDirectory.load`.
+    With `accept_copy`, the caller must not connect to a copy's ports, which are the original's.
     """
     home = check_selection(requested, home)
     name = choose_cluster(requested, home)
     directory = cluster_directory(name, home)
     if not requested and not directory.exists() and not cluster_names(home):
         raise ClusterNotFoundError("no cluster exists yet", hint="run `kvctl up` to create one")
-    return directory, directory.load()
+    return directory, directory.load_copy() if accept_copy else directory.load()

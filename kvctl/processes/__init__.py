@@ -7,5 +7,6 @@
 * `foreground_marker`: tells `kvctl up --fg` that its cluster was stopped.
 * `ports`: chooses and checks ports.
 * `logs` and `log_tail`: read the nodes' logs and events across rotations.
+* `signal_deferral`: postpones a signal until a critical section ends.
 * `polling`: the loop that waits for a condition.
 """

@@ -24,10 +24,9 @@ from kvctl.errors import ExitCode
 from kvctl.schemas.copies import NodeRecordDocument
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
 from kvctl.text.escaping import escape_unprintable
-from kvctl.text.plural import pluralize
 from kvctl.text.width import cell_width
 from kvctl_node.causality.dvvset import StoredObject, decode_objects
-from kvctl_node.errors import InvalidRequestError, UnavailableError
+from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.inspect_messages import RecordsAnswer
 
 _NODE_HEADINGS = ("KEY", "VERSION", "HINT FOR", "VALUE")
@@ -79,7 +78,7 @@ def inspect(
 
 
 def _compare_copies(run: Invocation, key: bytes) -> ExitCode:
-    out, config = run.out, run.engine.config
+    out = run.out
     copies = run.engine.inspect(key, timeout_s=run.request_timeout_s)
     document = copies.document
     rows_of = plain_rows if out.format is OutputFormat.PLAIN else copy_rows
@@ -97,7 +96,7 @@ def _compare_copies(run: Invocation, key: bytes) -> ExitCode:
         if document.linearizable:
             out.note_if_table(PROPOSAL_NOTE)
         return ExitCode.DONE
-    if (name := document.key) in config.names:
+    if (name := document.key) in copies.node_names:
         out.note(f"hint: {name} is a node; run `kvctl inspect --node {name}` to list its records")
     return ExitCode.UNAVAILABLE if copies.unread else ExitCode.NO
 
@@ -105,19 +104,13 @@ def _compare_copies(run: Invocation, key: bytes) -> ExitCode:
 def _list_records(run: Invocation, node: str, prefix: bytes) -> ExitCode:
     listing = _Listing(run.out)
     found = 0
-    unreadable: set[int] = set()
-    for page in run.builtin().node_records(node, prefix, timeout_s=run.request_timeout_s):
-        found += len(page.keys)
-        unreadable.update(page.unreadable)
-        with run.out.batched():
-            listing.show(page)
-    run.out.note_truncated()
-    if unreadable:
-        ranges = pluralize(len(unreadable), "token range")
-        raise UnavailableError(
-            f"the list is incomplete: {node} has unreadable records in up to {ranges}",
-            hint="see `kvctl help disks`",
-        )
+    try:
+        for page in run.builtin().node_records(node, prefix, timeout_s=run.request_timeout_s):
+            found += len(page.keys)
+            with run.out.batched():
+                listing.show(page)
+    finally:
+        run.out.note_truncated()
     run.out.end_items()
     if not found:
         matching = f" with prefix '{escape_line(prefix)}'" if prefix else ""

@@ -2,12 +2,15 @@
 
 Every node is queried first. Only if one does not answer is its process examined: a slow node gets
 more time, a paused one does not, and one that is down is read from its files (`offline_nodes`).
+
+A copied cluster is read only from its files, because its ports and keys lead to the original.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from functools import cached_property
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
@@ -17,8 +20,9 @@ from kvctl.cluster.monitoring.admin_connections import AdminConnections
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.key_copies import OLD_RELEASE, KeyCopies, Reading
 from kvctl.paths import ClusterDirectory
+from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import UnavailableError
+from kvctl_node.errors import ConfigError, UnavailableError
 from kvctl_node.protocol.admin_messages import AdminCommand
 from kvctl_node.protocol.client_messages import AdminDone, Failed
 from kvctl_node.protocol.inspect_messages import (
@@ -62,7 +66,7 @@ class Inspector:
     def copies(self, config: ClusterConfig, key: bytes, timeout_s: float) -> KeyCopies:
         """Return each node's copy of a key. Raises `UnsupportedError` if all nodes are too old."""
         check_key(key, config.limits.key_bytes_max)
-        with AdminConnections(config, self._directory.keys) as connections:
+        with self._connect(config) as connections:
             answers, silent = self._query(
                 connections, config, config.names, INSPECT_KEY, CopyRequest(key), timeout_s
             )
@@ -73,7 +77,7 @@ class Inspector:
             readings[node] = Reading("up", answer)
         for node, state in silent.items():
             if state in _WITHOUT_PROCESS:
-                readings[node] = Reading(state, self._offline.copy(config, node, key))
+                readings[node] = self._offline.reading(config, node, state, key)
             else:
                 readings[node] = Reading(state, problem=f"it is {state}")
         return KeyCopies(config, key, readings, time.time_ns() // 1_000_000)
@@ -83,11 +87,32 @@ class Inspector:
     ) -> Iterator[RecordsAnswer]:
         """Yield a node's records in pages. If it exits meanwhile, the rest come from its files.
 
-        Raises `UnavailableError` if the node does not answer or its files are unreadable, and
-        `UnsupportedError` if it is too old.
+        Raises `UnavailableError` if the node does not answer or its files are unreadable, or after
+        the last page if records were skipped. Raises `UnsupportedError` if the node is too old.
         """
+        unreadable: set[int] = set()
+        problems: set[str] = set()
+        for page in self._pages(config, node, prefix, timeout_s):
+            unreadable.update(page.unreadable)
+            problems.update(page.problems)
+            yield page
+        if not unreadable:
+            return
+        ranges = pluralize(len(unreadable), "token range")
+        summary = f"the list is incomplete: {node} has unreadable records in up to {ranges}"
+        is_down = self._offline.states(config, [node])[node] in _WITHOUT_PROCESS
+        raise UnavailableError(
+            "; ".join([summary, *sorted(problems)]),
+            hint=self._offline.recovery_hint(config, node)
+            if is_down
+            else _running_hint(config, node),
+        )
+
+    def _pages(
+        self, config: ClusterConfig, node: str, prefix: bytes, timeout_s: float
+    ) -> Iterator[RecordsAnswer]:
         request = RecordsRequest(prefix)
-        with AdminConnections(config, self._directory.keys) as connections:
+        with self._connect(config) as connections:
             while True:
                 answers, silent = self._query(
                     connections, config, [node], INSPECT_RECORDS, request, timeout_s
@@ -107,15 +132,28 @@ class Inspector:
             )
         yield from self._offline.records(config, node, request)
 
+    def _connect(self, config: ClusterConfig) -> AbstractContextManager[AdminConnections | None]:
+        """Return connections to the nodes, or a context that yields None if only files are read."""
+        if self._directory.is_copy(config):
+            return nullcontext()
+        try:
+            return AdminConnections(config, self._directory.keys)
+        except ConfigError:  # The client key is unreadable, which matters only if a node runs.
+            if set(self._offline.states(config, config.names).values()) <= {*_WITHOUT_PROCESS}:
+                return nullcontext()
+            raise
+
     def _query(
         self,
-        connections: AdminConnections,
+        connections: AdminConnections | None,
         config: ClusterConfig,
         nodes: Sequence[str],
         command: AdminCommand[Arguments, Answer],
         arguments: Arguments,
         timeout_s: float,
     ) -> _Responses[Answer]:
+        if connections is None:
+            return _Responses({}, self._offline.states(config, nodes))
         request = admin_request(command, arguments)
         first_wait_s = min(timeout_s, _FIRST_WAIT_S)
         replies = connections.query(
@@ -135,6 +173,13 @@ class Inspector:
             elif isinstance(reply, Failed) and command.name not in reply.message:
                 raise rejection_error(node, reply)  # An old node names the command that it lacks.
         return _Responses(answers, {node: states[node] for node in nodes if replies[node] is None})
+
+
+def _running_hint(config: ClusterConfig, node: str) -> str:
+    """Return the hint for a running node that has skipped corrupt records."""
+    if config.quorum.n == 1:
+        return f"no other replica has these records; run `kvctl salvage {node}` to accept the loss"
+    return f"run `kvctl wait converged` while {node} rebuilds them from the other replicas"
 
 
 def _old_release_error(subject: str) -> UnsupportedError:

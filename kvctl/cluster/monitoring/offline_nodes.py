@@ -2,22 +2,30 @@
 
 from __future__ import annotations
 
+import signal
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 
 from kvctl.cluster.monitoring.status import locate_processes
-from kvctl.cluster.state.process_registry import Registry
+from kvctl.cluster.state.process_registry import ClusterRun, Registry, RegistryError
+from kvctl.engine.key_copies import Reading
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessState, process_state
+from kvctl.processes.signal_deferral import defer_signal
 from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.admin.records import read_disk_copy, read_page
 from kvctl_node.errors import StorageError, UnavailableError
 from kvctl_node.protocol.inspect_messages import CopyAnswer, RecordsAnswer, RecordsRequest
 from kvctl_node.ring.partitioner import partition_of
-from kvctl_node.storage.offline_store import FileStamps, OfflineStore, file_stamps
+from kvctl_node.storage.offline_store import (
+    FileStamps,
+    OfflineStore,
+    ScratchSpaceError,
+    file_stamps,
+)
 
 
 class OfflineNodes:
@@ -30,9 +38,10 @@ class OfflineNodes:
 
     def states(self, config: ClusterConfig, nodes: Sequence[str]) -> dict[str, str]:
         """Return the state of each of these silent nodes, as `kvctl status` names it."""
-        directory = self._directory
-        run = Registry(directory.home).read(directory.name).for_cluster(config.cluster_id)
-        processes = locate_processes(directory, run, nodes)
+        if self._directory.is_copy(config):  # Any processes in its registry are the original's.
+            return dict.fromkeys(nodes, STOPPED)
+        run = self._run_state().for_cluster(config.cluster_id)
+        processes = locate_processes(self._directory, run, nodes)
         states = {}
         for node in nodes:
             state = process_state(processes.get(node))
@@ -42,30 +51,46 @@ class OfflineNodes:
                 states[node] = PAUSED if state is ProcessState.PAUSED else UNRESPONSIVE
         return states
 
-    def copy(self, config: ClusterConfig, node: str, key: bytes) -> CopyAnswer:
+    def _run_state(self) -> ClusterRun:
+        """Return the cluster's run state, or an empty one if the registry is unreadable.
+
+        Running nodes are found without it. As after `doctor --fix`, the others count as stopped.
+        """
+        registry = Registry(self._directory.home)
+        for read in (registry.read, registry.read_without_lock):
+            with suppress(RegistryError):
+                return read(self._directory.name)
+        return ClusterRun()
+
+    def reading(self, config: ClusterConfig, node: str, state: str, key: bytes) -> Reading:
         """Read a key from a node's files, unless they are unchanged since the same read."""
-        path = self._directory.node(node)
-        read = (key, file_stamps(path))
+        read = (key, file_stamps(self._directory.node(node)))
         last_read, answer = self._last_reads.get(node, (None, CopyAnswer()))
         if read != last_read:
+            # The cause of an error may be temporary, so errors are not cached.
             try:
-                with closing(OfflineStore.open(path)) as store:
+                with closing(self._open(node)) as store:
                     answer = read_disk_copy(store, partition_of(key, config.partitions), key)
-            except StorageError as error:  # The cause may be temporary, so this is not cached.
-                return CopyAnswer(error=error.message)
+            except ScratchSpaceError as error:
+                return Reading(state, problem=f"it is {state}, and {error.message}; {error.hint}")
+            except StorageError as error:
+                return Reading(state, CopyAnswer(error=error.message))
             self._last_reads[node] = (read, answer)
-        return answer
+        return Reading(state, answer)
 
     def records(
         self, config: ClusterConfig, node: str, request: RecordsRequest
     ) -> Iterator[RecordsAnswer]:
         """Yield the requested page and all later ones. Raises `UnavailableError`."""
         try:
-            store = OfflineStore.open(self._directory.node(node))
+            store = self._open(node)
+        except ScratchSpaceError as error:
+            raise UnavailableError(error.message, hint=error.hint) from error
         except StorageError as error:
+            is_denied = isinstance(error.__cause__, PermissionError)
             raise UnavailableError(
                 f"the files of {node} are unreadable: {error.message}",
-                hint="see `kvctl help disks`",
+                hint=error.hint if is_denied else self.recovery_hint(config, node),
             ) from error
         with closing(store):
             while True:
@@ -74,3 +99,17 @@ class OfflineNodes:
                 if page.next is None:
                     return
                 request = RecordsRequest(request.prefix, page.next)
+
+    def recovery_hint(self, config: ClusterConfig, node: str) -> str:
+        """Return the hint for a node that is down and has corrupt or missing files."""
+        if self._directory.is_copy(config):
+            return "run `kvctl inspect KEY` to see whether other nodes have a key"
+        return (
+            f"run `kvctl start {node}` to begin the recovery, which changes its files, and then "
+            "`kvctl doctor`"
+        )
+
+    def _open(self, node: str) -> OfflineStore:
+        """Open a node's store. Termination waits until the temporary copy has been deleted."""
+        with defer_signal(signal.SIGTERM), defer_signal(signal.SIGHUP):
+            return OfflineStore.open(self._directory.node(node))

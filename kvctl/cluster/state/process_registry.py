@@ -24,11 +24,9 @@ import logging
 import os
 import signal
 import sqlite3
-import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from types import FrameType
 
 import msgspec
 from sqlitedict import SqliteDict
@@ -38,6 +36,7 @@ from kvctl.errors import HomeError
 from kvctl.paths import make_private_directory
 from kvctl.paths.lock import StallDetector, hold_lock
 from kvctl.processes.discovery import ProcessIdentity
+from kvctl.processes.signal_deferral import defer_signal
 from kvctl.processes.supervisor import STOPPED, ScheduledAction
 from kvctl_node import VERSION
 from kvctl_node.config.parsing import DECODE_ERRORS
@@ -174,6 +173,16 @@ class Registry:
         with self._open() as table:
             return {str(name): run for name, run in table.items()}
 
+    def read_without_lock(self, cluster: str) -> ClusterRun:
+        """Like `read`, for a home that is not writable, where the lock cannot be taken."""
+        query = f"SELECT value FROM {_TABLE} WHERE key = ?"
+        try:
+            with closing(sqlite3.connect(f"{self.path.as_uri()}?mode=ro", uri=True)) as connection:
+                row = connection.execute(query, (cluster,)).fetchone()
+            return msgspec.json.decode(row[0], type=ClusterRun) if row else ClusterRun()
+        except (sqlite3.Error, *DECODE_ERRORS) as error:
+            raise self._unusable_error(error) from error
+
     def update(self, cluster: str, change: Callable[[ClusterRun], ClusterRun]) -> ClusterRun:
         """Apply `change` to a cluster's run state atomically. Raises `RegistryError`."""
         with self._open() as table:
@@ -232,7 +241,8 @@ class Registry:
                 or "make the directory writable, or set KVCTL_HOME to another directory",
             ) from error
         lock = hold_lock(path, wait_s=0, subject=subject, is_stalled=self._holder.is_stalled)
-        with _defer_suspension(), lock:
+        # Postpone Ctrl-Z, because a suspended holder would block the commands of every cluster.
+        with defer_signal(signal.SIGTSTP), lock:
             yield
 
     def _unusable_error(self, error: Exception) -> RegistryError:
@@ -263,26 +273,3 @@ def _check_database(path: Path) -> None:
         connection.execute("PRAGMA schema_version").fetchone()
     finally:
         connection.close()
-
-
-@contextmanager
-def _defer_suspension() -> Iterator[None]:
-    """Postpone Ctrl-Z, because a suspended holder would block the commands of every cluster.
-
-    A signal mask is not enough, since any other thread would receive the signal. Only the main
-    thread can install a handler, so an access from another thread can still be suspended.
-    """
-    previous = signal.getsignal(signal.SIGTSTP)
-    if previous is None or threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    frames: list[FrameType | None] = []
-    signal.signal(signal.SIGTSTP, lambda _, frame: frames.append(frame))
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGTSTP, previous)
-        if frames and callable(previous):
-            previous(signal.SIGTSTP, frames[0])
-        elif frames:
-            signal.raise_signal(signal.SIGTSTP)

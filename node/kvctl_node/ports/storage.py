@@ -80,6 +80,8 @@ class ScanPage(msgspec.Struct, frozen=True):
     next: Position | None
     unreadable: frozenset[int] = frozenset()
     """The partitions in which the scan skipped corrupt data. They may extend beyond `next`."""
+    problems: tuple[str, ...] = ()
+    """What is wrong with each corrupt or missing file, if the scan skipped any data."""
 
     @classmethod
     def from_entries(

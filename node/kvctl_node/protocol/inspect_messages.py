@@ -64,6 +64,8 @@ class RecordsAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """The keys that have hints, with the targets of those hints."""
     unreadable: list[int]
     """The token ranges in which corrupt records were skipped."""
+    problems: tuple[str, ...] = ()
+    """What is wrong with the files of the skipped records. Release 0.13.0 does not report this."""
     next: tuple[int, bytes] | None
     """The start of the next page, or None after the last page."""
     now_ms: int

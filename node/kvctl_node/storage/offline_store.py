@@ -12,14 +12,17 @@ Unlike `damaged_store`, this module reports corruption instead of skipping it.
 
 from __future__ import annotations
 
+import errno
 import sqlite3
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from shutil import copyfile
 from tempfile import TemporaryDirectory
 
 from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY
+from kvctl_node.config.permissions import hint_if_denied
 from kvctl_node.errors import CorruptRecordError, DataFormatError, StorageError
 from kvctl_node.ports import Position, Record, ScanPage
 from kvctl_node.storage.commit_log import CommitLog
@@ -35,9 +38,18 @@ from kvctl_node.storage.sstable.table_set import TableSet
 OPEN_ATTEMPTS = 5
 _WAL_FILE = DATABASE_FILE + WAL_SUFFIX
 _DATA_NAMES = (DATABASE_FILE, _WAL_FILE, MARKER_FILE, TABLES_DIRECTORY)
+_NO_SPACE = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+_SQLITE_NO_SPACE = (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_WRITE)
 
 FileStamps = dict[str, tuple[int, int, int]]
 """The inode, size and ctime of each data file, by name."""
+
+
+class ScratchSpaceError(StorageError):
+    """The temporary directory cannot hold a copy of the database. The node's files may be fine."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(reason, hint="free some space there, or set TMPDIR to another directory")
 
 
 def file_stamps(directory: Path) -> FileStamps:
@@ -81,8 +93,8 @@ class OfflineStore:
     def _load(cls, directory: Path) -> OfflineStore:
         try:
             with (
-                TemporaryDirectory(prefix="kvctl-inspect-") as scratch,
-                closing(_open_copy(directory, Path(scratch))) as database,
+                _scratch_directory() as scratch,
+                closing(_open_copy(directory, scratch)) as database,
                 ExitStack() as on_error,
             ):
                 tables = TableSet(directory / TABLES_DIRECTORY, database)
@@ -93,7 +105,8 @@ class OfflineStore:
         except (sqlite3.Error, UnicodeDecodeError, TypeError) as error:
             raise translate_open_error(error, directory / DATABASE_FILE) from error
         except OSError as error:
-            raise StorageError(f"{error.filename or directory}: {error.strerror}") from error
+            path = Path(error.filename or directory)
+            raise StorageError(f"{path}: {error.strerror}", hint_if_denied(error, path)) from error
 
     def peek(self, partition: int, key: bytes) -> tuple[Record | None, str | None]:
         if key in self._log.entries:
@@ -122,6 +135,33 @@ class OfflineStore:
 
     def close(self) -> None:
         self._tables.close()
+
+
+@contextmanager
+def _scratch_directory() -> Iterator[Path]:
+    """Yield a temporary directory, and raise `ScratchSpaceError` if writing to it fails.
+
+    The node's files are only read, so an error that only a write can cause comes from here.
+    """
+    try:
+        scratch = TemporaryDirectory(prefix="kvctl-inspect-")
+    except OSError as error:
+        where = f" in {Path(error.filename).parent}" if error.filename else ""
+        raise ScratchSpaceError(
+            f"cannot create a temporary directory{where}: {error.strerror}"
+        ) from error
+    with scratch as name:
+        no_room = f"the temporary directory {Path(name).parent} has no room for the database"
+        try:
+            yield Path(name)
+        except OSError as error:
+            if error.errno not in _NO_SPACE:
+                raise
+            raise ScratchSpaceError(no_room) from error
+        except sqlite3.Error as error:
+            if getattr(error, "sqlite_errorcode", None) not in _SQLITE_NO_SPACE:
+                raise
+            raise ScratchSpaceError(no_room) from error
 
 
 def _open_copy(directory: Path, scratch: Path) -> Database:

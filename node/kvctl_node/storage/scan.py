@@ -24,6 +24,8 @@ from functools import partial
 from operator import attrgetter
 from typing import Protocol, cast
 
+from msgspec.structs import replace
+
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position, Record, ScanPage
 from kvctl_node.storage.sstable.block import (
@@ -153,7 +155,8 @@ def scan_store(
     unreadable: set[int] = set()
     readable = [ReadableRecords(table, tables, unreadable) for table in tables.newest_first]
     page = read([*memtables, *readable])
-    return ScanPage(page.partitions, page.keys, page.records, page.next, frozenset(unreadable))
+    problems = tuple(table.describe_corruption() for table in tables.quarantined_tables())
+    return replace(page, unreadable=frozenset(unreadable), problems=problems if unreadable else ())
 
 
 def scan_page(

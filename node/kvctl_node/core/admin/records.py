@@ -84,6 +84,7 @@ def read_page(
         contents=[record.content for record in page.records],
         hints=[(key, _hint_targets(record)) for key, record in records if record.hints],
         unreadable=sorted(page.unreadable),
+        problems=page.problems,
         next=page.next,
         now_ms=now_ms,
     )

@@ -30,6 +30,7 @@ from typing import NoReturn
 
 import msgspec
 
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import CORRUPTION_HINT, CorruptRecordError
 from kvctl_node.ports import Position, Record
 from kvctl_node.storage.sstable.block import (
@@ -164,6 +165,11 @@ class SSTable:
     def quarantine(self, reason: str) -> None:
         """Mark the SSTable as corrupt. The first reason is kept."""
         self.corruption = self.corruption or reason
+
+    def describe_corruption(self) -> str:
+        """Return a message that names this quarantined SSTable and its problem."""
+        problem = "is missing" if is_missing(self.path) else f"is corrupt: {self.corruption}"
+        return f"SSTable {self.path.name} {problem}"
 
     def connect(self) -> sqlite3.Connection | None:
         """Return a new connection. If the file is missing or bad, quarantine it and return None.
