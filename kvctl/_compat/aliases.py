@@ -547,7 +547,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.cli.commands.logs": {
         "in_local_time": "localize_timestamp",
-        "is_about": "kvctl.cli.commands.events:mentions_key",
+        "is_about": "kvctl.analysis.key_log:mentions_key",
     },
     "kvctl.cli.commands.node": {"Steps": "ApplyOptions", "Wish": "ChangeBuilder"},
     "kvctl.cli.commands.repair": {

@@ -8,7 +8,8 @@
 * `quorum_summary`: the quorum sizes at a consistency level.
 * `verdict`: one sentence about what is wrong with a cluster.
 * `key_history`: the writes that led to the current state of a key. `write_clock` says which
-  writes one of them had seen, and `log_gaps` says why some can be missing.
+  writes one of them had seen, and `log_gaps` says why some can be missing. `key_log` selects a
+  key's events from those of all nodes.
 * `typed_values`: how the parts of a counter or a set combine.
 * `stored_records`: a record as one node stores it. `copy_table` compares a key's records,
   and `key_verdict` sums up that comparison.

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from kvctl.analysis.stored_records import FormatValue, describe_record, format_dots
+from kvctl.analysis.event_format import join_with_and
+from kvctl.analysis.stored_records import DOTS_SHOWN_MAX, FormatValue, describe_record, format_dots
 from kvctl.analysis.write_clock import WriteClock, format_clock
 from kvctl.engine.key_copies import KeyCopies, display_dot
 from kvctl.schemas.copies import NodeCopy
 from kvctl_node.causality.dvvset import supersedes
+from kvctl_node.membership.rebuild_reason import RebuildReason
 
 HEADINGS = ("NODE", "ROLE", "CLOCK", "VERSION", "VALUE", "STORED IN", "COMPARISON")
 PROPOSAL_NOTE = "each copy is a Paxos proposal, which may not be committed; only a read can tell"
@@ -43,11 +45,11 @@ def copy_rows(copies: KeyCopies, copy: NodeCopy, format_value: FormatValue) -> I
 def plain_rows(
     copies: KeyCopies, copy: NodeCopy, format_value: FormatValue
 ) -> Iterator[tuple[str, ...]]:
-    """Yield the rows for scripts, which fill every cell and have no clock.
+    """Yield the rows for scripts, which fill every cell, and mention neither clocks nor rebuilds.
 
     A concurrent version is reported as one that the copy lacks.
     """
-    role, comparison = describe_role(copy), _compare(copies, copy, concurrent=())
+    role, comparison = ", ".join(_role_facts(copy)), _compare(copies, copy, concurrent=())
     for version, value in _version_cells(copies, copy, format_value):
         yield copy.node, role, version, value, copy.stored_in or "-", comparison
 
@@ -75,8 +77,43 @@ def describe_problem(copy: NodeCopy) -> str:
     return f"{copy.node} is unreadable: {copy.problem}"
 
 
+def copy_notes(copies: KeyCopies) -> list[str]:
+    """Name the nodes that lost data, and the versions that their nodes number differently."""
+    nodes = copies.document.nodes.values()
+    return [*(describe_rebuild(copy) for copy in nodes if copy.rebuilding), *_renamings(copies)]
+
+
+def describe_rebuild(copy: NodeCopy) -> str:
+    """Say why a node's copy is not authoritative. `copy.rebuilding` must be set."""
+    if copy.state == "up":
+        return f"{copy.node} is rebuilding this key's range: {copy.rebuilding}"
+    return f"{copy.node} must rebuild this key's range: {copy.rebuilding}"
+
+
+def _renamings(copies: KeyCopies) -> Iterator[str]:
+    """Explain the dots that differ from those that `put` and `inspect --node` print."""
+    holders: dict[tuple[tuple[str, int], tuple[str, int]], list[str]] = {}
+    for node, stored in copies.objects.items():
+        for sibling in stored.siblings:
+            dots = display_dot(sibling, copies.merged.context), display_dot(sibling, stored.context)
+            if dots[0] != dots[1]:
+                holders.setdefault(dots, []).append(node)
+    for (shown, own), nodes in list(holders.items())[:DOTS_SHOWN_MAX]:
+        yield (
+            f"{format_dots([shown])} is called {format_dots([own])} on {join_with_and(nodes)}, "
+            f"because {own[0]} had lost its record of its earlier writes and counted from 1 again"
+        )
+
+
 def describe_role(copy: NodeCopy) -> str:
     """Say why a node has a copy, and in what state the node is."""
+    facts = _role_facts(copy)
+    if copy.rebuilding:
+        facts.append("wiped" if copy.rebuilding == RebuildReason.WIPED else "rebuilding")
+    return ", ".join(facts)
+
+
+def _role_facts(copy: NodeCopy) -> list[str]:
     facts = []
     if copy.role in ("pending", "former"):
         facts.append(f"{copy.role} replica")
@@ -90,7 +127,7 @@ def describe_role(copy: NodeCopy) -> str:
         facts.insert(0, f"@{copy.dc}")
     if copy.state != "up":
         facts.append(copy.state)
-    return ", ".join(facts)
+    return facts
 
 
 def describe_comparison(copies: KeyCopies, copy: NodeCopy) -> str:

@@ -56,6 +56,8 @@ class Write(WriteClock, frozen=True, kw_only=True, rename=_EVENT_FIELDS):
     """Whether the write was acknowledged. If not, the client got an indeterminate outcome."""
     versions: int | None = None
     """The number of unexpired versions that the coordinator held after the write."""
+    logged_dot: Dot | None = None
+    """The dot that the coordinator reported to the client, if `renumbered` has changed it."""
 
     def renumbered(self, numbering: Numbering) -> Write | None:
         """Return the write with its counters in `numbering`, or None if it is not part of it."""
@@ -64,7 +66,8 @@ class Write(WriteClock, frozen=True, kw_only=True, rename=_EVENT_FIELDS):
         if dot is None:
             return None
         clock = clock_of_spans(numbering.convert(self.spans(), own))
-        return replace(self, dot=dot[:2], saw=clock.saw, unseen=clock.unseen)
+        logged_dot = None if dot[:2] == self.dot else self.dot
+        return replace(self, dot=dot[:2], saw=clock.saw, unseen=clock.unseen, logged_dot=logged_dot)
 
     @property
     def seen_count(self) -> int:
@@ -197,6 +200,19 @@ def find_clock(dot: Dot, writes: Iterable[Write], actors: Mapping[str, int]) -> 
     return clocks[0] if clocks and clocks.count(clocks[0]) == len(clocks) else None
 
 
+def match_dots(writes: Iterable[Write], actors: Mapping[str, int]) -> dict[Dot, Dot]:
+    """Map each write's dot in the key's clock to its dot among `writes`.
+
+    `actors` has the highest counter of each actor in that clock. The two dots differ if the
+    coordinator lost data, and either the clock or the log lacks one of its earlier writes.
+    """
+    numbering, dots = Numbering(actors), {}
+    for write in writes:
+        if current := replace(write, dot=write.logged_dot or write.dot).renumbered(numbering):
+            dots[current.dot] = write.dot
+    return dots
+
+
 def _latest_ancestors(write: Write, earlier: Sequence[Write]) -> list[Dot]:
     """Return the direct ancestors of `write` among the `earlier` writes.
 
@@ -231,6 +247,7 @@ def _update_facts(effect: WriteEffect) -> Iterator[str]:
     write = effect.write
     dot = format_dot(write.dot)
     yield f"{write.node} coordinated update {dot}{_UPDATE_EFFECTS.get(write.update, '')}."
+    yield from _renumbering_facts(write)
     for other in effect.siblings:
         outcome = _concurrent_outcome(write, other)
         yield f"Update {dot} had not seen {format_dot(other.dot)}; {outcome}."
@@ -254,6 +271,7 @@ def _write_facts(effect: WriteEffect) -> Iterator[str]:
     subject = f"{noun.capitalize()} {format_dot(write.dot)}"
     retry = "a retry of " if write.is_retry else ""
     yield f"{write.node} coordinated {retry}{noun} {format_dot(write.dot)}."
+    yield from _renumbering_facts(write)
     if write.is_retry:
         yield "The first attempt and its causal context are not in the event log."
     elif effect.replaced:
@@ -280,6 +298,14 @@ def _write_facts(effect: WriteEffect) -> Iterator[str]:
             outcome = _concurrent_outcome(write, other)
             yield f"{subject} had not seen update {format_dot(other.dot)}; {outcome}."
     yield from _acknowledgment_facts(write, noun)
+
+
+def _renumbering_facts(write: Write) -> Iterator[str]:
+    if write.logged_dot is not None:
+        yield (
+            f"{write.node} reported it as {format_dot(write.logged_dot)}, because it had no record "
+            "of its own earlier writes to the key."
+        )
 
 
 def _acknowledgment_facts(write: Write, noun: str) -> Iterator[str]:

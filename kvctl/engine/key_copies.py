@@ -142,6 +142,7 @@ class KeyCopies:
             superseded=superseded,
             clock=clock if is_known else None,
             unseen=unseen,
+            rebuilding=answer.rebuilding if answer.rebuilding and role != "fallback" else None,
         )
 
     def _dots_only_in(

@@ -69,6 +69,9 @@ class NodeCopy(Document, kw_only=True):
     no copy, and null if what it holds is unknown."""
     unseen: tuple[tuple[str, int, int], ...] = ()
     """The writes that `clock` covers but the copy has not seen, as `[node, first, last]`."""
+    rebuilding: str | None = None
+    """Why the node has yet to rebuild the key's range from its peers, such as `its disk was wiped`.
+    Null if it reported no rebuild."""
 
     @property
     def values(self) -> tuple[bytes, ...] | None:

@@ -12,6 +12,7 @@ from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import format_fields, is_clean_background_exchange
 from kvctl.analysis.happened_before import SHIVIZ_PATTERN, event_key, shiviz_log
+from kvctl.analysis.key_log import mentions_key
 from kvctl.cli.context import Invocation
 from kvctl.cli.log_reader import Follow, Line, Since, Tail, read_lines
 from kvctl.cli.options import complete_from, known_nodes
@@ -103,12 +104,6 @@ def _print_diagram(run: Invocation, events: list[NodeEvent], nodes: list[str]) -
         return
     run.out.content(shiviz_log(events, details).encode())
     run.out.note(f"use this log parsing expression in ShiViz: {SHIVIZ_PATTERN}")
-
-
-def mentions_key(event: NodeEvent, key: str) -> bool:
-    """Return True if the event's `key` field, or its `keys` sample, contains the given key."""
-    keys = event.fields.get("keys", ())
-    return event.fields.get("key") == key or (isinstance(keys, list) and key in keys)
 
 
 def format_event(event: NodeEvent) -> str:

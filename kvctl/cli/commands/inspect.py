@@ -9,6 +9,7 @@ from typing import Annotated
 from kvctl.analysis.copy_table import (
     HEADINGS,
     PROPOSAL_NOTE,
+    copy_notes,
     copy_rows,
     describe_problem,
     plain_rows,
@@ -90,6 +91,8 @@ def _compare_copies(run: Invocation, key: bytes) -> ExitCode:
     out.result(document, Table(HEADINGS, rows), document.nodes.values())
     if not out.is_json:
         out.note_truncated()
+        for note in copy_notes(copies):
+            out.note(note)
     for copy in copies.unread:
         out.warn(describe_problem(copy))
     if any(copy.versions for copy in document.nodes.values()):

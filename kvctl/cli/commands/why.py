@@ -7,13 +7,19 @@ from typing import Annotated
 
 from msgspec.structs import replace
 
-from kvctl.analysis.copy_table import describe_comparison
+from kvctl.analysis.copy_table import concurrent_dots, describe_comparison, describe_rebuild
 from kvctl.analysis.diagrams.space_time import format_local_time, timeline_text
 from kvctl.analysis.event_format import join_with_and
-from kvctl.analysis.key_history import WriteEffect, format_dot, history_entries, trace_history
-from kvctl.analysis.log_gaps import LogGaps
+from kvctl.analysis.key_history import (
+    WriteEffect,
+    format_dot,
+    match_dots,
+    parse_write,
+    trace_history,
+)
+from kvctl.analysis.key_log import KeyLog
+from kvctl.analysis.stored_records import format_dots
 from kvctl.analysis.typed_values import explain_parts
-from kvctl.cli.commands.events import mentions_key
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import describe_dot, format_sibling, is_tombstone
@@ -21,16 +27,18 @@ from kvctl.client.arguments import check_key
 from kvctl.client.observing import observe_key
 from kvctl.client.results import GetResult, stored_object
 from kvctl.engine.capabilities import Capability, UnsupportedError
-from kvctl.engine.key_copies import KeyCopies
+from kvctl.engine.key_copies import KeyCopies, display_dot
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.processes.logs import read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
 from kvctl.text.plural import pluralize
+from kvctl_node.causality.causal_context import highest_by_actor, split_actor
 from kvctl_node.causality.dvvset import encode_object
 from kvctl_node.causality.expiry import without_expired
 from kvctl_node.errors import UnavailableError
-from kvctl_node.protocol.events import NodeEvent
+
+_HIDDEN_FIELDS = ("key", "keys", "actors")
 
 
 @command("why", needs=Capability.KEY_HISTORY)
@@ -48,9 +56,9 @@ def why(
     and any stale replicas, which it reads as `kvctl inspect` does. A linearizable key is read from
     a quorum instead.
 
-    Under heavy load, nodes record only a sample of the writes, and they delete old events. A note
-    says when either has happened. Exits with code 1 if no events are recorded for the key, even if
-    the key exists.
+    Under heavy load, nodes record only a sample of the writes, and they delete old events. The
+    event for a batch of hints or repairs names only some of its keys. A note says when the history
+    can be incomplete. Exits with code 1 if no events are recorded for the key, even if it exists.
 
     Examples:
       kvctl why cart:7               show the history of a key
@@ -59,23 +67,20 @@ def why(
     directory, config = run.builtin().open()
     check_key(key, config.limits.key_bytes_max)
     text, names = key.decode(), config.names
-    events: list[NodeEvent] = []
-    gaps = LogGaps()
+    log = KeyLog(text)
     for event in read_events(directory, names):
-        gaps.add(event)
-        if mentions_key(event, text):
-            events.append(event)
-    history = trace_history(events)
+        log.add(event)
+    events, history = log.events, trace_history(log.events)
     if run.out.is_json:
         run.out.json_line(StoryDocument(text, [_write_document(entry) for entry in history]))
     elif diagram:
-        _print_timeline(run, events, names)
-        _print_entry(run, "now", _describe_current_state(run, key))
+        _print_timeline(run, log, history, names)
+        _print_entry(run, "now", _describe_current_state(run, key, history))
     else:
-        _print_history(run, key, history, events)
+        _print_history(run, key, log, history)
     if not events:
         run.out.note("no events found for this key")
-    for cause in gaps.describe():
+    for cause in log.notes():
         run.out.note(f"the history can be incomplete: {cause}")
     if not events and text in names:
         run.out.note(f"hint: {text} is a node; run `kvctl gossip --explain` to see its state")
@@ -99,12 +104,10 @@ def _write_document(entry: WriteEffect) -> WriteDocument:
     )
 
 
-def _print_history(
-    run: Invocation, key: bytes, history: list[WriteEffect], events: list[NodeEvent]
-) -> None:
-    for at_ms, text in history_entries(events):
+def _print_history(run: Invocation, key: bytes, log: KeyLog, history: list[WriteEffect]) -> None:
+    for at_ms, text in log.entries():
         _print_entry(run, format_local_time(at_ms), text.split("\n"))
-    _print_entry(run, "now", _describe_current_state(run, key))
+    _print_entry(run, "now", _describe_current_state(run, key, history))
     if history and history[-1].write.how not in ("paxos", "update"):
         last = format_dot(history[-1].write.dot)
         run.out.note_if_table(f"{describe_dot(last)}; see `kvctl help vector clock`")
@@ -116,7 +119,9 @@ def _print_entry(run: Invocation, when: str, facts: Iterable[str]) -> None:
         run.out.wrapped_line(f"{'' if index else when:<12}  {fact}")
 
 
-def _describe_current_state(run: Invocation, key: bytes) -> Iterator[str]:
+def _describe_current_state(
+    run: Invocation, key: bytes, history: list[WriteEffect]
+) -> Iterator[str]:
     """Describe the merge of all copies of the key, and the nodes that differ from it."""
     copies = _read_copies(run, key)
     if copies is None:
@@ -126,7 +131,11 @@ def _describe_current_state(run: Invocation, key: bytes) -> Iterator[str]:
     visible = encode_object(without_expired(copies.merged, copies.now_ms))
     result = GetResult(key, visible, cluster_id=run.engine.config.cluster_id)
     if result.found:
-        yield from _describe_versions(run, result)
+        is_met = copies.document.verdict == "siblings"
+        yield from _describe_versions(run, result, "siblings" if is_met else "concurrent versions")
+        if copies.document.verdict == "concurrent":
+            yield "No node that was read holds them all; they become siblings when they meet."
+        yield from _describe_renumbering(copies, history)
     elif stored_object(result).siblings:
         yield "The key was deleted; the newest version that was found is a tombstone."
     elif copies.merged.siblings:
@@ -138,8 +147,26 @@ def _describe_current_state(run: Invocation, key: bytes) -> Iterator[str]:
     for copy in nodes:
         if copy.current is None:
             yield f"{copy.node} could not be read, and may hold other versions: {copy.problem}."
-        elif not copy.current and copy.role == "replica":
+        elif copy.rebuilding:
+            comparison = "" if copy.current else f" ({describe_comparison(copies, copy)})"
+            yield f"{describe_rebuild(copy)}{comparison}."
+        elif copy.role == "replica" and concurrent_dots(copies, copy):
+            held = format_dots([version.dot for version in copy.versions])
+            yield f"{copy.node} has {held} ({describe_comparison(copies, copy)})."
+        elif copy.role == "replica" and not copy.current:
             yield f"{copy.node} is stale ({describe_comparison(copies, copy)})."
+
+
+def _describe_renumbering(copies: KeyCopies, history: list[WriteEffect]) -> Iterator[str]:
+    context = copies.merged.context
+    in_history = match_dots((effect.write for effect in history), highest_by_actor(context))
+    for version in copies.versions:
+        dot = display_dot(version, context)
+        if in_history.get(dot, dot) != dot:
+            yield (
+                f"Version {format_dot(dot)} is write {format_dot(in_history[dot])} above; "
+                f"the numbers differ because {dot[0]} lost data."
+            )
 
 
 def _read_copies(run: Invocation, key: bytes) -> KeyCopies | None:
@@ -161,7 +188,7 @@ def _describe_quorum_read(run: Invocation, key: bytes) -> Iterator[str]:
         yield f"The key cannot be read: {error.message}"
         return
     if result.found:
-        yield from _describe_versions(run, result)
+        yield from _describe_versions(run, result, "concurrent versions")
     else:
         yield _describe_absence(result)
     if result.revision is None:  # A majority decides a linearizable key.
@@ -169,7 +196,8 @@ def _describe_quorum_read(run: Invocation, key: bytes) -> Iterator[str]:
         yield from _describe_unread(result)
 
 
-def _describe_versions(run: Invocation, result: GetResult) -> Iterator[str]:
+def _describe_versions(run: Invocation, result: GetResult, plural: str) -> Iterator[str]:
+    """Describe the versions of a key. `plural` is the name for several of them."""
     versions = [
         f"{format_dot(sibling.dot)} = {format_sibling(run.out, sibling)}"
         for sibling in result.siblings
@@ -182,7 +210,7 @@ def _describe_versions(run: Invocation, result: GetResult) -> Iterator[str]:
     elif len(versions) == 1:
         yield f"The key has one version: {versions[0]}"
     else:
-        yield f"The key has {len(versions)} siblings: {', '.join(versions)}"
+        yield f"The key has {len(versions)} {plural}: {', '.join(versions)}"
 
 
 def _describe_absence(result: GetResult) -> str:
@@ -217,12 +245,25 @@ def _describe_unread(result: GetResult) -> Iterator[str]:
         yield f"The read did not include {replicas}, which may hold other versions."
 
 
-def _print_timeline(run: Invocation, events: list[NodeEvent], names: Sequence[str]) -> None:
-    stripped = []
-    for event in events:
-        fields = {
-            name: value for name, value in event.fields.items() if name not in ("key", "keys")
-        }
-        stripped.append(replace(event, fields=fields))
-    for line in timeline_text(stripped, names).splitlines():
+def _print_timeline(
+    run: Invocation, log: KeyLog, history: list[WriteEffect], names: Sequence[str]
+) -> None:
+    """Draw the events without their keys and actors, and with the dots that the history uses."""
+    renumbered = {
+        (write.at_ms, write.logged_dot): write for write, *_ in history if write.logged_dot
+    }
+    shown = []
+    for event in log.timeline():
+        fields = {name: value for name, value in event.fields.items() if name not in _HIDDEN_FIELDS}
+        if event.kind == "key_written" and (
+            write := renumbered.get((event.at_ms, parse_write(event).dot))
+        ):
+            fields |= {"dot": write.dot, "version": sorted(write.saw.items())}
+            fields |= {"unseen": write.unseen, "reported_as": write.logged_dot}
+        elif event.kind == "clock_truncated":
+            fields["dropped"] = [
+                split_actor(entry.rpartition(":")[0])[0] for entry in fields["dropped"]
+            ]
+        shown.append(replace(event, fields=fields))
+    for line in timeline_text(shown, names).splitlines():
         run.out.line(escape_line(line.encode()) if not run.out.is_terminal else line)

@@ -7,6 +7,8 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 
+from msgspec.structs import replace
+
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.state.process_registry import ClusterRun, Registry, RegistryError
 from kvctl.engine.key_copies import Reading
@@ -18,6 +20,7 @@ from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.admin.records import read_disk_copy, read_page
 from kvctl_node.errors import StorageError, UnavailableError
+from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.protocol.inspect_messages import CopyAnswer, RecordsAnswer, RecordsRequest
 from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.storage.offline_store import (
@@ -71,12 +74,18 @@ class OfflineNodes:
             try:
                 with closing(self._open(node)) as store:
                     answer = read_disk_copy(store, partition_of(key, config.partitions), key)
+                    if store.metadata("storage_uuid") is None and self._has_run(config, node):
+                        answer = replace(answer, rebuilding=RebuildReason.WIPED.value)
             except ScratchSpaceError as error:
                 return Reading(state, problem=f"it is {state}, and {error.message}; {error.hint}")
             except StorageError as error:
                 return Reading(state, CopyAnswer(error=error.message))
             self._last_reads[node] = (read, answer)
         return Reading(state, answer)
+
+    def _has_run(self, config: ClusterConfig, node: str) -> bool:
+        """Return whether a node has had a disk before, so that an empty one is due to a wipe."""
+        return self._run_state().for_cluster(config.cluster_id).node(node).generation > 0
 
     def records(
         self, config: ClusterConfig, node: str, request: RecordsRequest

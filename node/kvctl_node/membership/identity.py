@@ -54,6 +54,7 @@ from kvctl_node.causality.causal_context import CausalContext, actor_name, split
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.ports import StorageEngine
+from kvctl_node.ports.storage import InspectableStore
 from kvctl_node.topology.cluster_map import ClusterMap
 
 ACTOR_EPOCH_GAP = 1 << 20
@@ -275,7 +276,7 @@ def _infer_complete_partitions(storage: StorageEngine, name: str) -> frozenset[i
     return owned - (load_partitions(storage, REBUILDING_PARTITIONS) or owned)
 
 
-def load_partitions(storage: StorageEngine, key: str) -> frozenset[int] | None:
+def load_partitions(storage: InspectableStore, key: str) -> frozenset[int] | None:
     """Return the partitions that are stored under a metadata key, or None if it has no value."""
     stored = storage.metadata(key)
     return msgspec.msgpack.decode(stored, type=frozenset[int]) if stored else None

@@ -44,6 +44,8 @@ class CopyAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """The key's replicas, or None if the node does not know the topology."""
     now_ms: int | None = None
     """The node's cluster clock, or None if the record was read from its disk."""
+    rebuilding: str = ""
+    """Why the node has yet to rebuild the key's range, or "". Release 0.13.0 does not report it."""
 
 
 class RecordsRequest(msgspec.Struct, frozen=True):

@@ -209,3 +209,30 @@ def test_inspect_matches_the_storage_of_every_node(
         roles = {node: copy.role for node, copy in cluster.inspect(moving.key).nodes.items()}
         expected = dict.fromkeys(moving.moving.new, "pending")
         assert roles.items() >= (expected | dict.fromkeys(moving.moving.old, "replica")).items()
+
+
+@pytest.mark.ci
+def test_a_wiped_node_and_its_renumbered_write_are_explained(
+    cluster: kvctl.Cluster, run: Command
+) -> None:
+    run("put", "wiped", "old", "--via", "n2", "-w", "all")
+    with cluster.isolate("n2"):
+        run("put", "wiped", "lost", "--via", "n2", "-w", "1", "--blind")
+        run("stop", "n2")
+        run("wipe", "n2")
+        assert "wiped" in (cluster.inspect("wiped").nodes["n2"].rebuilding or "")
+        run("start", "n2", "--no-wait")
+        wait_until(
+            lambda: run("put", "wiped", "new", "--via", "n2", "-w", "1", "--blind").code == 0
+        )
+        document = cluster.inspect("wiped")
+        assert [node for node, copy in document.nodes.items() if copy.rebuilding] == ["n2"]
+        assert (document.verdict, document.nodes["n2"].versions[0].dot) == ("concurrent", ("n2", 2))
+        assert "n2:2 is called n2:1 on n2" in run("inspect", "wiped").stderr
+        history, now = run("why", "wiped").text.split("\nnow")
+        assert "its disk was wiped" in history and "reported it as n2:1" in history
+        assert "2 concurrent versions" in now and "n2:2 is write n2:3" in now and "stale" not in now
+        assert "#" not in run("why", "wiped", "--diagram").text
+    cluster.wait("converged")
+    assert not any(copy.rebuilding for copy in cluster.inspect("wiped").nodes.values())
+    assert "2 siblings" in run("why", "wiped").text

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvctl.analysis.key_history import describe_write, extract_writes, trace_effects
-from kvctl.cli.commands.events import mentions_key
+from kvctl.analysis.key_log import mentions_key
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox

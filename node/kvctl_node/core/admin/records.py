@@ -10,6 +10,7 @@ import msgspec
 
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.identity import CLUSTER_MAP
+from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.ports import Instant, Position, Record
 from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.ports.storage import InspectableStore
@@ -22,6 +23,7 @@ from kvctl_node.protocol.inspect_messages import (
     RecordsAnswer,
     RecordsRequest,
 )
+from kvctl_node.replication.replica.authority import load_data_loss
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.topology.active_ring import ActiveRing
 from kvctl_node.topology.cluster_map import ClusterMap
@@ -47,7 +49,15 @@ class RecordHandlers(msgspec.Struct, frozen=True):
         copy = _read_copy(self.replica.storage, ring, partition, request.key)
         if copy.error:
             self.replica.on_unreadable(partition)
-        return msgspec.structs.replace(copy, now_ms=now.wall_ms)
+        rebuilding = self._rebuild_reason(partition, request.key)
+        return msgspec.structs.replace(copy, now_ms=now.wall_ms, rebuilding=rebuilding)
+
+    def _rebuild_reason(self, partition: int, key: bytes) -> str:
+        authority = self.replica.authority
+        loss = authority.data_loss
+        if loss is not None and (partition in authority.rebuilding or not authority.knows_ring):
+            return loss.reason.value
+        return RebuildReason.SOME_CORRUPT.value if key in authority.unverified_keys else ""
 
     def on_inspect_records(self, request: RecordsRequest, now: Instant) -> RecordsAnswer:
         page = read_page(self.replica.storage, request, self.ring.map.partitions, now.wall_ms)
@@ -63,7 +73,10 @@ def read_disk_copy(store: InspectableStore, partition: int, key: bytes) -> CopyA
         topology = ClusterMap.from_document(document)
         ring = ActiveRing("", topology.ring)
         ring.activate(topology)
-    return _read_copy(store, ring, partition, key)
+    copy, loss = _read_copy(store, ring, partition, key), load_data_loss(store)
+    if loss is None or (loss.partitions is not None and partition not in loss.partitions):
+        return copy
+    return msgspec.structs.replace(copy, rebuilding=loss.reason.value)
 
 
 def read_page(

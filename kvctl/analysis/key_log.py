@@ -1,0 +1,183 @@
+"""The history of one key, selected from the events of all nodes.
+
+Most events of a key name it. Two other kinds matter as well:
+
+* A rebuild names no keys, but it explains why a node no longer has a write that it acknowledged.
+* An event for a batch of hints, repairs or tombstones names only its first few keys. If a node was
+  waiting for the key when such a batch arrived, the history says that it is incomplete there.
+"""
+
+from __future__ import annotations
+
+import heapq
+from bisect import insort
+from collections.abc import Iterator
+from operator import attrgetter, itemgetter
+
+from kvctl.analysis.event_format import describe_events
+from kvctl.analysis.key_history import history_entries, parse_write
+from kvctl.analysis.log_gaps import LogGaps
+from kvctl_node.protocol.events import NodeEvent
+
+_REBUILD_KINDS = ("rebuild_started", "rebuild_finished")
+_BATCH_KINDS = ("hint_stored", "hint_delivered", "keys_repaired", "tombstone_reaped")
+_by_time = attrgetter("at_ms")
+
+
+def mentions_key(event: NodeEvent, key: str) -> bool:
+    """Return True if the event's `key` field, or its `keys` sample, contains the given key."""
+    keys = event.fields.get("keys", ())
+    return event.fields.get("key") == key or (isinstance(keys, list) and key in keys)
+
+
+class KeyLog:
+    """The events that bear on one key."""
+
+    def __init__(self, key: str) -> None:
+        self._key = key
+        self._gaps = LogGaps()
+        self.events: list[NodeEvent] = []
+        """The events that name the key, in time order."""
+        self._others: list[NodeEvent] = []
+        """The rebuilds, and the batches that may include the key, in time order."""
+
+    def add(self, event: NodeEvent) -> bool:
+        """Take the next event of a node, and return True if it may change `entries`.
+
+        Each node's events must arrive in the order of its log, including those of other keys.
+        """
+        self._gaps.add(event)
+        if mentions_key(event, self._key):
+            insort(self.events, event, key=_by_time)
+        elif event.kind in _REBUILD_KINDS or _count_unnamed(event):
+            insort(self._others, event, key=_by_time)
+        else:
+            return False
+        return True
+
+    def entries(self) -> list[tuple[int, str]]:
+        """Return the time and description of each step of the history, with one fact per line."""
+        others = [(event.at_ms, _describe_other(event)) for event in self._follow().selected]
+        return list(heapq.merge(history_entries(self.events), others, key=itemgetter(0)))
+
+    def timeline(self) -> list[NodeEvent]:
+        """Return the key's events, and the rebuilds of the nodes that held it."""
+        rebuilds = [event for event in self._follow().selected if event.kind in _REBUILD_KINDS]
+        return list(heapq.merge(self.events, rebuilds, key=_by_time))
+
+    def notes(self) -> list[str]:
+        """Return a clause for each reason why the history can be incomplete."""
+        notes = list(self._gaps.describe())
+        if self._follow().may_lack_batches:
+            notes.append("some batches of hints, repairs or tombstones do not name all their keys")
+        return notes
+
+    def _follow(self) -> _Whereabouts:
+        whereabouts = _Whereabouts()
+        for event in heapq.merge(self.events, self._others, key=_by_time):
+            if mentions_key(event, self._key):
+                whereabouts.on_key_event(event)
+            elif event.kind in _REBUILD_KINDS:
+                whereabouts.on_rebuild(event)
+            else:
+                whereabouts.on_batch(event)
+        return whereabouts
+
+
+class _Whereabouts:
+    """What the events so far show about the nodes that have the key, or are waiting for it."""
+
+    def __init__(self) -> None:
+        self.selected: list[NodeEvent] = []
+        """The events that belong in the history, although they do not name the key."""
+        self.may_lack_batches = False
+        self._involved: set[str] = set()
+        """The nodes that have held the key, or should have."""
+        self._rebuilding: set[str] = set()
+        self._hints: dict[tuple[str, str], NodeEvent | None] = {}
+        """The first batch that may have delivered each pending hint, by its holder and target."""
+        self._behind: set[str] = set()
+        """The nodes that lack a write, and have had no repair that may have included it."""
+
+    def on_key_event(self, event: NodeEvent) -> None:
+        """Follow an event that names the key."""
+        self._involved.add(event.node)
+        target = str(event.fields.get("target"))
+        if event.kind == "key_written":
+            write = parse_write(event)
+            self._involved.update(write.acked)
+            # The coordinator stores the hint itself if it finds no fallback node.
+            holders = dict.fromkeys(write.away, write.node)
+            holders |= {primary: holder for holder, primary in write.hinted.items()}
+            for primary, holder in holders.items():
+                self._expect_hint(holder, primary)
+        elif event.kind == "hint_stored":
+            self._expect_hint(event.node, target)
+        elif event.kind == "hint_delivered":
+            self._behind.discard(target)
+            if (earlier := self._hints.pop((event.node, target), None)) is not None:
+                self.selected.remove(earlier)
+        elif event.kind == "keys_repaired":
+            self._involved.update(_ends(event))
+            self._behind.difference_update(_ends(event))
+        elif event.kind == "copy_lost":
+            self._behind.add(event.node)
+
+    def _expect_hint(self, holder: str, target: str) -> None:
+        self._hints[holder, target] = None
+        self._involved.add(target)
+        self._behind.add(target)
+
+    def on_rebuild(self, event: NodeEvent) -> None:
+        """Follow the start or the end of any node's rebuild."""
+        if event.kind == "rebuild_started" and event.node in self._involved:
+            self._rebuilding.add(event.node)
+            self._behind.add(event.node)
+            self.selected.append(event)
+        elif event.kind == "rebuild_finished" and event.node in self._rebuilding:
+            self._rebuilding.remove(event.node)
+            self._behind.discard(event.node)
+            self.selected.append(event)
+
+    def on_batch(self, event: NodeEvent) -> None:
+        """Follow a batch whose unnamed keys may include the key."""
+        if event.node not in self._involved:
+            return
+        self.may_lack_batches = True
+        hint = (event.node, str(event.fields.get("target")))
+        if event.kind == "hint_delivered" and hint in self._hints:
+            if self._hints[hint] is None:
+                self._hints[hint] = event
+                self.selected.append(event)
+            if not event.fields.get("queued"):
+                del self._hints[hint]
+                self._behind.discard(hint[1])
+        elif event.kind == "keys_repaired" and self._involved.issuperset(ends := _ends(event)):
+            if self._behind.intersection(ends):
+                self.selected.append(event)
+            self._behind.difference_update(ends)
+
+
+def _ends(repair: NodeEvent) -> tuple[str, str]:
+    return repair.node, str(repair.fields.get("peer"))
+
+
+def _count_unnamed(event: NodeEvent) -> int:
+    """Return the number of keys that a batch covers without naming them, or 0 for other events."""
+    if event.kind not in _BATCH_KINDS:
+        return 0
+    keys, count = event.fields.get("keys"), event.fields.get("writes", event.fields.get("count"))
+    return max(0, count - len(keys)) if isinstance(keys, list) and isinstance(count, int) else 0
+
+
+def _describe_other(event: NodeEvent) -> str:
+    return "\n".join(_other_facts(event))
+
+
+def _other_facts(event: NodeEvent) -> Iterator[str]:
+    yield f"{describe_events([event])}."
+    if unnamed := _count_unnamed(event):
+        yield (
+            f"The history is incomplete here: the event names only {len(event.fields['keys'])} "
+            f"keys, and this key may be among the other {unnamed:,}."
+        )
