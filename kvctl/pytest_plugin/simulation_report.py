@@ -1,4 +1,4 @@
-"""What pytest shows of `kvctl.simulate`: its notes, and the output of only the reported run."""
+"""What pytest shows of `kvctl.simulate`: its notes and coverage, and the reported run's output."""
 
 from __future__ import annotations
 
@@ -6,28 +6,30 @@ from collections.abc import Generator
 
 import pytest
 
-from kvctl.sim.notes import OUTPUT_HEADING, collected_notes
+from kvctl.sim.notes import OUTPUT_HEADING, collected_coverage, collected_notes
 
 EARLIER_LINES_MAX = 10
 """Output before the reported run is kept if it is no longer than this."""
 
 
 class SimulationReport:
-    """A plugin that shows the notes in pytest's summary.
+    """A plugin that shows the notes in pytest's summary, and with `-v`, what each search covered.
 
-    The notes are attached to test reports, so that pytest-xdist passes them on from its workers.
+    Both are attached to test reports, so that pytest-xdist passes them on from its workers.
     """
 
     def __init__(self) -> None:
         self._pending: list[str] = []
         self._notes: dict[tuple[str, str], list[str]] = {}
         """The IDs of the tests that have a note, by test function and note."""
+        self._pending_coverage: list[str] = []
+        self._coverage: list[str] = []
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self) -> Generator[None, object, object]:
-        """Collect the notes of one test."""
-        with collected_notes() as notes:
-            self._pending = notes
+        """Collect the notes and the coverage of one test."""
+        with collected_notes() as notes, collected_coverage() as coverage:
+            self._pending, self._pending_coverage = notes, coverage
             return (yield)
 
     @pytest.hookimpl(wrapper=True)
@@ -39,19 +41,28 @@ class SimulationReport:
         if self._pending:
             vars(report)["kvctl_notes"] = list(self._pending)
             self._pending.clear()
+        if self._pending_coverage:
+            vars(report)["kvctl_coverage"] = list(self._pending_coverage)
+            self._pending_coverage.clear()
         if report.failed and item.config.getoption("verbose", 0) < 2:
             report.sections = [(title, _last_run(text)) for title, text in report.sections]
         return report
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Keep a report's notes for the summary."""
+        """Keep a report's notes and coverage for the summary."""
         path, _, name = report.nodeid.partition("::")
         function = f"{path}::{name.partition('[')[0]}"
         for note in getattr(report, "kvctl_notes", ()):
             self._notes.setdefault((function, note), []).append(report.nodeid)
+        for line in getattr(report, "kvctl_coverage", ()):
+            self._coverage.append(f"{report.nodeid}: {line}")
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        """List the notes. One that several parameters of a test share is shown once."""
+        """List the coverage and the notes. A note that a test's parameters share is shown once."""
+        if self._coverage and terminalreporter.config.getoption("verbose", 0) > 0:
+            terminalreporter.section("kvctl.simulate coverage")
+            for line in self._coverage:
+                terminalreporter.line(line)
         if self._notes:
             terminalreporter.section("kvctl.simulate notes", yellow=True)
         for (_, note), (first, *others) in self._notes.items():

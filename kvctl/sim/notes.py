@@ -1,4 +1,4 @@
-"""Notes about failures that a search saw, but that do not fail its test.
+"""Notes about what a search saw without failing its test, and the summary of what it covered.
 
 A note is not a Python warning, which `-W error` would turn into a failure. The pytest plugin
 imports this module in every project, so it must not load the simulator.
@@ -13,6 +13,7 @@ from contextlib import contextmanager
 OUTPUT_HEADING = "===== kvctl.simulate: output of the reported run"
 """The start of the line that precedes the reported run in a failed test's output and logs."""
 _collectors: list[list[str]] = []
+_coverage_collectors: list[list[str]] = []
 
 
 @contextmanager
@@ -23,6 +24,22 @@ def collected_notes() -> Iterator[list[str]]:
         yield _collectors[-1]
     finally:
         _collectors.pop()
+
+
+@contextmanager
+def collected_coverage() -> Iterator[list[str]]:
+    """Yield a list that receives one line from each search that passes."""
+    _coverage_collectors.append([])
+    try:
+        yield _coverage_collectors[-1]
+    finally:
+        _coverage_collectors.pop()
+
+
+def publish_coverage(line: str) -> None:
+    """Tell the test runner what a search has covered, if it collects such lines."""
+    if _coverage_collectors:
+        _coverage_collectors[-1].append(line)
 
 
 def publish_note(test_name: str, note: str) -> None:

@@ -1,15 +1,20 @@
 """`kvctl.simulate`, which searches for the interleaving and faults that break application code.
 
 A run is a function of its seed, which determines all timing, its start time and its faults.
-The search draws the faults while a run executes, and shrinks a failure by replaying it with fewer.
+The search draws random faults while a run executes, then tries single faults at each write, and
+shrinks a failure by replaying it with fewer.
 
-* `search`: the decorator, which repeats, checks and shrinks runs.
+* `search`: the decorator, which repeats and checks runs.
+* `systematic`: the single faults that follow the random runs, and the summary of their coverage.
+* `shrinking`: the removal of faults from a failed run.
+* `report`: the exception of a failed test, and its hints.
 * `excuses`: the failures that are only notes.
 * `simulation`: the `sim` object that a test receives.
 * `parameters`: which of its functions are passed a client.
 * `run`: the state of one execution of a test, and of its threads.
 * `execution`: the loop that runs it, within its limits.
 * `steps`: the requests and sleeps at which faults strike.
+* `step_log`: the steps that a run has taken, and which of them are retries.
 * `process`: the threads of one function, which pause and crash together.
 * `faults`: the kinds of fault and of step.
 * `schedule`: the faults of one run, and the text that replays them.
@@ -18,6 +23,7 @@ The search draws the faults while a run executes, and shrinks a failure by repla
 * `expiries`: the expiry times at which pauses aim.
 * `late_start`: the delay that lets a short function run at any point of a long one.
 * `replay_check`: detection of state that leaks between runs.
+* `time_ordered_ids`: the IDs that it allows to differ.
 * `cluster`: node crashes, network partitions, the wait for convergence, and idle time.
 * `traced_client`: the real client, with each request reported to the run.
 * `traced_async_client`: the same for the asyncio client.
@@ -36,7 +42,7 @@ The search draws the faults while a run executes, and shrinks a failure by repla
 * `finalizers`: the collection of a run's garbage, which must not reach a real server.
 * `earlier_locks`: the search for locks that were created before the test.
 * `network_guard`: detection of real network I/O.
-* `timeline`: the report of a failed run. `locations` and `summaries` fill its columns.
+* `timeline`: the rows of a report. `locations` and `summaries` fill its columns.
 * `clocks`: simulated time and entropy for application code.
 * `builtin_hooks`: redirection of built-in functions in place.
 * `patches`: the other replacements in the standard library.

@@ -116,10 +116,13 @@ class SimulatedEventLoop(asyncio.SelectorEventLoop):
             actor.run.fail(actor, error, locate_error(error))
 
     def close(self) -> None:
+        actor = self._actor
         for task in self.tasks:
             if task._log_traceback:
-                message = "Task exception was never retrieved"
-                self.call_exception_handler({"message": message, "exception": task.exception()})
+                message, error = "Task exception was never retrieved", task.exception()
+                self.call_exception_handler({"message": message, "exception": error})
+                if error and actor.tolerates(error) and not actor.task.crashed:
+                    actor.run.record_silent_error(actor, "had a task that ended", error)
         super().close()
 
     def _call_unless_crashed(self, callback: Callable[..., object], *arguments: Any) -> None:

@@ -41,7 +41,7 @@ def _is_crash(error: BaseException, actor: Actor) -> bool:
     # `pytest.fail` and `sys.exit` are deliberate too. Their errors do not derive from `Exception`.
     if isinstance(error, AssertionError | SimulationError) or not isinstance(error, Exception):
         return False
-    return not (_is_own_error(error) or _wraps_connection_error(error, actor))
+    return not (_is_own_error(error) or find_connection_error(error, actor) is not None)
 
 
 def _is_own_error(error: BaseException) -> bool:
@@ -55,14 +55,14 @@ def _is_own_error(error: BaseException) -> bool:
     )
 
 
-def _wraps_connection_error(error: BaseException, actor: Actor) -> bool:
-    """Return whether an error is, was caused by, or contains an error that `actor` tolerates."""
+def find_connection_error(error: BaseException, actor: Actor) -> BaseException | None:
+    """Return an error that `actor` tolerates, and that `error` is, was caused by, or contains."""
     pending = [error]
     seen = set()
     while pending:
         error = pending.pop()
         if actor.tolerates(error):
-            return True
+            return error
         if id(error) not in seen:
             seen.add(id(error))
             # Python sets `__context__` on any error in an `except` block, even an accidental one
@@ -70,7 +70,7 @@ def _wraps_connection_error(error: BaseException, actor: Actor) -> bool:
             context = error.__context__ if _is_from_raise_statement(error) else None
             linked = error.__cause__, context, *error.args, *vars(error).values()
             pending += [other for other in linked if isinstance(other, BaseException)]
-    return False
+    return None
 
 
 def _is_from_raise_statement(error: BaseException) -> bool:

@@ -10,12 +10,13 @@ from __future__ import annotations
 import fnmatch
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from importlib.util import find_spec
 from typing import Any, NoReturn
 
 from fakeredis._command_args_parsing import Timeout
 from fakeredis._commands import Signature
 from fakeredis._core import CommandItem
-from fakeredis._helpers import SimpleError, SimpleString
+from fakeredis._helpers import SimpleError, SimpleString, current_time
 from fakeredis._socket import FakeSocket
 from fakeredis._socket._resp import extract_command
 
@@ -85,6 +86,8 @@ class CorrectedSocket(FakeSocket):
             function = None
         if cmd_name.startswith(("eval", "script")) and not _HAS_LUA:
             self._lack(f"Lua scripts without the lupa package; {LUPA_HINT}")
+        if function is None and cmd_name.startswith("json.") and not find_spec("jsonpath_ng"):
+            self._lack("JSON commands without jsonpath-ng; run `pip install jsonpath-ng`")
         if function is None or cmd_name in _INEFFECTIVE:
             self._lack(f"the command {cmd_name.upper()}")
         return function, signature
@@ -158,6 +161,19 @@ class CorrectedSocket(FakeSocket):
                     f"{text.decode(errors='replace')} in XREADGROUP with GROUP option"
                 )
         return super().xreadgroup(keyword, group, consumer, *options)
+
+    def _xreadgroup(self, *arguments: Any, **options: Any) -> Any:
+        """Reset the idle time of a pending entry that is read again. Ignore a deleted one."""
+        reads = arguments[1]
+        histories = [(group, dict(group.pel)) for group, _, start in reads if start != b">"]
+        reply = super()._xreadgroup(*arguments, **options)
+        for group, earlier in histories:
+            for key, entry in earlier.items():
+                if key not in group.stream:
+                    group.pel[key] = entry
+                elif group.pel[key].times_delivered > entry.times_delivered:
+                    group.pel[key] = group.pel[key]._replace(time_read=current_time())
+        return reply
 
     def _blmove(self, *arguments: Any) -> Any:
         """Replace fakeredis's BLMOVE, which does not wait for a missing list."""

@@ -1,7 +1,7 @@
 """The kinds of fault, and the steps at which they can strike.
 
 A *step* is a request or a sleep of one function. Faults are tied to steps rather than to times, so
-they strike where the application can notice them, and stay in place when others are removed.
+they strike where the application can notice them, and do not depend on the length of a pause.
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ ORDINARY_PAUSE_S_MAX = 12
 """Only a pause that aims at an expiry can be longer."""
 PAUSES_S = (0.1, 0.3, 1, 3, ORDINARY_PAUSE_S_MAX)
 """The lengths of ordinary pauses."""
+CRASH_AFTER_REQUEST_S = 1
+"""The `Fault.seconds` of a crash that lets its request take effect, but not return."""
 
 
 class Kind(StrEnum):
@@ -90,6 +92,8 @@ class Step(NamedTuple):
 
     This is 0 except at the late function's first step.
     """
+    request: Hashable = None
+    """The step's logical request (see `step_log`)."""
 
     @property
     def weights(self) -> Mapping[Kind, float]:

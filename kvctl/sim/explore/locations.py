@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import re
 import sys
 import traceback
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import cache
 from itertools import takewhile
-from types import FrameType
+from types import CodeType, FrameType
 
 Line = tuple[str, int]
 """A path and a line number."""
@@ -20,6 +21,7 @@ _OMITTED_PATH = re.compile(
     r"(?:.*/(?:site|dist)-packages/|.*/(?=[^/]+/__init__\.py$)|.*/(?!__init__))"
 )
 """The part of a path that a timeline omits. A library's file keeps its package."""
+_RETRY_NAME = re.compile(r"retry|retries|backoff|tenacity", re.IGNORECASE)
 _RUN_CALLBACK = asyncio.Handle._run.__code__
 
 
@@ -41,9 +43,31 @@ def is_attributable(module: str) -> bool:
 
 def is_user_code(frame: FrameType) -> bool:
     """Return whether a frame is in the user's own code, and not in a dependency."""
-    path = frame.f_code.co_filename
-    is_installed = "site-packages" in path or "dist-packages" in path
-    return not is_installed and is_application(frame.f_globals.get("__name__", ""))
+    return not _is_installed(frame.f_code) and is_application(frame.f_globals.get("__name__", ""))
+
+
+def _is_installed(code: CodeType) -> bool:
+    return "site-packages" in code.co_filename or "dist-packages" in code.co_filename
+
+
+@cache
+def _is_wrapper(code: CodeType, module: str) -> bool:
+    """Return whether a function seems only to retry or forward the calls of other functions.
+
+    The user's own code needs stronger evidence, because its lines are usually the interesting ones.
+    """
+    has_retry_name = bool(_RETRY_NAME.search(f"{module} {code.co_qualname}"))
+    has_args = bool(code.co_flags & inspect.CO_VARARGS)
+    if _is_installed(code):
+        return has_retry_name or (has_args and bool(code.co_flags & inspect.CO_VARKEYWORDS))
+    return has_retry_name and has_args
+
+
+def _without_wrappers(frames: Iterable[tuple[FrameType, int]]) -> Iterator[tuple[FrameType, int]]:
+    for frame, line in frames:
+        module = frame.f_globals.get("__name__", "")
+        if is_attributable(module) and not _is_wrapper(frame.f_code, module):
+            yield frame, line
 
 
 def find_line(frames: Iterable[tuple[FrameType, int]], default: Line = NO_LINE) -> Line:
@@ -60,15 +84,16 @@ def find_line(frames: Iterable[tuple[FrameType, int]], default: Line = NO_LINE) 
     return default
 
 
-def find_caller() -> Line:
+def find_caller(*, skips_wrappers: bool = False) -> Line:
     """Return the path and line that the application is executing."""
-    frames = traceback.walk_stack(sys._getframe())
+    frames: Iterable[tuple[FrameType, int]] = traceback.walk_stack(sys._getframe())
+    default = NO_LINE
     if (loop := asyncio._get_running_loop()) is not None:
         # Search only the current task's frames. A task such as `gather(client.get(key))` runs none
         # of the user's code, so fall back to the line that created the task.
-        in_task = takewhile(lambda entry: entry[0].f_code is not _RUN_CALLBACK, frames)
-        return find_line(in_task, getattr(asyncio.current_task(loop), "created_at", NO_LINE))
-    return find_line(frames)
+        frames = takewhile(lambda entry: entry[0].f_code is not _RUN_CALLBACK, frames)
+        default = getattr(asyncio.current_task(loop), "created_at", NO_LINE)
+    return find_line(_without_wrappers(frames) if skips_wrappers else frames, default)
 
 
 @cache
@@ -82,11 +107,12 @@ def locate(frames: Iterable[tuple[FrameType, int]]) -> str:
     return format_line(*find_line(frames))
 
 
-def locate_caller() -> str:
+def locate_caller(*, skips_wrappers: bool = False) -> str:
     """Return the result of `find_caller` as a timeline shows it."""
-    return format_line(*find_caller())
+    return format_line(*find_caller(skips_wrappers=skips_wrappers))
 
 
-def locate_error(error: BaseException) -> str:
+def locate_error(error: BaseException, *, skips_wrappers: bool = False) -> str:
     """Return the application's line at which `error` was raised."""
-    return locate(reversed(list(traceback.walk_tb(error.__traceback__))))
+    frames = reversed(list(traceback.walk_tb(error.__traceback__)))
+    return locate(_without_wrappers(frames) if skips_wrappers else frames)

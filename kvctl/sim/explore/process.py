@@ -51,6 +51,10 @@ class Process:
         value: Value = self._own[key]
         return value
 
+    def find_own(self, key: Hashable) -> Any:
+        """Return the instance that `own` has created for `key`, or None."""
+        return self._own.get(key)
+
     def join(self) -> None:
         """Perform the waits of `before_exit`, including any that are added meanwhile."""
         while self.before_exit:

@@ -22,6 +22,7 @@ from kvctl.sim.explore.redis_backend import Executed, LackingFeatureError, Serve
 from kvctl.sim.explore.run import Actor, ClusterNeededError, actor_of, current_actor
 from kvctl.sim.explore.steps import sleep, take_step
 from kvctl.sim.explore.summaries import short_repr
+from kvctl.sim.explore.time_ordered_ids import elide
 from kvctl.sim.explore.timeline import Event
 
 __tracebackhide__ = True
@@ -102,7 +103,9 @@ class RedisConnection:
                 actor.abort(_unsupported(error, error.hint or self._server.hint))
             return
         keys = [word for words in commands for word in words[1:]]
-        with take_step(actor, self._action(commands), repr(commands[0][:2]), keys=keys) as fault:
+        action, key = self._action(commands), repr(commands[0][:2])
+        names = b" ".join(words[0] for words in commands).decode(errors="replace")
+        with take_step(actor, action, key, command=names, keys=keys) as fault:
             if self._outage.is_active:
                 self._sever()
             self._loses_requests |= fault is Kind.LOST_REQUEST
@@ -245,7 +248,7 @@ def _split_units(commands: Commands) -> Iterator[Commands]:
 
 
 def _shorten(text: str) -> str:
-    return text if len(text) <= _TEXT_CHARS_MAX else f"{text[: _TEXT_CHARS_MAX - 3]}..."
+    return text if len(text) <= _TEXT_CHARS_MAX else elide(text, _TEXT_CHARS_MAX - 3, 0)
 
 
 def _describe_commands(commands: Commands) -> str:

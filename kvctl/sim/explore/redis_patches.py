@@ -42,6 +42,26 @@ _MAINTENANCE_SETUP = "_add_maint_notifications_to_handshake"
 
 Neither server sends such notifications, and handshakes take half the time of a short test.
 """
+_POOL_METHODS = {
+    "can_get_connection",
+    "disconnect",
+    "get_available_connection",
+    "get_connection",
+    "get_connection_count",
+    "make_connection",
+    "owns_connection",
+    "release",
+}
+"""The methods that use a pool's connections, and so must use those of the calling function."""
+_POOL_SETUP_METHODS = {
+    "_get_free_connections",
+    "_get_in_use_connections",
+    "_get_pool_lock",
+    "re_auth_callback",
+    "reset",
+    "set_retry",
+}
+"""These use the connections too, but can run before a pool is ready to be copied."""
 _OUTAGE = re.compile(r"(^|caused error: \(?['\"]?)(UNAVAILABLE|INDETERMINATE) ")
 
 
@@ -92,8 +112,11 @@ class SimulatedRedis(ExitStack):
             self.enter_context(wrap(module.client.Pipeline, "execute", order))
             for owner in module.ConnectionPool, module.BlockingConnectionPool:
                 use_own = partial(_use_own_pool, module is awaitable, blocking.ConnectionError)
-                for method in vars(owner).keys() & {"get_connection", "release", "disconnect"}:
+                for method in vars(owner).keys() & _POOL_METHODS:
                     self.enter_context(wrap(owner, method, use_own))
+                prefer_own = partial(_prefer_own_pool, module is awaitable)
+                for method in vars(owner).keys() & _POOL_SETUP_METHODS:
+                    self.enter_context(wrap(owner, method, prefer_own))
         if hasattr(blocking.Connection, _MAINTENANCE_SETUP):
             owner = blocking.connection.AbstractConnection
             self.enter_context(redirect(owner, _MAINTENANCE_SETUP, lambda *_, **__: None))
@@ -180,6 +203,14 @@ def _use_own_pool(
         return process.own((loop, own), lambda: own)
 
     return method(process.own((loop, pool), create), *arguments, **options)
+
+
+def _prefer_own_pool(
+    is_async: bool, method: Function, actor: Actor, pool: Any, /, *arguments: Any, **options: Any
+) -> Any:
+    """Call a method on the function's own copy of a pool if it has one, and else on the pool."""
+    loop = asyncio._get_running_loop() if is_async else None
+    return method(actor.process.find_own((loop, pool)) or pool, *arguments, **options)
 
 
 class _OrderedSet(set[Any]):

@@ -3,16 +3,20 @@
 A library may ask the server about itself once, and keep the answer. The first run then has extra
 requests that use no key, and different timing. State that leaks between runs can look the same,
 but it also makes some request for a key disappear from all later runs.
+
+A difference in time-ordered IDs alone is accepted (see `time_ordered_ids`).
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
+from dataclasses import replace
 from itertools import zip_longest
 
 from kvctl.errors import SimulationError
 from kvctl.sim.explore.run import Run
+from kvctl.sim.explore.time_ordered_ids import mask_key, mask_text
 from kvctl.sim.explore.timeline import Event, render
 
 __tracebackhide__ = True
@@ -24,9 +28,20 @@ _LEAK_HINT = (
 
 
 def _site(event: Event) -> object:
-    """Identify a request, without the numbers in its keys, which can depend on the time."""
+    """Identify a request, without the IDs and numbers in its keys, which can depend on the time."""
     command = re.split(r"[ (]", event.text, maxsplit=1)[0]
-    return event.location, command, *(re.sub(rb"\d", b"", key) for key in (event.keys or ())[:1])
+    keys = map(mask_key, (event.keys or ())[:1])
+    return event.location, command, *(re.sub(rb"\d", b"", key) for key in keys)
+
+
+def _without_ids(event: Event | None) -> Event | None:
+    return event and replace(
+        event,
+        text=mask_text(event.text),
+        result=mask_text(event.result),
+        keys=event.keys and tuple(map(mask_key, event.keys)),
+        written=tuple(map(mask_key, event.written)),
+    )
 
 
 def keyless_requests(run: Run) -> Counter[object]:
@@ -37,7 +52,7 @@ def keyless_requests(run: Run) -> Counter[object]:
 def difference(first: Run, again: Run) -> BaseException | None:
     """Return the error to raise if two executions of one schedule have different timelines."""
     for events in zip_longest(first.events, again.events):
-        if events[0] != events[1]:
+        if events[0] != events[1] and _without_ids(events[0]) != _without_ids(events[1]):
             failure = first.failure or again.failure
             if failure and isinstance(failure.error, SimulationError):
                 return failure.error
@@ -47,6 +62,19 @@ def difference(first: Run, again: Run) -> BaseException | None:
             error.__cause__ = failure.error if failure else None
             return error
     return None
+
+
+def describe_changed_id(first: Run, again: Run) -> str:
+    """Return a note if two executions that have no `difference` have different IDs, or else ""."""
+    for event, replayed in zip(first.events, again.events, strict=True):
+        if event != replayed:
+            return (
+                "  Replays may differ, because a generator of time-ordered IDs keeps its state "
+                "between runs:\n"
+                f"    first: {render([event], in_full=True)[0]}\n"
+                f"    replay:{render([replayed], in_full=True)[0]}"
+            )
+    return ""
 
 
 class WarmUps:

@@ -23,6 +23,7 @@ from kvctl.sim.explore.late_start import HURRIED_LATENCY_S, StartGate
 from kvctl.sim.explore.locations import Line, find_caller, locate_caller, locate_error
 from kvctl.sim.explore.process import Process
 from kvctl.sim.explore.schedule import STARTUP_MS, Schedule
+from kvctl.sim.explore.step_log import StepLog
 from kvctl.sim.explore.timeline import FAULT, Event
 from kvctl.sim.tasks import Task, TaskKilled
 from kvctl_node.config import ClusterConfig
@@ -80,6 +81,7 @@ class Run:
         """Without a `config`, the run has no cluster. `relied_on_s` is as in `Expiries`."""
         self.limits, self.schedule, self.has_separate_pids = limits, schedule, has_separate_pids
         self.events: list[Event] = []
+        self.step_log = StepLog()
         self.actors: list[Actor] = []
         self.clients: list[object] = []
         """Kept alive, or the garbage collector would end their open steps at arbitrary times."""
@@ -148,6 +150,8 @@ class Run:
         def finish(task: Task) -> None:
             if task.error is not None and not actor.tolerates(task.error):
                 self.fail(actor, task.error, locate_error(task.error))
+            elif task.error is not None and task is not owner.tasks[0]:
+                self.record_silent_error(actor, "ends", task.error)
             if task is owner.tasks[0]:
                 owner.kill()
                 for release in owner.after_exit:
@@ -168,6 +172,12 @@ class Run:
         if self.failure is None:
             self.record(actor.task.name, f"fails with {type(error).__name__}", location)
             self.failure = Failure(error, location, actor)
+
+    def record_silent_error(self, actor: Actor, what: str, error: BaseException) -> None:
+        """Add a row for a tolerated error that ends background work, and so is in no outcome."""
+        text = f"{what} with {type(error).__name__}"
+        location = locate_error(error, skips_wrappers=True) or actor.location
+        self.record(actor.task.name, text, location).is_essential = True
 
     def record(self, actor: str, text: str, location: str = "") -> Event:
         """Add an event to the timeline, unless the run has failed."""
@@ -190,7 +200,9 @@ class Actor:
     waits: int = 0
     """The steps and timed waits so far, except while a function was paused."""
     location: str = ""
-    """The application's line that took the latest step."""
+    """The application's line that took the latest step, as a timeline shows it."""
+    site_location: str = ""
+    """The same, except that it can be in a retry wrapper. The random faults depend on it."""
     is_hurried: bool = False
     """Whether to make the next request without a delay."""
     steps_early: int = 0

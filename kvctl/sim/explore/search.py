@@ -1,4 +1,4 @@
-"""The `simulate` decorator, which repeats a test under random schedules and shrinks a failure."""
+"""The `simulate` decorator, which repeats a test under many schedules and judges its failures."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from typing import Any, Literal
 
 from msgspec.structs import replace
 
-from kvctl.check.shrink import minimize
 from kvctl.client.async_client import simulated_connect_async
 from kvctl.client.client import simulated_connect
 from kvctl.cluster.argument_types import with_checked_arguments
@@ -23,26 +22,32 @@ from kvctl.errors import SimulationError
 from kvctl.sim.explore.clocks import simulated_clocks
 from kvctl.sim.explore.excuses import describe, has_crashed, has_outage
 from kvctl.sim.explore.execution import execute
-from kvctl.sim.explore.faults import NODE_FAULTS, Fault, Kind, parse_kinds
+from kvctl.sim.explore.faults import NODE_FAULTS, Kind, parse_kinds
 from kvctl.sim.explore.finalizers import finalize_garbage, manual_collections
-from kvctl.sim.explore.locations import is_application
 from kvctl.sim.explore.locks import await_real_threads
 from kvctl.sim.explore.network_guard import NetworkPolicy, guard_network, reject_network_only
 from kvctl.sim.explore.patches import simulated_stdlib
 from kvctl.sim.explore.process_ids import simulated_process_ids
 from kvctl.sim.explore.random_schedule import RandomSchedule, SearchPlan
 from kvctl.sim.explore.redis_choice import ServeRedis, fakeredis_problem, simulated_redis
-from kvctl.sim.explore.replay_check import WarmUps, difference, keyless_requests
+from kvctl.sim.explore.replay_check import (
+    WarmUps,
+    describe_changed_id,
+    difference,
+    keyless_requests,
+)
+from kvctl.sim.explore.report import report
 from kvctl.sim.explore.run import ClusterNeededError, Limits, Run, current_actor
 from kvctl.sim.explore.runners import failing_subtests, is_failure, output_marker, wrap_test
-from kvctl.sim.explore.schedule import Schedule, format_time, parse_schedule
+from kvctl.sim.explore.schedule import Schedule, parse_schedule
+from kvctl.sim.explore.shrinking import reruns, shrink, symptom
 from kvctl.sim.explore.signals import simulated_signals
 from kvctl.sim.explore.simulation import Simulation, complete
+from kvctl.sim.explore.step_log import StepLog
+from kvctl.sim.explore.systematic import SystematicSearch
 from kvctl.sim.explore.threads import simulated_threads
-from kvctl.sim.explore.timeline import render
 from kvctl.sim.explore.traced_async_client import TracedAsyncClient
-from kvctl.sim.hosts import WALL_START_MS
-from kvctl.sim.notes import publish_note
+from kvctl.sim.notes import publish_coverage, publish_note
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
@@ -60,12 +65,6 @@ _CLEANUP_NOTE = (
     "test."
 )
 _SILENCING_HINT = "\n  To accept it and silence this note, pass notes=False"
-_SQLITE_BUSY = "database is locked"
-_SQLITE_HINT = (
-    "hint: SQLite waits for a lock in real time, while no other function can run and commit; make "
-    "no request and do not sleep inside a transaction, or connect with `timeout=0` and retry after "
-    "`time.sleep`"
-)
 
 
 @with_checked_arguments
@@ -109,7 +108,8 @@ def simulate(
         network: What to do about real network I/O: `"deny"` it, `"allow"` it, or by default,
             `"warn"` once, and fail if the test makes no simulated request.
         separate_pids: Give each function its own `os.getpid()`.
-        runs: The number of runs.
+        runs: The number of random runs. Up to half as many systematic runs follow, each with one
+            crash or lost reply at a write.
         seed: The seed from which all runs are derived.
         replay: A run to execute before the search, from the last line of a report.
         timeout_s: The limit on a run's simulated time, not counting injected pauses. By default,
@@ -118,7 +118,7 @@ def simulate(
         stall_s: The limit on the real time between two requests or sleeps.
         pause_s_max: The limit on each pause. By default, a pause can outlast a TTL of up to 300,
             but a failure is only a note if the test relies on that key.
-        notes: Report the failures that are only notes. This does not affect the search.
+        notes: Report notes, such as a failure that needs an outage. The search is the same.
 
     Raises:
         `InvalidRequestError`: An argument is invalid.
@@ -211,6 +211,10 @@ def _cluster_config(options: UpOptions) -> ClusterConfig:
     return replace(config, cluster_id="simulated", partitions=2 << len(config.nodes).bit_length())
 
 
+class _SearchStopped(Exception):
+    """A run has left state behind that would break the later runs."""
+
+
 @dataclass
 class Search:
     """The runs of one test."""
@@ -228,6 +232,8 @@ class Search:
     """The earliest expiry of a key that the test is known to rely on, as in `Expiries`."""
     _notes: dict[tuple[object, bool], str] = field(default_factory=dict, init=False)
     """The excused failures, by their symptom and whether they need an expiry."""
+    _id_note: str = field(default="", init=False)
+    """The note that time-ordered IDs differ between a run and its replay, if they do."""
     _warm_ups: WarmUps = field(default_factory=WarmUps, init=False)
     _cold_failure: BaseException | None = field(default=None, init=False)
     """A failure during a warm-up. It cannot be replayed, so any other failure is preferred."""
@@ -248,9 +254,10 @@ class Search:
             yield
         except ClusterNeededError:
             self._notes.clear()
+            self._id_note = ""
             raise
         finally:
-            for note in self._notes.values():
+            for note in filter(None, (*self._notes.values(), self._id_note)):
                 if note.endswith(_CLEANUP_NOTE):
                     publish_note(test_name, note)
                 elif is_wanted:
@@ -269,44 +276,64 @@ class Search:
         if pinned is not None:
             self._replay(pinned)
         plan = SearchPlan(seed, kinds, self.config.names if self.config else (), pause_s_max)
-        for number in range(1, runs + 1):
-            if not self._try(plan, number, runs):
-                break
+        try:
+            baseline, log = self._try_random(plan, 1, runs)
+            for number in range(2, runs + 1):
+                self._try_random(plan, number, runs)
+            coverage = self._search_systematically(plan, runs, baseline, log)
+        except _SearchStopped:
+            coverage = "the search stopped early; see its note"
         if self._cold_failure:
             raise self._cold_failure
         self._warm_ups.check()
-        self._check_coverage(runs)
+        self._reject_vacuous_pass(runs)
+        publish_coverage(coverage)
 
-    def _try(self, plan: SearchPlan, number: int, runs: int) -> bool:
-        """Execute one random schedule, and raise the exception of a failure.
-
-        Return False if the search cannot go on.
-        """
+    def _try_random(self, plan: SearchPlan, number: int, runs: int) -> tuple[Schedule, StepLog]:
+        """Execute one random run, and return its schedule and steps. The first has no faults."""
         schedule = RandomSchedule(plan, number)
-        run = first = self._execute(schedule)
-        if run.failure and self._may_excuse_outage(run) and self._has_skipped_cleanup():
-            self._note(run, plan, f"{number} of {runs}", has_expiry=False)
-            self._notes[_symptom(run), False] += _CLEANUP_NOTE
-            return False
-        if run.failure or number == 1:
-            run = self._check_replay(run)
-        if run.failure:
-            self._judge(run, plan, f"{number} of {runs}")
-            return True
-        self._last_passed = run.schedule
-        if first.failure and self._may_excuse_outage(first):
-            self._note(first, plan, f"{number} of {runs}", has_expiry=False)
-        elif first.failure:
-            self._cold_failure = _report(first, f"Run {number} of {runs}", in_full=False)
-        plan.learn(schedule, number)
+        run = self._try(schedule, plan, f"{number} of {runs}", always_replays=number == 1)
+        if not run.failure:
+            plan.learn(schedule, number)
         if number == 1:
             for actor in run.actors:
                 plan.steps[actor.process.number] += actor.steps
+        return run.schedule, run.step_log
+
+    def _search_systematically(
+        self, plan: SearchPlan, runs: int, baseline: Schedule, log: StepLog
+    ) -> str:
+        """Try single faults at the writes of a run without faults. Return what was covered."""
+        search = SystematicSearch(baseline, log, plan.kinds, runs)
+        for number, schedule in enumerate(search.schedules, 1):
+            label = f"{number} of {len(search.schedules)} in the systematic search"
+            search.record(schedule, self._try(schedule, plan, label).step_log)
+        return search.describe_coverage()
+
+    def _try(
+        self, schedule: Schedule, plan: SearchPlan, number: str, *, always_replays: bool = False
+    ) -> Run:
+        """Execute one schedule. Raise the exception of a failure, unless it is only a note."""
+        run = first = self._execute(schedule)
+        if run.failure and self._may_excuse_outage(run) and self._has_skipped_cleanup():
+            self._note(run, plan, number, has_expiry=False)
+            self._notes[symptom(run), False] += _CLEANUP_NOTE
+            raise _SearchStopped
+        if run.failure or always_replays:
+            run = self._check_replay(run)
+        if run.failure:
+            self._judge(run, plan, number)
+            return run
+        self._last_passed = run.schedule
+        if first.failure and self._may_excuse_outage(first):
+            self._note(first, plan, number, has_expiry=False)
+        elif first.failure:
+            self._cold_failure = report(first, f"Run {number}", in_full=False)
         self._record_outcomes(run)
-        return True
+        return run
 
     def _record_outcomes(self, run: Run) -> None:
-        """Record which functions returned or raised an error, for `_check_coverage`."""
+        """Record which functions returned or raised an error, for `_reject_vacuous_pass`."""
         for actor in run.actors[1:]:
             task = actor.task
             is_main_thread = actor.number == actor.process.number
@@ -331,22 +358,22 @@ class Search:
         """Shrink a failed run, and raise its exception unless the failure is only a note."""
         if self._may_excuse_outage(run):
             faults = [fault for fault in run.schedule.faults if fault.kind is not Kind.OUTAGE]
-            without_outages = self._execute(run.schedule.with_faults(faults))
-            if without_outages.failure:
+            attempts = reruns(run, faults, self._execute)
+            if without_outages := next((rerun for rerun in attempts if rerun.failure), None):
                 run = without_outages
-            elif (_symptom(run), False) in self._notes:
+            elif (symptom(run), False) in self._notes:
                 return  # This failure already has a note, so it need not be shrunk again.
-        run = self._shrink(run)
+        run = shrink(run, self._execute)
         has_expiry = self._spare_relied_on_key(run)
         if has_expiry or self._may_excuse_outage(run):
             self._note(run, plan, number, has_expiry=has_expiry)
             return
         # Withdraw any earlier note about this failure, which turns out not to need an outage.
-        self._notes.pop((_symptom(run), False), None)
+        self._notes.pop((symptom(run), False), None)
         needs_separate_pids = self._passes_with_separate_pids(run)
         self.mark_output(number)
         self._check_replay(run)
-        error = _report(run, f"Run {number}", in_full=False)
+        error = report(run, f"Run {number}", in_full=False)
         if needs_separate_pids:
             error.add_note(_PID_HINT)
         raise error
@@ -357,7 +384,7 @@ class Search:
     def _note(self, run: Run, plan: SearchPlan, number: str, *, has_expiry: bool) -> None:
         unlisted = plan.kinds if self._may_excuse_outage(run) else ()
         note = describe(run, f"Run {number}", unlisted=unlisted, has_expiry=has_expiry)
-        self._notes.setdefault((_symptom(run), has_expiry), note)
+        self._notes.setdefault((symptom(run), has_expiry), note)
 
     def _passes_with_separate_pids(self, run: Run) -> bool:
         readers = {actor.process for actor in run.actors if actor.process.has_read_shared_pid}
@@ -371,9 +398,9 @@ class Search:
         if not run.failure and keyless_requests(run):  # The reported run followed any warm-up.
             run = self._execute(pinned)
         if run.failure:
-            raise _report(run, "The replayed run", in_full=True)
+            raise report(run, "The replayed run", in_full=True)
 
-    def _check_coverage(self, runs: int) -> None:
+    def _reject_vacuous_pass(self, runs: int) -> None:
         """Report a search that passed vacuously."""
         returned, errors = self._returned, self._errors
         if not returned:
@@ -436,32 +463,13 @@ class Search:
         for _ in range(WARM_UPS_MAX + 1):
             again = self._execute(run.schedule.with_faults(run.schedule.faults))
             if (error := difference(run, again)) is None:
+                self._id_note = self._id_note or describe_changed_id(run, again)
                 return run
             if not self._warm_ups.accept(run, again):
                 break
             run = again
         assert error is not None
         raise error
-
-    def _shrink(self, run: Run) -> Run:
-        """Return a run that fails in the same way, with no unnecessary fault or delay."""
-        smallest = run
-
-        def still_fails(faults: Sequence[Fault]) -> bool:
-            nonlocal smallest
-            candidate = self._execute(run.schedule.with_faults(faults))
-            if _symptom(candidate) == _symptom(run):
-                smallest = candidate
-            return smallest is candidate
-
-        minimize(run.schedule.faults, still_fails)
-        if smallest is not run:
-            return self._shrink(smallest)
-        for schedule in run.schedule.simplifications():
-            simpler = self._execute(schedule)
-            if _symptom(simpler) == _symptom(run):
-                return self._shrink(simpler)
-        return run
 
     def _spare_relied_on_key(self, run: Run) -> bool:
         """Return whether a run failed only because the test assumes that a key does not expire.
@@ -479,27 +487,3 @@ class Search:
             return False
         self.relied_on_s = min(self.relied_on_s, max(control.expiry_s for control in controls))
         return True
-
-
-def _symptom(run: Run) -> object:
-    return run.failure and (type(run.failure.error), run.failure.location)
-
-
-def _report(run: Run, title: str, *, in_full: bool) -> BaseException:
-    """Return a run's exception, with the timeline as a note."""
-    assert run.failure is not None
-    error, count = run.failure.error, len(run.schedule.faults)
-    is_usual_start = run.schedule.start_ms == WALL_START_MS
-    start = "" if is_usual_start else f", starting at {format_time(run.started_ms)}"
-    lines = [
-        f"{title} failed with {pluralize(count, 'fault') if count else 'no faults'}{start}:",
-        *render(run.events, in_full=in_full),
-        f'To replay it in full, add to @kvctl.simulate: replay="{run.schedule}"',
-    ]
-    if type(error).__name__ == "OperationalError" and _SQLITE_BUSY in str(error):
-        error.add_note(_SQLITE_HINT)
-    error.add_note("\n".join(lines[:-1] if in_full else lines))
-    trace = error.__traceback__
-    while trace and not is_application(trace.tb_frame.f_globals.get("__name__", "")):
-        trace = trace.tb_next
-    return error.with_traceback(trace or error.__traceback__)

@@ -11,6 +11,7 @@ from kvctl.sim.explore.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S
 from kvctl.sim.explore.faults import ORDINARY_PAUSE_S_MAX, Action, Fault, Kind, Step, Until
 from kvctl.sim.explore.locations import locate_caller
 from kvctl.sim.explore.run import Actor, Run
+from kvctl.sim.explore.step_log import Site
 from kvctl.sim.explore.timeline import FAULT, Event
 
 __tracebackhide__ = True
@@ -22,36 +23,29 @@ def take_step(
     action: Action,
     key: Hashable = None,
     *,
+    command: str = "",
     wait_s: float = 0,
     keys: Collection[bytes] = (),
 ) -> Iterator[Kind | None]:
     """Run the enclosed request or sleep as a step, and inject any fault that is scheduled for it.
 
     Yield the kind of that fault, because the caller must itself lose a request or a reply. `key`
-    identifies a request, and is the same for its retries. `keys` includes the keys that it uses.
+    identifies a request, and is the same for its retries. `command` names its operation, and `keys`
+    includes the keys that it uses.
     """
     actor.task.raise_if_crashed()
-    run, function = actor.run, actor.process.number
+    run = actor.run
     actor.steps += 1
-    actor.location = locate_caller() or actor.location
+    innermost = locate_caller()
+    actor.site_location = innermost or actor.site_location
+    actor.location = locate_caller(skips_wrappers=True) or innermost or actor.location
     run.has_requests |= key is not None
     actor.count_wait(wait_s)
     run.start_gate.on_step()
     fault = None
-    if function and not actor.process.outage.is_active:
-        position = actor.number, actor.steps
-        run.expiries.record_step(function, position, keys)
-        step = Step(
-            position,
-            action,
-            run.clock.time_s,
-            site=(actor.location, key),
-            expiries=partial(run.expiries.targets, function, keys),
-            holds_lease=actor.holds_lease,
-            has_read_wall_clock=run.has_read_wall_clock,
-            steps_early=actor.steps_early if actor.steps == 1 else 0,
-        )
-        fault = run.schedule.fault_at(step)
+    if actor.process.number:
+        site = Site(actor.number, actor.location, command, key)
+        fault = _scheduled_fault(actor, action, site, keys)
     if fault:
         _inject(actor, fault)
     try:
@@ -59,6 +53,31 @@ def take_step(
     finally:
         if fault and fault.kind is Kind.APP_CRASH:
             _crash(actor)
+
+
+def _scheduled_fault(
+    actor: Actor, action: Action, site: Site, keys: Collection[bytes]
+) -> Fault | None:
+    """Log a function's step, and return its fault. No fault strikes during an outage."""
+    run, function = actor.run, actor.process.number
+    position = actor.number, actor.steps
+    request = run.step_log.add(position, action, site)
+    if actor.process.outage.is_active:
+        run.step_log.mark_failed(actor.number)
+        return None
+    run.expiries.record_step(function, position, keys)
+    step = Step(
+        position,
+        action,
+        run.clock.time_s,
+        site=(actor.site_location, site.key),
+        expiries=partial(run.expiries.targets, function, keys),
+        holds_lease=actor.holds_lease,
+        has_read_wall_clock=run.has_read_wall_clock,
+        steps_early=actor.steps_early if actor.steps == 1 else 0,
+        request=request,
+    )
+    return run.schedule.fault_at(step)
 
 
 def _inject(actor: Actor, fault: Fault) -> None:
@@ -84,6 +103,7 @@ def _inject(actor: Actor, fault: Fault) -> None:
         is_request = fault.kind is Kind.LOST_REQUEST
         lost = f"the next request of {name}" if is_request else f"the next reply to {name}"
         _record_fault(actor, f"{lost} is lost")
+        run.step_log.mark_failed(actor.number)
 
 
 def _record_fault(actor: Actor, text: str) -> Event:
@@ -126,6 +146,9 @@ def _start_outage(actor: Actor, fault: Fault) -> None:
             _record_fault(actor, text)
 
     report(f"outage: {process.name} loses its connections")
+    for thread in actor.run.actors:
+        if thread.process is process:
+            actor.run.step_log.mark_failed(thread.number)
     process.outage.start(fault, partial(report, f"the outage of {process.name} ends"))
 
 

@@ -6,6 +6,7 @@ import reprlib
 
 from kvctl.client.request import Page
 from kvctl.client.results import GetResult, IncrementResult, PutResult
+from kvctl.sim.explore.time_ordered_ids import ID, elide
 from kvctl.text.plural import pluralize
 
 
@@ -13,6 +14,14 @@ class _ShortRepr(reprlib.Repr):
     def __init__(self) -> None:
         super().__init__()
         self.maxstring = 44
+
+    def repr_str(self, value: str, level: int) -> str:
+        size = self.maxstring
+        # Look only near the ends, which are all that is shown, because a value can be large.
+        ends = value if len(value) <= 4 * size else f"{value[: 2 * size]} {value[-2 * size :]}"
+        if len(text := repr(ends)) > size and ID.search(text):
+            return elide(text, size // 2 - 2, size // 2 - 1)
+        return super().repr_str(value, level)
 
     def repr_bytes(self, value: bytes, level: int) -> str:
         try:

@@ -108,6 +108,8 @@ def _submit(submit: Function, actor: Actor, /, *arguments: Any, **options: Any) 
         is_unread = isinstance(error, Exception) and "_kvctl_is_read" not in vars(future)
         if is_unread and not actor.tolerates(error):
             actor.run.fail(actor, error, locate_error(error))
+        elif is_unread:
+            actor.run.record_silent_error(actor, "had a pool job that ended", error)
 
     actor.process.after_exit.append(check)
     return future

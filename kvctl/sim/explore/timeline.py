@@ -35,6 +35,8 @@ class Event:
     """The thread that a fault strikes."""
     is_noise: bool = False
     """Whether only a full timeline shows the event."""
+    is_essential: bool = False
+    """Whether a shortened timeline always shows the event, as it does a fault."""
 
 
 def render(events: Sequence[Event], *, in_full: bool) -> list[str]:
@@ -89,6 +91,7 @@ def _select(rows: Sequence[Event]) -> set[int]:
     others = [at for at in ranked if not faulted.isdisjoint(rows[at].written)]
     kept = {*anchors, *writes[:CHECKED_WRITES_MAX], *reads[:CHECKED_READS_MAX]}
     kept.update(checks[:CHECKS_MAX], others[:FAULTED_WRITES_MAX])
+    kept.update(at for at, row in enumerate(rows) if row.is_essential)
     for index in ranked:
         more = kept | {index}
         gaps = sum(at - 1 not in more for at in more if at)

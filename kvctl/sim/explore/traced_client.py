@@ -34,7 +34,8 @@ def trace_request(
     run, links = actor.run, actor.run.driver.links
     action = Action.WRITE if writes else Action.READ
     keys = (_encode_key(key),)
-    with take_step(actor, action, repr(key), keys=keys) as fault, ExitStack() as at_end:
+    step = take_step(actor, action, repr(key), command=text.partition("(")[0], keys=keys)
+    with step as fault, ExitStack() as at_end:
         if fault in (Kind.LOST_REQUEST, Kind.LOST_REPLY):
             for node in links.hosts.hosts:
                 link = (client, node) if fault is Kind.LOST_REQUEST else (node, client)
@@ -48,6 +49,7 @@ def trace_request(
             yield event
         except (StoreError, TypeError, CancelledError) as error:
             event.result = describe_result(error)
+            run.step_log.mark_failed(actor.number)
             if isinstance(error, ConditionFailedError):
                 event.written = ()
             raise

@@ -10,6 +10,8 @@ import subprocess
 import sys
 import time
 from contextlib import suppress
+from importlib.util import find_spec
+from pathlib import Path
 
 import pytest
 import redis
@@ -355,3 +357,34 @@ def test_watch_notices_the_deletion_of_a_stream_entry():
             pipe.set("k", 1).execute()
 
     values(watch)
+
+
+def test_reading_a_pending_entry_again_resets_its_idle_time():
+    def consume():
+        ids = [store.xadd("jobs", {"number": number}) for number in range(3)]
+        store.xgroup_create("jobs", "workers", "0")
+        store.xreadgroup("workers", "first", {"jobs": ">"})
+        store.xdel("jobs", ids[0])
+        time.sleep(10)
+        store.xreadgroup("workers", "first", {"jobs": "0"}, count=2)
+        pending = store.xpending_range("jobs", "workers", "-", "+", 3)
+        assert [entry["times_delivered"] for entry in pending] == [1, 2, 1]
+        assert store.xautoclaim("jobs", "workers", "second", 5000, justid=True) == ids[2:]
+
+    values(consume)
+
+
+def test_the_server_is_the_version_that_the_manual_names():
+    def probe():
+        with pytest.raises(redis.ResponseError, match="unknown command"):
+            store.execute_command("DELEX", "k")
+        return store.info()["redis_version"].removesuffix(".0")
+
+    page = Path(kvctl.__file__).with_name("manual") / "reference/simulate-reference.md"
+    assert f"simulates Redis {values(probe)[0]}," in page.read_text()
+
+
+@pytest.mark.skipif(bool(find_spec("jsonpath_ng")), reason="jsonpath-ng is installed")
+def test_a_json_command_names_the_package_that_it_needs():
+    with pytest.raises(kvctl.SimulationError, match="pip install jsonpath-ng"):
+        values(lambda: store.json().set("k", "$", 1))
