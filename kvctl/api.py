@@ -509,33 +509,35 @@ class Cluster:
         self._change_members(change)
         return change.joining[0].name
 
-    def remove_node(self, *nodes: str, lost: bool = False) -> None:
+    def remove_node(self, *nodes: str, lost: bool = False, force: bool = False) -> None:
         """Decommission nodes: stream their data to the other nodes, then stop and delete them.
 
         Args:
             lost: Whether to force-remove the nodes without streaming, because their disks are
                 permanently lost. This issues a Python warning if data may be lost, or if a node
                 is still running.
+            force: With `lost`, whether to proceed if too few nodes remain to reach consensus, or
+                if the removal overrules an earlier one that blocks the remaining nodes.
 
         Raises:
             `ConfigError`: A node does not exist.
             `InvalidRequestError`: The removal is impossible, for example if no node would remain.
-            `ContradictionError`: Another membership change started first.
+            `ContradictionError`: Another membership change started first, or `force` is needed.
             `ClusterUnreachableError`: The other nodes do not respond.
             `WaitTimeoutError`: The change did not start within `timeout_s`, or did not finish
                 within 10 minutes. A change that has started continues in the background.
             `KvctlError`: The change was rolled back.
         """
-        change = decommission_request(self.config, nodes, gives_up=lost)
+        change = decommission_request(self.config, nodes, gives_up=lost, by_force=force)
         self._change_members(change)
 
-    def replace_node(self, node: str, *, lost: bool = False) -> str:
+    def replace_node(self, node: str, *, lost: bool = False, force: bool = False) -> str:
         """Replace a node with a new one that has the same capacity, zone and data center.
 
-        Return the new node's name. `lost` is as in `remove_node`, and the errors are those of
-        `add_node` and `remove_node`.
+        Return the new node's name. `lost` and `force` are as in `remove_node`, and the errors are
+        those of `add_node` and `remove_node`.
         """
-        change = replacement_request(self.config, node, gives_up=lost)
+        change = replacement_request(self.config, node, gives_up=lost, by_force=force)
         self._change_members(change)
         return change.joining[0].name
 

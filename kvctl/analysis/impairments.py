@@ -64,7 +64,11 @@ class Impairments:
             lasting,
             rebuilding_ranges(snapshots),
             frozenset(name for name, node in nodes if name in full or not node.accepts_writes),
-            frozenset(name for name, node in nodes if node.clock_disputed or node.screening),
+            frozenset(
+                name
+                for name, node in nodes
+                if node.clock_disputed or node.screening or node.blocked
+            ),
             replica_timeout_ms,
         )
 

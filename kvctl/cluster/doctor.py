@@ -86,6 +86,7 @@ from kvctl.processes.ports import check_ports
 from kvctl.processes.supervisor import RESUME, RUNNING
 from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
+from kvctl_node.config.loader import read_removals
 from kvctl_node.config.node_layout import NODES_FOLDER, read_exit_record
 from kvctl_node.config.permissions import is_missing, permission_hint
 from kvctl_node.errors import ConfigError, StoreError
@@ -420,6 +421,11 @@ def _stop_all(state: LockedState) -> None:
 
 def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:
     """Report what an interrupted membership change has left behind."""
+    try:
+        read_removals(state.directory.path)
+    except ConfigError as error:
+        yield Diagnosis("unreadable_config", state.config.name, error.message, error.hint)
+        return
     if not processes:
         return
     try:

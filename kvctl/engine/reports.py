@@ -53,8 +53,12 @@ class ClusterStatus(StatusDocument, kw_only=True):
 
     @property
     def healthy(self) -> bool:
-        """Whether every node is up and the cluster is not split, as in `kvctl status --check`."""
-        return all(node.state == UP for node in self.nodes) and not self.split
+        """Whether every node is up and the cluster is not split, as in `kvctl status --check`.
+
+        A node that a force-removal keeps from serving does not count as up.
+        """
+        is_blocked = any(node.snapshot and node.snapshot.blocked for node in self.nodes)
+        return all(node.state == UP for node in self.nodes) and not (self.split or is_blocked)
 
     @property
     def runs(self) -> bool:

@@ -18,6 +18,7 @@ from kvctl.errors import (
 from kvctl.paths.format_marker import FormatMarker, MadeAt
 from kvctl_node import VERSION, is_later
 from kvctl_node.config import ClusterConfig
+from kvctl_node.config.forced_removals import REMOVALS_FILE, Removals
 from kvctl_node.config.loader import encode_config, load_config
 from kvctl_node.config.node_layout import (
     DATABASE_FILE,
@@ -43,6 +44,7 @@ _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
     | {"autoscale.json", "gateway.json", "gateway.password", "http-gateway.json", "engine"}
     | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER, SLOW_MOTION_FILE}
+    | {REMOVALS_FILE}
 )
 _KVCTL_ENTRY_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-", "gateway-faults")
 """The prefixes of the other files that kvctl creates in a cluster directory.
@@ -237,6 +239,18 @@ class ClusterDirectory:
         """
         self.write_format()
         self.save(msgspec.structs.replace(self.load_copy(), made_at=str(self.current_origin())))
+
+    def save_removals(self, removals: Removals) -> None:
+        """Durably replace the record of force-removals. Raises `HomeError`."""
+        path = self.path / REMOVALS_FILE
+        try:
+            if removals:
+                durable_file.write_file(path, msgspec.json.encode(removals) + b"\n")
+            else:
+                durable_file.remove_file(path)
+        except OSError as error:
+            hint = hint_if_denied(error, path)
+            raise HomeError(f"cannot write {path}: {error.strerror}", hint) from error
 
     def foreign_entries(self) -> list[str]:
         """Return the sorted names of entries that kvctl did not create. Raises `HomeError`."""

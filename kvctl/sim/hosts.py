@@ -21,6 +21,7 @@ from kvctl.sim.clock import SimulatedClock
 from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl.sim.network import SimulatedNetwork
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config.forced_removals import Removals
 from kvctl_node.core.node import Node
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.identity import open_identity
@@ -117,6 +118,8 @@ class SimulatedHosts:
         link_notice_s: float = 0.0,
     ) -> None:
         self.config = config
+        self.removals: Removals = {}
+        """The record of force-removals. Use `record_removals` to change it."""
         self.rng = rng
         self.link_notice_s = link_notice_s
         """The delay before peers notice that a connection has opened or closed."""
@@ -221,12 +224,21 @@ class SimulatedHosts:
         seed = int(self.rng.random() * 2**61)
         host.node = Node(self.config, identity, host.storage, random.Random(seed))
         host.node.parts.slow_motion.is_on = self._is_slow_motion
+        host.node.on_removals(self.removals)
         host.node.start(self.host_time(host))
         self._turn(host, Arrivals())
         for other in self.running():
             if other != name:
                 self.notice_link(name, other, True)
                 self.notice_link(other, name, True)
+
+    def record_removals(self, removals: Removals) -> None:
+        """Replace the record of force-removals, which only blocked nodes read again."""
+        self.removals = removals
+        for host in self.hosts.values():
+            if host.node is not None and host.node.parts.authority.is_blocked:
+                host.node.on_removals(removals)
+                self._take_turn(host)
 
     def add_host(self, name: str, dc: str = "") -> NewMember:
         """Start a joining node on a new host, and return its entry for the topology."""

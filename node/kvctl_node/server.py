@@ -4,6 +4,7 @@
                          [--cluster-id HEX] [--known-generation G] [--known-actor-epoch E]
 
     CLUSTER_DIR/cluster.json        the cluster's configuration
+    CLUSTER_DIR/removals.json       unfinished force-removals (`kvctl_node.config.forced_removals`)
     CLUSTER_DIR/keys/               CURVE keys (`kvctl_node.runtime.curve_keys`)
     CLUSTER_DIR/slow-motion         a dashboard's lease (`kvctl_node.runtime.slow_motion_lease`)
     CLUSTER_DIR/nodes/n1/           the node's data and logs (`kvctl_node.config.node_layout`)
@@ -79,6 +80,7 @@ from kvctl_node.runtime.fd_limits import check_hard_limit, node_fd_budget, raise
 from kvctl_node.runtime.logs.event_log import EventLog
 from kvctl_node.runtime.logs.node_log import close_node_log, open_node_log
 from kvctl_node.runtime.logs.span_file import SpanFile
+from kvctl_node.runtime.removal_watch import RemovalWatch
 from kvctl_node.runtime.slow_motion_lease import LeaseWatch
 from kvctl_node.runtime.stop_signal import StopSignal, pause_process
 from kvctl_node.runtime.transport.curve_sockets import PortTakenError
@@ -187,7 +189,8 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
         watch = DirectoryWatch(storage.commit_marker.check_in_place)
         lease = LeaseWatch(options.directory, node.parts.slow_motion)
         lease.register(node.admin)
-        node.timers.runtime_timers = (watch, lease, fault_control, transport, transport.links)
+        watches = (watch, lease, RemovalWatch(node, options.directory))
+        node.timers.runtime_timers = (*watches, fault_control, transport, transport.links)
         loop = EventLoop(node, storage, transport, event_log, clock)
         node.add_runtime_stats = loop.add_process_stats
         if config.tracing.one_in:

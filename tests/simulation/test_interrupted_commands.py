@@ -1,9 +1,10 @@
 """Tests that no interruption of a membership command leaves the cluster stuck or split."""
 
-from itertools import count
+from itertools import combinations, count
 
 import pytest
 
+from kvctl.cluster.membership.finalize import finalize_change
 from kvctl.engine.change_request import (
     bootstrap_request,
     decommission_request,
@@ -68,7 +69,32 @@ def check_each_step(nodes, play):
             return
 
 
-@pytest.mark.sample("3-rm n1 n2 --lost-kill", ci=["2-replace n1 --lost-ctrl-c"])
+def use_each_subset(cluster, line):
+    """Start each subset of the nodes in turn, and read, write and take locks there.
+
+    The nodes that the command names go first, and the subsets that mix both sides go last, because
+    the sides reconcile once they meet.
+    """
+    names, named = cluster.config.names, set(line.split())
+    subsets = [group for size in range(len(names)) for group in combinations(names, size + 1)]
+    subsets.sort(key=lambda group: (not named.issuperset(group), not named.isdisjoint(group)))
+    for number, subset in enumerate(subsets):
+        cluster.start_only(subset)
+        if named.issuperset(subset):
+            finalize_change(cluster.deployment)  # as `up` does before it starts the other nodes
+        if not (running := cluster.running()):
+            continue
+        via = running[number % len(running)]
+        cluster.write(via, f"subset {number} ", count=1)
+        for key in list(cluster.locks)[-2:]:
+            cluster.get(via, key)
+            assert not cluster.take_lock(via, key.removeprefix("lock/")), (key, subset)
+        cluster.take_lock(via, str(number))
+
+
+@pytest.mark.sample(
+    "3-rm n1 n2 --lost-kill", ci=["2-replace n1 --lost-ctrl-c", "3-rm n1 n2 --lost-power failure"]
+)
 @pytest.mark.parametrize("signal", ["ctrl-c", "kill", "power failure"])
 @pytest.mark.parametrize(
     ("nodes", "line"), [(nodes, line) for nodes in range(2, 6) for line in commands(nodes)]
@@ -78,7 +104,7 @@ def test_cluster_recovers_from_an_interruption_after_any_step(nodes, line, signa
         command = prepare(cluster, line)
         was_interrupted = cluster.interrupt(command, step, is_fatal=signal != "ctrl-c")
         if signal == "power failure":
-            cluster.run_only(())
+            use_each_subset(cluster, line)
         return was_interrupted
 
     check_each_step(nodes, play)
@@ -103,6 +129,7 @@ def test_cluster_recovers_from_two_sides_removing_each_other(nodes, first, secon
         """Write with W=1 once this side has taken over, and with the default W until then."""
         via = cluster.running()[0]
         cluster.write(via, prefix, w=1 if cluster.topology(via).lost else 0)
+        cluster.take_lock(via, "contested")
 
     def play(cluster, step):
         names = cluster.config.names

@@ -44,8 +44,8 @@ Capacity = Annotated[
 ]
 Force = Annotated[
     bool,
-    "With --lost: remove the node even if it is still running, data would be lost, or too few "
-    "nodes remain to reach consensus.",
+    "With --lost: remove the node even if it is still running, data would be lost, too few "
+    "nodes remain to reach consensus, or this overrules an earlier force-removal.",
 ]
 Lost = Annotated[
     bool, "Force-remove a node whose disk is permanently lost, without streaming its data."

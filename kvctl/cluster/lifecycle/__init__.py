@@ -3,6 +3,7 @@
 * `up_down`: implements `kvctl up` and `kvctl down`.
 * `nodes`: starts, stops, pauses and wipes the built-in engine's nodes.
 * `data_safety`: checks permissions before a start, and warns of lost data.
+* `blocked_nodes`: releases or reports the nodes whose force-removal has begun.
 * `last_copies`: decides whether a wipe may erase the last copy of some data.
 * `salvage`: replaces the store of a node that cannot start.
 * `reset`: returns a cluster to the state of a new one, without replacing its processes.

@@ -8,11 +8,12 @@ from os.path import lexists
 from pathlib import Path
 
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.errors import NodeStartError
+from kvctl.errors import HomeError, NodeStartError
 from kvctl.text.node_names import summarize_list
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.storage.disk.access import check_access, translate_os_error
-from kvctl_node.storage.lost_found import LostFound
+from kvctl_node.storage.lost_found import SPLIT_REASON, LostFound
 
 
 def check_permissions(state: LockedState, names: Sequence[str]) -> None:
@@ -55,6 +56,21 @@ def _is_missing_or_empty(path: Path) -> bool:
 
 def _is_dangling_symlink(path: Path) -> bool:
     return lexists(path) and not path.exists()
+
+
+def save_losing_disk(state: LockedState, name: str) -> None:
+    """Move a stopped node's directory to `lost+found`, where `kvctl recover` reads it."""
+    path = state.directory.node(name)
+    try:
+        if is_missing(path):
+            return
+        LostFound(state.directory.path).move([path], name, SPLIT_REASON, may_be_last_copy=True)
+    except OSError as error:
+        raise HomeError(f"cannot move {path} to lost+found: {error.strerror}") from error
+    state.caller.warn(
+        f"{name} may hold writes from the other side of a split; run "
+        f"`kvctl -c {state.config.name} recover` to restore them from lost+found"
+    )
 
 
 def warn_of_recovery(state: LockedState, since_ms: int) -> None:

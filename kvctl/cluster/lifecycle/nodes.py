@@ -21,7 +21,17 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from kvctl.cluster.lifecycle.data_safety import check_permissions, prepare_start, warn_of_recovery
+from kvctl.cluster.lifecycle.blocked_nodes import (
+    review_blocked,
+    review_without_waiting,
+    warn_of_blocked,
+)
+from kvctl.cluster.lifecycle.data_safety import (
+    check_permissions,
+    prepare_start,
+    save_losing_disk,
+    warn_of_recovery,
+)
 from kvctl.cluster.lifecycle.upgrade import check_disk_space, upgrade_data
 from kvctl.cluster.membership.restore_votes import unblock_startup
 from kvctl.cluster.processes.orphans import stop_displaced
@@ -52,11 +62,16 @@ _NODES_PER_GRACE = 25
 
 
 def start_nodes(
-    state: LockedState, selectors: Sequence[str], *, timeout_s: float | None = None
+    state: LockedState,
+    selectors: Sequence[str],
+    *,
+    timeout_s: float | None = None,
+    reports_blocked: bool = True,
 ) -> tuple[str, ...]:
     """Start the selected nodes, and wait until all of them are ready.
 
     Nodes that already have a process are not started again. Returns the nodes that were started.
+    With `reports_blocked`, this warns of the nodes that a force-removal keeps from serving.
 
     Raises `ContradictionError` for a paused node, which needs `resume`, and
     `ClusterUnreachableError` if a running node uses an incompatible protocol. Also raises
@@ -71,6 +86,7 @@ def start_nodes(
         processes = state.processes()
         started += _start_missing(state, names, processes)
         if timeout_s is None:
+            blocked = review_without_waiting(state)
             break
         try:
             delay_s = _PROGRESS_DELAY_S if len(started) <= _QUICK_START_NODES_MAX else 0.0
@@ -85,6 +101,7 @@ def start_nodes(
                     show_progress=show_progress,
                     extends_timeout=state.caller.extends_timeout,
                     unblock=partial(unblock_startup, state, notify=state.caller.notify),
+                    find_blocked=partial(review_blocked, state),
                 )
         except NodeStartError:
             # A node that was just killed may have appeared to be running, so start it too.
@@ -93,7 +110,10 @@ def start_nodes(
                 raise
         else:
             state.record_snapshots(snapshots)
+            blocked = [name for name in snapshots if snapshots[name].blocked]
             break
+    if reports_blocked:
+        warn_of_blocked(state, blocked)
     warn_of_recovery(state, began_ms)
     return tuple(started)
 
@@ -109,6 +129,7 @@ def _start_missing(
     reject_paused(names, processes)
     if down:
         check_open_files(state.config)
+        save_overruled_disks(state, down)
         prepare_start(state, down)
         upgrade_data(state, down)
     check_ports([state.config.node(name) for name in down])
@@ -181,7 +202,10 @@ def pause_nodes(state: LockedState, selectors: Sequence[str]) -> tuple[str, ...]
 
 def resume_nodes(state: LockedState, selectors: Sequence[str]) -> tuple[str, ...]:
     """Resume nodes with SIGCONT. Raises `ContradictionError` if a named node is down."""
-    return _set_paused(state, selectors, paused=False)
+    resumed = _set_paused(state, selectors, paused=False)
+    if resumed:
+        warn_of_blocked(state, review_without_waiting(state))
+    return resumed
 
 
 def _set_paused(state: LockedState, selectors: Sequence[str], *, paused: bool) -> tuple[str, ...]:
@@ -215,6 +239,19 @@ def wipe_nodes(
     if to_restart:
         start_nodes(state, to_restart, timeout_s=timeout_s)
     return names
+
+
+def save_overruled_disks(state: LockedState, names: Sequence[str]) -> None:
+    """Move the disks of these stopped nodes to `lost+found`, if they have been overruled.
+
+    Such a node then starts like a wiped one. See `kvctl.cluster.membership.overruling`.
+    """
+    for name, removal in state.removals.items():
+        if name in names and removal.is_overruled:
+            record_identity(state, name)
+            state.update_nodes([name], ring_epoch=0)  # Otherwise, the disk would count as lost.
+            save_losing_disk(state, name)
+            state.record_removals({**state.removals, name: replace(removal, is_overruled=False)})
 
 
 def record_identity(state: LockedState, name: str) -> None:

@@ -15,9 +15,11 @@ import msgspec
 
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle import nodes, scheduled_actions
+from kvctl.cluster.lifecycle.blocked_nodes import review_without_waiting, warn_of_blocked
 from kvctl.cluster.lifecycle.sidecars import SIDECAR_LABELS, missing_sidecars, start_sidecar
 from kvctl.cluster.membership.finalize import finalize_change, resume_change
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
+from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.monitoring.status import write_rejection_warnings
 from kvctl.cluster.processes.elsewhere import reject_elsewhere, reject_unreadable_locks
 from kvctl.cluster.processes.orphans import nodes_started_in, stop_leftover_processes, stop_orphans
@@ -78,14 +80,10 @@ def bring_up(
                 sidecar_errors.append(f"{SIDECAR_LABELS[name]} is not running: {error.message}")
         if state.config.members_changed:
             resume_change(LockedLocalDeployment(state))
+        warn_of_blocked(state, review_without_waiting(state))
         snapshots = {
             name: state.snapshots[name] for name in state.config.names if name in state.snapshots
         }
-        rebuilding = tuple(
-            f"{name} is rebuilding from its peers: {snapshot.rebuilding}"
-            for name, snapshot in snapshots.items()
-            if snapshot.rebuilding
-        )
         port_messages: tuple[str, ...] = ()
         if port_conflict and not is_new:
             port_messages = (f"{port_conflict}; assigned new ports to all nodes",)
@@ -100,7 +98,7 @@ def bring_up(
             created=is_new,
             linearizable=state.config.linearizable,
             started=tuple(name for name in state.config.names if name in (*started, *resumed)),
-            announcements=announcements + port_messages + rebuilding,
+            announcements=announcements + port_messages + _rebuild_notes(snapshots),
             warnings=(
                 *(overlap_warnings(state.config) if is_new else ()),
                 *write_rejection_warnings(snapshots, state.config.storage).values(),
@@ -115,6 +113,14 @@ def bring_up(
             seconds=round(time.monotonic() - started_s, 3),
             ends_in_s=None if expiry is None else expiry.due_ms / 1000 - time.time(),
         )
+
+
+def _rebuild_notes(snapshots: Snapshots) -> tuple[str, ...]:
+    return tuple(
+        f"{name} is rebuilding from its peers: {snapshot.rebuilding}"
+        for name, snapshot in snapshots.items()
+        if snapshot.rebuilding
+    )
 
 
 @contextmanager

@@ -18,6 +18,7 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.processes.polling import poll
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config.forced_removals import Removals
 from kvctl_node.topology.cluster_map import ClusterMap
 
 if TYPE_CHECKING:
@@ -38,6 +39,11 @@ class Deployment(ABC):
     @abstractmethod
     def run(self) -> ClusterRun:
         """The recorded run state."""
+
+    @property
+    @abstractmethod
+    def removals(self) -> Removals:
+        """The force-removals that have begun, and block their nodes."""
 
     @abstractmethod
     def admin(self) -> AdminClient:
@@ -84,6 +90,10 @@ class LockedDeployment(Deployment):
         """Durably replace the run state."""
 
     @abstractmethod
+    def record_removals(self, removals: Removals) -> None:
+        """Durably replace the record of force-removals."""
+
+    @abstractmethod
     def record_snapshots(self, snapshots: Snapshots) -> None:
         """Record the generations and epochs that the nodes reported."""
 
@@ -98,6 +108,10 @@ class LockedDeployment(Deployment):
     @abstractmethod
     def stored_topology(self, name: str) -> ClusterMap | None:
         """Return the topology on a node's disk, or None if it is in use or cannot be read."""
+
+    @abstractmethod
+    def save_overruled_disks(self, names: Sequence[str]) -> None:
+        """Move the disks of these stopped nodes to `lost+found`, if they have been overruled."""
 
     @abstractmethod
     def discard_node(self, name: str, *, is_empty: bool) -> None:

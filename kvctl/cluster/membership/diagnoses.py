@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
 
+from kvctl.cluster.membership.blocking import open_removals, release_nodes, stuck_nodes
 from kvctl.cluster.membership.deployment import LockedDeployment
 from kvctl.cluster.membership.finalize import removable_nodes, resume_change
 from kvctl.cluster.membership.forcing import break_tie
@@ -25,6 +26,7 @@ from kvctl.cluster.membership.splits import (
 )
 from kvctl.engine.inventory import Diagnosis
 from kvctl.errors import WaitTimeoutError
+from kvctl_node.config.forced_removals import block_hint, describe_block
 from kvctl_node.protocol.admin_messages import CHANGES
 
 _REUNION_TIMEOUT_S = 20.0
@@ -51,11 +53,31 @@ def membership_diagnoses(
             "stop the node and remove it from the cluster",
             partial(resume_change, cluster),
         )
+    blocked = list(_blocked_diagnoses(cluster, responses))
+    yield from blocked
     if (newest := newest_response(responses)) and not newest.pending:
-        for name in newest.lost:
+        for name in sorted(set(newest.lost) - {diagnosis.subject for diagnosis in blocked}):
             message = f"{name} is marked as lost, and counts toward no quorum"
             fix = _lost_member_fix(cluster, name, responses, outdated)
             yield Diagnosis("lost_member", name, message, *fix)
+
+
+def _blocked_diagnoses(cluster: LockedDeployment, responses: Responses) -> Iterator[Diagnosis]:
+    """Report the blocked nodes, except those that the running nodes can readmit or discard."""
+    config = cluster.config
+    removals = open_removals(cluster.removals, config.names, responses)
+    stuck = set(stuck_nodes(removals, config.names, responses))
+    stuck.difference_update(removable_nodes(config.names, responses, cluster.run))
+    for name, response in responses.items():
+        fix: _Fix
+        if response.blocked and name not in removals:
+            release = partial(release_nodes, cluster, responses)
+            fix = f"let {name} serve again, because the removal never took effect", release
+        elif response.blocked and name in stuck:
+            fix = block_hint(config.names, removals, f"kvctl -c {config.name}"), None
+        else:
+            continue
+        yield Diagnosis("blocked_node", name, describe_block(name), *fix)
 
 
 def _split_fix(cluster: LockedDeployment, responses: Responses, outdated: Collection[str]) -> _Fix:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from kvctl.cluster.membership.blocking import release_nodes
 from kvctl.cluster.membership.deployment import LockedDeployment
 from kvctl.cluster.membership.forcing import break_tie, record_split
 from kvctl.cluster.membership.progress import are_voting, is_partway, newest_response
@@ -51,18 +52,20 @@ def finalize_change(cluster: LockedDeployment, abandoned: Sequence[str] = ()) ->
         responses = nodes.broadcast(CHANGES)
         snapshots = nodes.connections.query_status(responses, timeout_s=RESPONSE_TIMEOUT_S)
     cluster.record_snapshots(snapshots)
+    release_nodes(cluster, responses)
     diverged, winners = diverged_nodes(responses), stopped_winners(cluster, responses)
     if diverged or winners or _has_running_loser(responses, cluster.run):
         record_split(cluster)
     if is_tied(responses) or winners.keys() - abandoned:
         return
     newest = newest_response(responses)
-    if newest is None or not newest.in_doubt:
+    if newest is None or not (newest.in_doubt or _is_outdated(newest, cluster)):
         _sync_quorum(cluster, {name: snapshots[name] for name in snapshots if name not in diverged})
         _sync_capacities(cluster, newest)
         _forget_finished_change(cluster, newest)
     for name in removable_nodes(cluster.config.names, responses, cluster.run):
         cluster.discard_node(name, is_empty=_is_drained(name, responses, snapshots, cluster.run))
+        release_nodes(cluster, responses)
     _forget_healed_split(cluster, responses)
     if in_doubt := [name for name in responses if responses[name].in_doubt]:
         with cluster.admin() as nodes:
@@ -93,6 +96,11 @@ def resume_change(cluster: LockedDeployment) -> None:
         cluster.spawn_finalizer()
 
 
+def _is_outdated(newest: ChangesAnswer, cluster: LockedDeployment) -> bool:
+    """Return True if a topology lists a discarded node, so that its N may not fit any longer."""
+    return not newest.members.keys() <= set(cluster.config.names)
+
+
 def _has_running_loser(responses: Mapping[str, ChangesAnswer], run: ClusterRun) -> bool:
     """Return True if a node runs although a forced topology has led to its removal.
 
@@ -104,7 +112,7 @@ def _has_running_loser(responses: Mapping[str, ChangesAnswer], run: ClusterRun) 
     return any(
         response.overruled or (run.node(name).given_up and not response.removed)
         for name, response in responses.items()
-        if name not in newest.members
+        if name not in newest.members and not response.blocked
     )
 
 

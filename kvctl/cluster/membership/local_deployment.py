@@ -15,7 +15,8 @@ from pathlib import Path
 import msgspec
 
 from kvctl.cluster.faults.injection import Network
-from kvctl.cluster.lifecycle.nodes import start_nodes, stop_nodes
+from kvctl.cluster.lifecycle.data_safety import save_losing_disk
+from kvctl.cluster.lifecycle.nodes import save_overruled_disks, start_nodes, stop_nodes
 from kvctl.cluster.membership.deployment import POLL_INTERVAL_S, Deployment, LockedDeployment
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
@@ -33,12 +34,14 @@ from kvctl.processes.polling import poll
 from kvctl.processes.ports import find_ports
 from kvctl.text.node_names import natural_order
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config.forced_removals import Removals
+from kvctl_node.config.loader import read_removals
 from kvctl_node.config.node_layout import KEPT_BY_WIPE
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.runtime.curve_keys import create_keys
 from kvctl_node.storage.disk import durable_file
-from kvctl_node.storage.lost_found import SPLIT_REASON, LostFound
+from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.storage.offline_identity import read_topology
 from kvctl_node.topology.cluster_map import ClusterMap
 
@@ -60,6 +63,10 @@ class LocalDeployment(Deployment):
     def run(self) -> ClusterRun:
         stored = Registry(self._directory.home).read(self._directory.name)
         return stored.for_cluster(self.config.cluster_id)
+
+    @property
+    def removals(self) -> Removals:
+        return read_removals(self._directory.path)
 
     def admin(self) -> AdminClient:
         return AdminClient(self._directory, self.config)
@@ -104,6 +111,9 @@ class LockedLocalDeployment(LocalDeployment, LockedDeployment):
     def record_cluster(self, run: ClusterRun) -> None:
         self._state.record_cluster(run)
 
+    def record_removals(self, removals: Removals) -> None:
+        self._state.record_removals(removals)
+
     def record_snapshots(self, snapshots: Snapshots) -> None:
         self._state.record_snapshots(snapshots)
 
@@ -115,6 +125,9 @@ class LockedLocalDeployment(LocalDeployment, LockedDeployment):
 
     def stored_topology(self, name: str) -> ClusterMap | None:
         return None if self._state.processes([name]) else read_topology(self._directory.node(name))
+
+    def save_overruled_disks(self, names: Sequence[str]) -> None:
+        save_overruled_disks(self._state, names)
 
     def discard_node(self, name: str, *, is_empty: bool) -> None:
         discard_node(self._state, name, is_empty=is_empty)
@@ -188,8 +201,9 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
     encryption key is kept, because clients associate it with the name.
     """
     stop_nodes(state, (name,))
+    save_overruled_disks(state, (name,))
     if state.run.was_split and not is_empty:
-        _save_losing_disk(state, name)
+        save_losing_disk(state, name)
     specs = tuple(spec for spec in state.config.nodes if spec.name != name)
     state.save(msgspec.structs.replace(state.config, nodes=specs))
     path = state.directory.node(name)
@@ -203,21 +217,6 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
         raise HomeError(f"cannot remove node directory {path}: {error.strerror}") from error
     state.update_nodes((name,), given_up=False, proposed_epoch=0, ring_epoch=0)
     untrack_added_node(state.directory, name)
-
-
-def _save_losing_disk(state: LockedState, name: str) -> None:
-    """Move a stopped node's directory to `lost+found`, where `kvctl recover` reads it."""
-    path = state.directory.node(name)
-    try:
-        if is_missing(path):
-            return
-        LostFound(state.directory.path).move([path], name, SPLIT_REASON, may_be_last_copy=True)
-    except OSError as error:
-        raise HomeError(f"cannot move {path} to lost+found: {error.strerror}") from error
-    state.caller.warn(
-        f"{name} may hold writes from the other side of a split; run "
-        f"`kvctl -c {state.config.name} recover` to restore them from lost+found"
-    )
 
 
 def _unused_path(folder: Path, name: str) -> Path:

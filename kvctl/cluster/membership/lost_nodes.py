@@ -13,41 +13,62 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from kvctl.cluster.membership.blocking import block_nodes
 from kvctl.cluster.membership.deployment import LockedDeployment
 from kvctl.cluster.membership.forcing import force_topology, record_split
-from kvctl.cluster.membership.progress import best_informed, newest_response, voters
+from kvctl.cluster.membership.progress import (
+    active_members,
+    intact_members,
+    newest_response,
+    voters,
+)
 from kvctl.cluster.membership.restore_votes import Responses, new_disks
 from kvctl.cluster.membership.splits import have_diverged, is_settled, outranks, stored_views
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.errors import ContradictionError, WaitTimeoutError
+from kvctl_node.config.forced_removals import ForcedRemoval
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
 from kvctl_node.topology.cluster_map import can_decide
+from kvctl_node.topology.transitions import FORCED_EPOCH_GAP, forced_epoch
 
 _PROPOSER_TIMEOUT_S = 3.0
 """How long one node gets to win the vote before the next one is asked too."""
 
 
 def declare_lost(
-    cluster: LockedDeployment, names: Sequence[str], *, by_force: bool = False, timeout_s: float
+    cluster: LockedDeployment,
+    names: Sequence[str],
+    *,
+    by_force: bool = False,
+    timeout_s: float,
+    released: Collection[str] = (),
 ) -> None:
-    """Stop nodes, and wait until the topology marks them as lost or no longer lists them.
+    """Stop and block nodes, and wait until the topology marks them as lost or no longer lists them.
 
-    Raises `WaitTimeoutError`, and `ContradictionError` if `by_force` is needed but is not safe.
+    `released` are the blocked nodes whose own removal this one overrules. Raises
+    `WaitTimeoutError`, and `ContradictionError` if `by_force` is needed but is not safe.
     """
-    cluster.update_nodes(names, given_up=True)
-    cluster.stop_nodes(names)
-    stored = stored_views(cluster, names).values()
-    stored_epoch = max((view.epoch for view in stored), default=0)
-    rejection, started_s = "", cluster.monotonic()
     with cluster.admin() as nodes:
+        configured = [name for name in names if name in nodes.names]
         staying = [name for name in nodes.names if name not in names]
+        cluster.update_nodes(configured, given_up=True)
+        if configured:  # An empty selection would stop every node.
+            cluster.stop_nodes(configured)
+        stored = stored_views(cluster, configured).values()
+        stored_epoch = max((view.epoch for view in stored), default=0)
+        rejection, started_s = "", cluster.monotonic()
+
+        def block(epoch: int, *, skips_vote: bool) -> None:
+            removal = ForcedRemoval(epoch, skips_vote, is_overruled=bool(released))
+            block_nodes(cluster, configured, removal, released)
+
         for _ in cluster.poll(timeout_s):
             responses = nodes.broadcast(CHANGES, staying)
             if (newest := newest_response(responses)) is None:
                 continue
-            unmarked = tuple(name for name in names if name in newest.members.keys() - newest.lost)
-            intact = _intact_members(responses, newest)
+            unmarked = tuple(name for name in names if name in active_members(newest))
+            intact = intact_members(responses)
             is_outranked = _check_for_split(cluster, stored, responses, newest)
             overrules = (
                 is_outranked and (by_force or not unmarked) and is_settled(newest, responses)
@@ -55,24 +76,33 @@ def declare_lost(
             must_force = overrules or (by_force and not can_decide(voters(newest), intact))
             disks = new_disks(responses, newest)
             if not (unmarked or is_outranked or (must_force and disks)):
+                block(newest.epoch, skips_vote=newest.epoch >= FORCED_EPOCH_GAP)
                 return
-            if must_force:
-                _require_responses(names, staying, responses, newest)
             try:
                 if must_force:
+                    require_responses(cluster, names, responses, newest)
+                    above = max(stored_epoch, cluster.run.forced_epoch, newest.epoch)
+                    block(forced_epoch(above), skips_vote=True)
                     request = LostRequest(names=unmarked, new_disks=disks, above=stored_epoch)
                     force_topology(cluster, nodes, responses, newest, request)
                 elif intact:
+                    block(newest.epoch, skips_vote=False)
                     proposer = _proposer(nodes, names, intact, cluster.monotonic() - started_s)
                     nodes.query({proposer: LostRequest(names=unmarked)}, LOST)
                 rejection = ""
             except (InvalidRequestError, UnavailableError) as error:
                 # The node may not have noticed the stop yet, or its topology has just changed.
                 rejection = f" ({error.message})"
+    raise _no_consensus_error(names, timeout_s, rejection, by_force=by_force)
+
+
+def _no_consensus_error(
+    names: Sequence[str], timeout_s: float, rejection: str, *, by_force: bool
+) -> WaitTimeoutError:
     advice = (
         "`kvctl heal` to reconnect them" if by_force else "add --force to proceed without consensus"
     )
-    raise WaitTimeoutError(
+    return WaitTimeoutError(
         f"the nodes did not reach consensus on marking {', '.join(names)} as lost within "
         f"{timeout_s:g} s{rejection}",
         hint=f"run `kvctl status` to check the nodes, or {advice}; the nodes keep retrying until a "
@@ -100,15 +130,6 @@ def lost_member_hint(name: str, lost: Sequence[str], tool: str = "kvctl") -> str
     )
 
 
-def _intact_members(responses: Responses, newest: ChangesAnswer) -> list[str]:
-    """Return the members that run on their registered disks, the best informed first."""
-    return [
-        name
-        for name in best_informed(responses)
-        if responses[name].uuid == newest.members.get(name) and not responses[name].in_doubt
-    ]
-
-
 def _proposer(
     nodes: AdminClient, lost: Sequence[str], intact: Sequence[str], elapsed_s: float
 ) -> str:
@@ -121,11 +142,13 @@ def _proposer(
     return candidates[int(elapsed_s / _PROPOSER_TIMEOUT_S) % len(candidates)]
 
 
-def _require_responses(
-    names: Sequence[str], staying: Sequence[str], responses: Responses, newest: ChangesAnswer
+def require_responses(
+    cluster: LockedDeployment, names: Sequence[str], responses: Responses, newest: ChangesAnswer
 ) -> None:
     """Raise `ContradictionError` if a remaining node could know or decide a newer topology."""
-    if silent := [name for name in staying if name not in responses and name not in newest.lost]:
+    blocked_outsiders = cluster.removals.keys() - newest.members.keys()
+    accounted_for = {*names, *responses, *newest.lost, *blocked_outsiders}
+    if silent := [name for name in cluster.config.names if name not in accounted_for]:
         raise ContradictionError(
             f"cannot force-remove {', '.join(names)}: no response from {', '.join(silent)}, which "
             "would remain in the cluster",

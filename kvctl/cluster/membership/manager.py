@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
 import msgspec
 
@@ -13,6 +12,7 @@ from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.finalize import finalize_change, resume_change, undecided_joiners
 from kvctl.cluster.membership.local_deployment import LocalDeployment
 from kvctl.cluster.membership.lost_nodes import declare_lost, lost_member_hint, marked_lost_message
+from kvctl.cluster.membership.overruling import among_members, find_overruling, overrule
 from kvctl.cluster.membership.progress import (
     are_voting,
     best_informed,
@@ -97,8 +97,11 @@ class Members:
     def plan(self, wanted: MembershipChange) -> PlanAnswer:
         """Return what a change would move, without starting it. Raises if the nodes reject it."""
         with self._cluster.admin() as nodes:
-            await_new_disks(self._cluster, nodes)
-            plan = plan_change(self._cluster, nodes, wanted.request())
+            if overruling := find_overruling(self._cluster, nodes, wanted):
+                plan = overruling.plan(self._cluster, nodes)
+            else:
+                await_new_disks(self._cluster, nodes)
+                plan = plan_change(self._cluster, nodes, wanted.request())
         return msgspec.structs.replace(plan, version=wanted.plan_version(plan.version))
 
     def cost(self, wanted: MembershipChange) -> DataLossEstimate:
@@ -107,7 +110,9 @@ class Members:
         Raises `ClusterUnreachableError`.
         """
         with self._cluster.admin() as nodes:
-            return estimate_data_loss(nodes, wanted.leaving, self.config)
+            cost = estimate_data_loss(nodes, wanted.leaving, self.config)
+            overruling = find_overruling(self._cluster, nodes, wanted)
+        return cost._replace(details=(*cost.details, overruling.warning)) if overruling else cost
 
     def begin(
         self, wanted: MembershipChange, *, version: str | None = None, timeout_s: float = 30.0
@@ -117,6 +122,10 @@ class Members:
         `version` is the version of a plan that the user reviewed. Raises the same errors as
         `propose.begin_change`, and `NameTakenError` if another change took a joining node's name.
         """
+        if wanted.lost and self._cluster.removals:
+            with self._cluster.lock() as cluster:
+                if overrule(cluster, wanted, version, timeout_s=timeout_s):
+                    version = None  # It has been checked, and the topology has changed since.
         admit_new_disks(self._cluster)
         if wanted.lost and version is None:  # any plan is outdated during another change
             self._mark_blockers_lost(wanted, timeout_s)
@@ -147,12 +156,11 @@ class Members:
         names = {spec.name for spec in change.joining}
         if taken := sorted(names.intersection(cluster.config.names)):
             raise NameTakenError(f"node name already in use: {', '.join(taken)}")
-        members = self._newest().members
-        to_decommission = tuple(name for name in change.leaving if name in members)
-        if change.leaving and not names and not to_decommission:
-            _await_cleanup(cluster, change.leaving, timeout_s)
+        leaving = change.leaving
+        change = among_members(change, self._newest(), cluster.config.names)
+        if leaving and not names and not change.leaving:
+            _await_cleanup(cluster, leaving, timeout_s)
             return EMPTY_PLAN
-        change = replace(change, leaving=to_decommission)
         try:
             return begin_change(cluster, change, version, timeout_s=timeout_s, undoes=undoes)
         except INDETERMINATE_ERRORS:

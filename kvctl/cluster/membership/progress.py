@@ -18,6 +18,7 @@ from kvctl.engine.repair_progress import streaming_progress
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument, MovingDocument
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import StreamingStatus
+from kvctl_node.topology.cluster_map import can_decide
 
 if TYPE_CHECKING:
     from kvctl.cluster.state.process_registry import ChangeRecord
@@ -46,6 +47,28 @@ def voters(known: ChangesAnswer) -> list[str]:
         for name in sorted(known.members)
         if known.standing.get(name) != "joining" and name not in known.lost
     ]
+
+
+def active_members(known: ChangesAnswer) -> set[str]:
+    """Return the members that are not marked as lost."""
+    return known.members.keys() - known.lost
+
+
+def intact_members(responses: Mapping[str, ChangesAnswer]) -> list[str]:
+    """Return the members that run on their registered disks, the best informed first."""
+    ranked = best_informed(responses)
+    return [
+        name
+        for name in ranked
+        if responses[name].uuid == responses[ranked[0]].members.get(name)
+        and not responses[name].in_doubt
+    ]
+
+
+def has_quorum(responses: Mapping[str, ChangesAnswer]) -> bool:
+    """Return True if the responding nodes can decide the topology after the newest one."""
+    newest = newest_response(responses)
+    return newest is not None and can_decide(voters(newest), intact_members(responses))
 
 
 def is_partway(record: ChangeRecord, newest: ChangesAnswer) -> bool:

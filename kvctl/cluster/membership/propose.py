@@ -10,7 +10,7 @@ steps are undone.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -39,10 +39,16 @@ INDETERMINATE_ERRORS = (WaitTimeoutError, ClusterUnreachableError, KeyboardInter
 _CONNECT_TIMEOUT_S = 5.0
 
 
-def plan_change(cluster: Deployment, nodes: AdminClient, request: ChangeRequest) -> PlanAnswer:
+def plan_change(
+    cluster: Deployment,
+    nodes: AdminClient,
+    request: ChangeRequest,
+    among: Collection[str] | None = None,
+) -> PlanAnswer:
     """Return the plan for a change, and begin the change if `request.commit` has a plan version.
 
-    Raises the nodes' error if they reject the change, and `ClusterUnreachableError`.
+    `among` limits the nodes whose topologies count. Raises the nodes' error if they reject the
+    change, and `ClusterUnreachableError`.
     """
     if set(nodes.names) <= set(request.remove):
         raise InvalidRequestError(
@@ -51,8 +57,9 @@ def plan_change(cluster: Deployment, nodes: AdminClient, request: ChangeRequest)
         )
     for _ in cluster.poll(_CONNECT_TIMEOUT_S):
         responses = nodes.broadcast(CHANGES)
+        counted = {name: responses[name] for name in responses if among is None or name in among}
         try:
-            return _query_first_responsive(nodes, _planners(nodes, request, responses), request)
+            return _query_first_responsive(nodes, _planners(nodes, request, counted), request)
         except UnavailableError as error:
             rejection = error
             if error.hint != RETRY_HINT:
@@ -133,7 +140,7 @@ def begin_change(
     with cluster.admin() as nodes:
         plan = plan_change(cluster, nodes, change.request())  # validate before changing anything
         if version is not None:
-            _check_version(version, change, plan)
+            check_version(version, change, plan)
         if change.lost:
             declare_lost(cluster, change.lost, by_force=change.by_force, timeout_s=timeout_s)
             plan = _plan_after_loss(cluster, nodes, change, timeout_s)
@@ -167,7 +174,7 @@ def begin_change(
         return begun
 
 
-def _check_version(version: str, change: MembershipChange, plan: PlanAnswer) -> None:
+def check_version(version: str, change: MembershipChange, plan: PlanAnswer) -> None:
     """Raise `ContradictionError` unless `version` identifies this plan."""
     if version != change.plan_version(plan.version):
         problem = (

@@ -51,7 +51,10 @@ from kvctl.processes.discovery import (
 from kvctl.processes.presence import ELSEWHERE
 from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig, NodeSpec, StorageConfig
+from kvctl_node.config.forced_removals import block_hint
+from kvctl_node.config.loader import read_removals
 from kvctl_node.config.permissions import is_missing
+from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.ring.ownership import replica_shares
@@ -127,7 +130,8 @@ def run_health_check(
             snapshot = None  # a different process responded
         health, reason = _node_health(directory, name, run, state, snapshot, config.storage)
         notes = [reason, ELSEWHERE if name in elsewhere else "", losses.get(name, "")]
-        notes += [_lost_note(name, views), streaming.get(name, "") if snapshot else ""]
+        notes += [_blocked_note(directory, config, snapshot) or _lost_note(name, views)]
+        notes += [streaming.get(name, "") if snapshot else ""]
         if name in outdated:
             notes.append(_OTHER_VERSION.format(outdated[name].version))
         return NodeStatus(
@@ -156,6 +160,19 @@ def run_health_check(
         linearizable=config.linearizable,
         split=describe_split(views) or UNSET,
     )
+
+
+def _blocked_note(
+    directory: ClusterDirectory, config: ClusterConfig, snapshot: NodeSnapshot | None
+) -> str:
+    """Return why a force-removal keeps the node from serving and how to go on, or else ""."""
+    if snapshot is None or not snapshot.blocked:
+        return ""
+    try:
+        hint = block_hint(config.names, read_removals(directory.path), f"kvctl -c {config.name}")
+    except ConfigError as error:
+        hint = error.message
+    return f"{snapshot.blocked}; {hint}"
 
 
 def _lost_note(name: str, views: dict[str, ChangesAnswer]) -> str:

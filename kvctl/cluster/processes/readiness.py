@@ -87,6 +87,7 @@ def wait_until_ready(
     show_progress: Callable[[str, float], None] = ignore_progress,
     extends_timeout: bool = False,
     unblock: Callable[[AdminClient, Sequence[str]], None] | None = None,
+    find_blocked: Callable[[AdminClient, Sequence[str]], list[str]] = lambda *_: [],
 ) -> Snapshots:
     """Wait until the awaited nodes are serving and linked to all other running nodes.
 
@@ -94,6 +95,7 @@ def wait_until_ready(
     node that needs stopped nodes to become ready is not waited for, and is reported to `warn`. With
     `extends_timeout`, the timeout counts from the last progress. While a node has a stale or new
     disk, or no new link comes up, `unblock` is called in each round with the nodes that responded.
+    So is `find_blocked`, which returns the force-removed nodes that cannot become ready.
 
     `processes` contains all running nodes, including the awaited ones. Other nodes are ignored if
     they are paused or unresponsive. Returns the last snapshots. Raises `NodeStartError` if an
@@ -118,7 +120,9 @@ def wait_until_ready(
             snapshots = nodes.connections.query_status(running, timeout_s=round_s)
             # Until the first membership change, a node takes its ring from the configuration.
             stranded = _stranded(nodes, processes, snapshots) if config.members_changed else []
-            missing = check_readiness(awaited_names, processes, snapshots, stranded)
+            blocked = find_blocked(nodes, tuple(snapshots))
+            stranded = [name for name in stranded if name not in blocked]
+            missing = check_readiness(awaited_names, processes, snapshots, stranded + blocked)
             missing = missing or check_read_quorums(config, snapshots)
             if not missing:
                 if stranded:
@@ -194,6 +198,8 @@ def check_readiness(
             return f"an unexpected process is responding as {name}"
     members = [name for name in _members(snapshots) if name not in stranded]
     for node in members:
+        if snapshots[node].blocked and not any(_is_cut(snapshots, node, peer) for peer in members):
+            return f"{node} has not rejoined since its force-removal began"
         for peer in members:
             if node == peer or (node not in awaited_names and peer not in awaited_names):
                 continue

@@ -124,6 +124,7 @@ def create_cluster(
     create_keys(directory.keys, config.names)
     for name in config.names:
         make_private_directory(directory.node(name))
+    directory.save_removals({})  # An earlier cluster may have left some.
     directory.write_format()
     config = msgspec.structs.replace(config, made_at=str(directory.current_origin()))
     directory.save(config)
@@ -186,7 +187,7 @@ def start_all(state: LockedState, *, timeout_s: float | None) -> tuple[tuple[str
     conflict = ""
     for attempt in range(1, _PORT_ATTEMPTS + 1):
         try:
-            return start_nodes(state, (), timeout_s=timeout_s), conflict
+            return start_nodes(state, (), timeout_s=timeout_s, reports_blocked=False), conflict
         except PortTakenError as error:
             if not can_reassign or attempt == _PORT_ATTEMPTS:
                 raise

@@ -33,6 +33,8 @@ from kvctl.processes.discovery import (
 from kvctl.processes.supervisor import ScheduledAction
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
+from kvctl_node.config.forced_removals import Removals
+from kvctl_node.config.loader import read_removals
 from kvctl_node.errors import ConfigError, OpenFilesError
 
 _REQUEST_TIMEOUT_S = 0.5
@@ -71,6 +73,15 @@ class LockedState:
             # A gateway or autoscaler from another release might not understand this one's data.
             restart_background_processes(self.directory)
         self.config = self.directory.save(config)
+
+    @property
+    def removals(self) -> Removals:
+        """The force-removals that have begun. Raises `ConfigError` if they are unreadable."""
+        return read_removals(self.directory.path)
+
+    def record_removals(self, removals: Removals) -> None:
+        """Durably replace the record of force-removals."""
+        self.directory.save_removals(removals)
 
     def is_from_other_release(self) -> bool:
         """Return True if another kvctl version or data format last wrote the directory."""

@@ -11,6 +11,7 @@ import msgspec
 
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.dc_defaults import ExplicitSettings, apply_dc_defaults
+from kvctl_node.config.forced_removals import REMOVALS_FILE, ForcedRemoval, Removals
 from kvctl_node.config.parsing import (
     DECODE_ERRORS,
     describe_decode_error,
@@ -18,6 +19,7 @@ from kvctl_node.config.parsing import (
     read_json,
     read_toml,
 )
+from kvctl_node.config.permissions import hint_if_denied
 from kvctl_node.config.sections import AutoscaleConfig
 from kvctl_node.config.suggestions import simplify_reason, unknown_field_hint
 from kvctl_node.errors import ConfigError
@@ -157,3 +159,21 @@ def encode_config(config: ClusterConfig) -> bytes:
         if fields["autoscale"][name] == getattr(AutoscaleConfig(), name):
             del fields["autoscale"][name]
     return msgspec.json.format(msgspec.json.encode(fields), indent=2)
+
+
+def read_removals(cluster_directory: Path) -> Removals:
+    """Return the recorded removals. Raises `ConfigError` if the file exists but is unreadable."""
+    path = cluster_directory / REMOVALS_FILE
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=dict[str, ForcedRemoval])
+    except FileNotFoundError:
+        return {}
+    except OSError as error:
+        raise ConfigError(
+            f"cannot read {path}: {error.strerror}", hint_if_denied(error, path)
+        ) from error
+    except DECODE_ERRORS as error:
+        raise ConfigError(
+            f"{path} is corrupt: {error}",
+            hint="delete the file, then run `kvctl up` to start all nodes together",
+        ) from error

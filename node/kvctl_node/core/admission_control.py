@@ -5,7 +5,8 @@ A node restricts the messages that it handles in three cases:
 * If the sender's ring epoch differs, the node handles only messages that do not depend on the ring
   (see `FENCED`).
 * If the node's disk may be stale, it handles only messages that need no data (`WITHOUT_DATA`).
-* If the node is not a member, it also handles only messages that need no data.
+* If the node is not a member, or its force-removal has begun, it also handles only messages that
+  need no data.
 
 In the last two cases, data requests are rejected so that the sender can immediately try another
 node. Backpressure under overload is applied separately, in `kvctl_node.coordinator.validation`.
@@ -19,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import get_args
 
+from kvctl_node.config.forced_removals import describe_block
 from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, Failed
@@ -135,9 +137,13 @@ class EpochFence:
         return deferred
 
 
-def admission_rejection(request: DATA_REQUESTS, name: str, refusal: Refusal) -> Failed:
+def admission_rejection(
+    request: DATA_REQUESTS, name: str, refusal: Refusal, block_hint: str = ""
+) -> Failed:
     """Return the definite failure for a data request that node `name` cannot serve."""
-    if refusal in (Refusal.REMOVED, Refusal.NOT_JOINED):
+    if refusal is Refusal.BLOCKED:
+        message, hint = describe_block(name), block_hint
+    elif refusal in (Refusal.REMOVED, Refusal.NOT_JOINED):
         standing = "was removed from" if refusal is Refusal.REMOVED else "has not joined"
         message = f"{name} {standing} the cluster"
         hint = "send the request to a current member of the cluster"

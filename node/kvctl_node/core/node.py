@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kvctl_node.config import ClusterConfig
+from kvctl_node.config.forced_removals import Removals, block_hint, describe_block
 from kvctl_node.core.admin.handlers import AdminHandlers
 from kvctl_node.core.admin.status import build_liveness_view, build_snapshot
 from kvctl_node.core.admission_control import (
@@ -103,6 +104,7 @@ class Node:
         self._authority = parts.authority
         self._refusal: Refusal | None = None
         """Why the node rejects data requests and ignores probes in this turn, or None."""
+        self._removals: Removals = {}
         self._on_peer = self._peer_handlers()
         self._on_client = self._client_handlers()
         register_admin_commands(parts, self.admin)
@@ -213,6 +215,20 @@ class Node:
         self.parts.anti_entropy.start(now)
         self.timers.on_tick(now)
 
+    def on_removals(self, removals: Removals) -> None:
+        """Handle the record of force-removals: before `start`, and if it changes while blocked."""
+        self._removals = removals
+        self._update_block()
+
+    def _update_block(self) -> None:
+        """Block this node if its removal is recorded, unless it has been readmitted since."""
+        removal = self._removals.get(self._ring.name)
+        own = self._consensus.topology_log.newest.by_name.get(self._ring.name)
+        is_admitted = own is not None and not own.lost and self._consensus.is_member
+        if removal and own and is_admitted and own.joined_epoch > removal.epoch:
+            self._removals, removal = {}, None
+        self._authority.set_blocked(blocked=removal is not None)
+
     def turn(self, arrivals: Arrivals, now: Instant) -> Instant:
         """Handle the input, run any due timers, and return the turn's time on the cluster clock.
 
@@ -260,6 +276,7 @@ class Node:
             self.parts.addresses.update(chain.newest)
             self._membership.ban_disks(self._ring.removed)
             self._update_own_membership()
+            self._update_block()
             # Replacing a member's disk changes the topology but not the ring.
             if self._ring.map.hash != before.hash or (is_first and self._ring.moving):
                 self._on_ring_change(now)
@@ -454,12 +471,14 @@ class Node:
     ) -> None:
         """Reject a peer's data requests and ignore its probes, so that the node appears down."""
         self.timers.poll_requested = True
+        is_blocked = self._refusal is Refusal.BLOCKED
+        reason = "force-removal in progress" if is_blocked else "stale-disk check in progress"
         for message in messages:
             if type(message) is Forward and not self._router.forward_filter.admit(sender, message):
                 continue
             if isinstance(message, PEER_REQUESTS):
                 self.parts.replica_service.reject(
-                    sender, message.id, FailureKind.UNAVAILABLE, "stale-disk check in progress"
+                    sender, message.id, FailureKind.UNAVAILABLE, reason
                 )
         self._dispatch(
             sender, [message for message in messages if isinstance(message, WITHOUT_DATA)], now
@@ -500,9 +519,10 @@ class Node:
     ) -> list[ClientRequest]:
         """Reject the requests that need the node's data, and return the remaining requests."""
         others: list[ClientRequest] = []
+        name, hint = self._ring.name, block_hint(self._config.names, self._removals)
         for request in requests:
             if isinstance(request, DATA_REQUESTS):
-                self.outbox.reply(client, admission_rejection(request, self._ring.name, refusal))
+                self.outbox.reply(client, admission_rejection(request, name, refusal, hint))
             else:
                 others.append(request)
         return others
@@ -525,6 +545,8 @@ class Node:
         snapshot.members = self.liveness_view(now)
         parts.anti_entropy.fill_in(snapshot)
         self._disk_check.fill_in(snapshot)
+        if self._authority.refusal is Refusal.BLOCKED:
+            snapshot.blocked = describe_block(self._ring.name)
         if snapshot.state == "ok":
             snapshot.state = self._consensus.transition_state or snapshot.state
         self.add_runtime_stats(snapshot)

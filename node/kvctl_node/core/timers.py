@@ -82,7 +82,7 @@ class Timers:
             self._requests.on_tick(now)
             if self._authority.needs_disk_check:
                 self._disk_check.on_tick(now)
-            if not self._authority.needs_disk_check:  # The check may have just finished.
+            if self._may_replicate:  # The check may have just finished.
                 for part in self._replication_tasks:
                     part.on_tick(now)
         if now.monotonic_s >= self._membership.next_s():
@@ -92,13 +92,19 @@ class Timers:
                 now, is_cluster_clean=self._membership.is_cluster_clean
             )
 
+    @property
+    def _may_replicate(self) -> bool:
+        return not (self._authority.needs_disk_check or self._authority.is_blocked)
+
     def next_s(self) -> float:
         """Return the monotonic time at which the earliest timer is due."""
         parts = list(self.runtime_timers)
         if self._authority.knows_ring:
             parts.append(self._requests)
-            is_stale = self._authority.needs_disk_check
-            parts += [self._disk_check] if is_stale else self._replication_tasks
+            if self._authority.needs_disk_check:
+                parts.append(self._disk_check)
+            if self._may_replicate:
+                parts += self._replication_tasks
         due_s = [part.next_s() for part in parts]
         next_s = min(self._membership.next_s(), self._consensus.next_s, *due_s)
         self.next_poll_s = min(self.next_poll_s, next_s)

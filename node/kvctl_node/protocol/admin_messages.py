@@ -418,6 +418,10 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """The UUIDs of the disks that the topology has permanently removed."""
     overruled: bool = False
     """Whether the topology disregards records that this node may have accepted as a member."""
+    joined_epochs: dict[str, int] = {}
+    """The epoch at which each member's disk was admitted. Empty before release 0.14.0."""
+    blocked: bool = False
+    """Whether the node serves no data because its force-removal has begun."""
 
 
 class NewMember(msgspec.Struct, frozen=True, kw_only=True):

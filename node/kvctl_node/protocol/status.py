@@ -271,6 +271,8 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     """Why quarantined SSTables cannot be discarded yet, or "" if nothing prevents it."""
     screening: str = ""
     """Why a stale-disk check is blocking requests, or "" if none is running."""
+    blocked: str = ""
+    """Why a force-removal keeps the node from serving, or "" if none does."""
     forgotten_copies_dropped: int = 0
     """Number of records that the stale-disk check dropped because peers had reaped their keys."""
     reap_watermark_ms: int = 0

@@ -25,13 +25,17 @@ def cluster():
 
 
 def take_over(cluster, *survivors, as_0_12_0=False):
-    """Have some nodes mark all the others as lost, and then accept writes."""
+    """Have some nodes mark all the others as lost, and then accept writes.
+
+    No node stays blocked, as in releases before 0.14.0 and after a home has been restored.
+    """
     cluster.run_only(survivors)
     others = [name for name in cluster.config.names if name not in survivors]
     if as_0_12_0:
         cluster.command(survivors[0], LOST, names=others, force_from=1)
     else:
         declare_lost(cluster.deployment, others, by_force=True, timeout_s=5)
+        cluster.record_removals({})
     cluster.run_for(0.1)
     cluster.write(survivors[0], f"on {survivors[0]} ")
     assert f"on {survivors[0]} 0" in cluster.acknowledged
@@ -89,7 +93,7 @@ def test_losing_disk_goes_to_lost_found_if_the_later_removal_completes(cluster):
     take_over(cluster, "n1")
     cluster.run_only(["n2"])
     cluster.force_remove(["n1", "n3"])
-    assert "n1" in cluster.deployment.lost_found
+    assert "n1" in cluster.saved_nodes
     assert not cluster.deployment.run.was_split
 
 
@@ -98,6 +102,7 @@ def test_node_that_joined_the_losing_side_keeps_its_records(cluster):
     take_over(cluster, "n1", as_0_12_0=True)
     cluster.run_only(["n2", "n3"])
     cluster.members.begin(replacement_request(cluster.config, "n1", gives_up=True))
+    cluster.record_removals({})
     assert cluster.run_until(lambda: not cluster.topology("n4").is_changing)
     cluster.run_for(1)
     cluster.run_only(["n4"])
@@ -105,7 +110,7 @@ def test_node_that_joined_the_losing_side_keeps_its_records(cluster):
     assert "only on n40" in cluster.acknowledged
     cluster.run_only(())
     cluster.check_recovery()
-    assert cluster.deployment.lost_found == ["n4"]
+    assert cluster.saved_nodes == ["n4"]
     assert not cluster.missing_keys()
 
 
@@ -174,7 +179,7 @@ def test_removed_majority_keeps_its_writes_even_if_the_registry_is_lost(cluster)
     cluster.write("n2", "majority", w=2)
     cluster.deployment.record_cluster(ClusterRun())
     cluster.check_recovery()
-    assert cluster.deployment.lost_found == ["n2", "n3"]
+    assert cluster.saved_nodes == ["n2", "n3"]
 
 
 @pytest.mark.parametrize("is_repeated", [False, True])

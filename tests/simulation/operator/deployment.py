@@ -18,8 +18,10 @@ from kvctl.engine.execute_change import REBALANCE_TIMEOUT_S
 from kvctl.errors import LockedError, NodeStartError, WaitTimeoutError
 from kvctl.sim.driver import Driver
 from kvctl.sim.hosts import SimulatedHosts
+from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl.sim.tasks import Signal, Task, current_task
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config.forced_removals import Removals
 from kvctl_node.membership.identity import CLUSTER_MAP
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
@@ -113,8 +115,8 @@ class SimulatedDeployment(LockedDeployment):
         self.on_left_stopped: Callable[[str], None] = lambda name: None
         self.on_message: Callable[[str], None] = lambda message: None
         self.finalizers: list[Task] = []
-        self.lost_found: list[str] = []
-        """The discarded nodes whose disks `kvctl recover` would read."""
+        self.lost_found: list[tuple[str, MemoryStorageEngine]] = []
+        """The disks that `kvctl recover` would read, with the names of their nodes."""
 
     @property
     def config(self) -> ClusterConfig:
@@ -123,6 +125,10 @@ class SimulatedDeployment(LockedDeployment):
     @property
     def run(self) -> ClusterRun:
         return self._run
+
+    @property
+    def removals(self) -> Removals:
+        return self._hosts.removals
 
     def admin(self) -> AdminClient:
         return _AdminClient(self.config, self._connections)
@@ -160,11 +166,16 @@ class SimulatedDeployment(LockedDeployment):
 
     def save(self, config: ClusterConfig) -> None:
         _check_alive()
+        assert config.quorum.n <= len(config.nodes), "the real deployment rejects this"
         self._hosts.config = replace(config, limits=self.config.limits)  # They may be tiny.
 
     def record_cluster(self, run: ClusterRun) -> None:
         _check_alive()
         self._run = run
+
+    def record_removals(self, removals: Removals) -> None:
+        _check_alive()
+        self._hosts.record_removals(removals)
 
     def record_snapshots(self, snapshots: Snapshots) -> None:
         """Do nothing, because a host records its node's identity at every start."""
@@ -194,10 +205,24 @@ class SimulatedDeployment(LockedDeployment):
         document = None if host.node else host.storage.metadata(CLUSTER_MAP)
         return ClusterMap.from_document(document) if document else None
 
+    def save_overruled_disks(self, names: Sequence[str]) -> None:
+        for name, removal in self.removals.items():
+            if name in names and removal.is_overruled:
+                self._save_disk(name)
+                self.record_removals({**self.removals, name: replace(removal, is_overruled=False)})
+
+    def _save_disk(self, name: str) -> None:
+        _check_alive()
+        saved = MemoryStorageEngine()
+        saved.restore(self._hosts.snapshot_disk(name))
+        self.lost_found.append((name, saved))
+        self._hosts.wipe(name)
+
     def discard_node(self, name: str, *, is_empty: bool) -> None:
         self.stop_nodes([name])
+        self.save_overruled_disks([name])
         if not is_empty and self.run.was_split:
-            self.lost_found.append(name)
+            self._save_disk(name)
         nodes = tuple(spec for spec in self.config.nodes if spec.name != name)
         self.save(replace(self.config, nodes=nodes))
         self.update_nodes([name], given_up=False, proposed_epoch=0)

@@ -9,6 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from msgspec.structs import asdict
+
+from kvctl.cluster.membership.blocking import release_nodes
 from kvctl.cluster.membership.diagnoses import membership_diagnoses
 from kvctl.cluster.membership.restore_votes import Responses, unblock_startup
 from kvctl.engine.change_request import MembershipChange, decommission_request
@@ -16,25 +19,51 @@ from kvctl.engine.inventory import Diagnosis
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
 from kvctl.sim.tasks import current_task
+from kvctl_node.causality.dvvset import decode_object
+from kvctl_node.causality.register import is_proposal, to_proposal
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.admin_messages import CHANGES, LOST
-from kvctl_node.protocol.client_messages import ClientAdmin, Failed, PutKind
+from kvctl_node.protocol.client_messages import (
+    ClientAdmin,
+    ClientConditionalPut,
+    Failed,
+    GetDone,
+    PutKind,
+)
 from tests.scenarios.responses import values
 from tests.simulation.operator.deployment import SimulatedDeployment, SimulatedMembers
 
 TIMEOUT_S = 30.0
 ADVICE_ROUNDS = 3
-_EFFECTS = ("save", "record_cluster", "start_new_nodes", "stop_nodes", "discard_node")
+_EFFECTS = (
+    "save",
+    "record_cluster",
+    "record_removals",
+    "start_new_nodes",
+    "stop_nodes",
+    "save_overruled_disks",
+    "discard_node",
+)
 
 
 class InterruptibleCluster(SimulatedCluster):
     """A cluster with a few keys, its operator's commands, and the writes that it must keep."""
 
     def __init__(self, nodes: int, seed: int = 0) -> None:
-        super().__init__(nodes, partitions=8, mode="sloppy", seed=seed)
+        config = ClusterConfig(
+            nodes=tuple(NodeSpec(f"n{number + 1}") for number in range(nodes)),
+            quorum=QuorumConfig(min(3, nodes), 2, 2, "sloppy"),
+            partitions=8,
+            cluster_id="virtual",
+            linearizable=("lock/",),
+        )
+        super().__init__(config=config, seed=seed)
         self.driver = Driver(self, seed)
         self.deployment = SimulatedDeployment(self.driver)
         self.members = SimulatedMembers(self.deployment)
         self.acknowledged: list[str] = []
+        self.locks: dict[str, list[str]] = {}
+        """The holders to which each lock was granted."""
         self._on_step: Callable[[], None] = lambda: None
         self._epochs_seen: set[int] = set()
         for name in _EFFECTS:
@@ -72,11 +101,27 @@ class InterruptibleCluster(SimulatedCluster):
         """Return the running nodes' views of the topology."""
         return self.deployment.admin().broadcast(CHANGES)
 
-    def write(self, via: str, prefix: str, *, w: int = 1) -> None:
+    def write(self, via: str, prefix: str, *, w: int = 1, count: int = 4) -> None:
         """Try to write a few new keys, and remember those that are acknowledged."""
-        for key in (f"{prefix}{number}" for number in range(4)):
+        for key in (f"{prefix}{number}" for number in range(count)):
             if not isinstance(self.put(via, key, key, w=w, kind=PutKind.BLIND), Failed):
                 self.acknowledged.append(key)
+
+    def take_lock(self, via: str, name: str) -> bool:
+        """Try to create a linearizable key for a new holder. Return True if that succeeds."""
+        key = f"lock/{name}"
+        holder = f"holder {len(self.locks.get(key, ()))}"
+        request = self.put_request(key, f"{holder} via {via}")
+        self.send(via, ClientConditionalPut(**asdict(request), if_revision=0))
+        if isinstance(self.await_reply(request.id), Failed):
+            return False
+        self.locks.setdefault(key, []).append(request.value.decode())
+        return True
+
+    @property
+    def saved_nodes(self) -> list[str]:
+        """The nodes whose disks are in `lost+found`."""
+        return [name for name, _ in self.deployment.lost_found]
 
     # ------------------------------------------------------------ commands
 
@@ -89,8 +134,17 @@ class InterruptibleCluster(SimulatedCluster):
         self.run_for(0.01)  # until their last messages have been dropped
         for name in wanted:
             if self.hosts[name].node is None:
+                self.deployment.save_overruled_disks([name])
                 self.hosts[name].retired = False
                 self.start(name)
+        self.run_for(0.1)
+
+    def start_only(self, names: Iterable[str]) -> None:
+        """Do what `kvctl down` and then `kvctl start --no-wait` do."""
+        self.run_only(())
+        self.run_only(names)
+        with self.deployment.lock():
+            release_nodes(self.deployment, self.responses())
         self.run_for(0.1)
 
     def change(self, change: MembershipChange) -> None:
@@ -128,6 +182,7 @@ class InterruptibleCluster(SimulatedCluster):
             if self._is_idle():
                 return
             with deployment.lock():
+                release_nodes(deployment, self.responses())
                 unblock_startup(deployment, deployment.admin(), self.running(), deployment.notify)
 
     def _is_idle(self) -> bool:
@@ -139,6 +194,7 @@ class InterruptibleCluster(SimulatedCluster):
                 self.topology(name) == newest
                 and not self.node(name).parts.consensus.is_voting
                 and not self.node(name).parts.authority.data_loss
+                and not self.node(name).parts.authority.is_blocked
                 for name in newest.by_name
             )
         )
@@ -169,15 +225,29 @@ class InterruptibleCluster(SimulatedCluster):
             assert values(self.get(name, f"after {name}")) == ["v"]
 
     def missing_keys(self) -> list[str]:
-        """Return the acknowledged keys that are neither readable nor in `lost+found`."""
-        via, saved = self.config.names[0], self.deployment.lost_found
+        """Return the keys with an acknowledged value that is neither served nor in `lost+found`."""
+        via = self.config.names[0]
+        written = [(key, key) for key in self.acknowledged]
+        written += [(key, holder) for key, holders in self.locks.items() for holder in holders]
 
-        def is_kept(key: str) -> bool:
+        def is_kept(key: str, value: str) -> bool:
             position = self.ring.partition_of(key.encode()), key.encode()
-            is_saved = any(self.hosts[name].storage.get(*position) for name in saved)
-            return is_saved or values(self.get(via, key, r=self.ring.n)) == [key]
+            copies = [disk.get(*position) for _, disk in self.deployment.lost_found]
+            if any(copy and value.encode() in _values(copy.content) for copy in copies):
+                return True
+            reply = self.get(via, key, r=0 if key in self.locks else self.ring.n)
+            return isinstance(reply, GetDone) and _values(reply.content) == [value.encode()]
 
         for _ in self.deployment.poll(TIMEOUT_S, every_s=2):  # until the hints are delivered
-            if not (missing := [key for key in self.acknowledged if not is_kept(key)]):
+            if not (written := [item for item in written if not is_kept(*item)]):
                 break
-        return missing
+        return [key for key, _ in written]
+
+
+def _values(content: bytes) -> list[bytes | None]:
+    if not content:
+        return []
+    stored = decode_object(content)
+    if is_proposal(stored):
+        return [to_proposal(stored).value]
+    return [sibling.value for sibling in stored.siblings]

@@ -107,6 +107,8 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             previous_hash=newest.previous_hash.hex(),
             removed_disks=newest.removed,
             overruled=consensus.topology_log.is_overruled,
+            joined_epochs={member.name: member.joined_epoch for member in newest.members},
+            blocked=self.replica.authority.is_blocked,
         )
 
     def _transfer_blockers(self) -> Iterator[str]:
@@ -252,7 +254,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             running = others & self.liveness.connected
             if silent := sorted(name for name in running if not self.liveness.is_heard(name, now)):
                 raise UnavailableError(f"cannot reach {', '.join(silent)}", SILENT_PEER_HINT)
-            others -= running
+            others -= {*running, self.ring.name}
         if not others:
             return
         hint = f"run `kvctl node rm {' '.join(sorted({*others, *force_removed}))} --lost` first"
@@ -349,7 +351,8 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         are_admitted = all(current.has_disk(*disk) for disk in request.new_disks.items())
         if are_lost and are_admitted and not request.above:
             return self.on_changes(request, now)
-        if all(voter.name in request.names for voter in current.voters):
+        readmits = request.force_from is not None and not current.lost.isdisjoint(request.new_disks)
+        if all(voter.name in request.names for voter in current.voters) and not readmits:
             raise InvalidRequestError("cannot mark every voting member as lost")
         if request.force_from is None:
             self.consensus.request_topology(declare_lost(current, request.names))

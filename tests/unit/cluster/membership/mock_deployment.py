@@ -11,7 +11,7 @@ from kvctl.cluster.state.process_registry import ClusterRun
 
 def mock_deployment(nodes: Any = None, **attributes: Any) -> Mock:
     """Return a deployment whose polling loops run once per second of timeout, without sleeping."""
-    cluster = Mock(**{"run": ClusterRun()} | attributes)
+    cluster = Mock(**{"run": ClusterRun(), "removals": {}} | attributes)
     cluster.admin = lambda: nullcontext(nodes)
     cluster.lock = lambda: nullcontext(cluster)
     cluster.poll = lambda timeout_s, **_: range(1 + int(timeout_s))

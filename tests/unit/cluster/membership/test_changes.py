@@ -360,9 +360,11 @@ def test_every_node_cannot_be_removed() -> None:
 
 
 def test_consensus_is_not_bypassed_while_a_remaining_node_is_unresponsive() -> None:
-    nodes = Mock(names=NAMES[:3], broadcast=lambda *_: {"n1": changes_response("n1")})
+    members = {name: f"disk-of-{name}" for name in CONFIG.names}
+    responses = {"n1": changes_response("n1", members=members)}
+    nodes = Mock(names=CONFIG.names, broadcast=lambda *_: responses)
     with pytest.raises(ContradictionError, match="n2"):
-        declare_lost(mock_deployment(nodes), ["n3"], by_force=True, timeout_s=0)
+        declare_lost(mock_deployment(nodes, config=CONFIG), ["n4"], by_force=True, timeout_s=0)
     nodes.query.assert_not_called()
 
 

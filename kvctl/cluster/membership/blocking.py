@@ -1,0 +1,120 @@
+"""When a force-removal blocks a node, and when the node is released.
+
+A node is blocked from just before its removal is proposed (`kvctl_node.config.forced_removals`). A
+timeout, an interrupt and a rollback all keep the record, because the node may still be marked as
+lost afterward. The record is cleared in these cases:
+
+* The node has been discarded.
+* The node has been readmitted. It notices that itself, and serves without waiting for kvctl.
+* The proposal has come to nothing (`_has_lapsed`).
+* The node's side overrules the removal (see `overruling`).
+
+The caller must hold the cluster's lock to change the record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Protocol
+
+from kvctl.cluster.membership.progress import (
+    active_members,
+    are_voting,
+    has_quorum,
+    newest_response,
+)
+from kvctl_node.config import ClusterConfig
+from kvctl_node.config.forced_removals import ForcedRemoval, Removals
+from kvctl_node.protocol.admin_messages import ChangesAnswer
+
+
+class RemovalRecorder(Protocol):
+    """Exclusive access to a cluster's record of force-removals."""
+
+    @property
+    def config(self) -> ClusterConfig: ...
+
+    @property
+    def removals(self) -> Removals: ...
+
+    def record_removals(self, removals: Removals) -> None: ...
+
+
+def block_nodes(
+    cluster: RemovalRecorder,
+    names: Collection[str],
+    removal: ForcedRemoval,
+    released: Collection[str] = (),
+) -> None:
+    """Block stopped nodes and release others, in one write. No existing block is weakened."""
+    before = cluster.removals
+    after = {name: before[name] for name in before if name not in released}
+    for name in names:
+        earlier = before.get(name, removal)
+        after[name] = ForcedRemoval(
+            epoch=max(removal.epoch, earlier.epoch),
+            skips_vote=removal.skips_vote or earlier.skips_vote,
+            is_overruled=removal.is_overruled or earlier.is_overruled,
+        )
+    if after != before:
+        cluster.record_removals(after)
+
+
+def release_nodes(cluster: RemovalRecorder, responses: Mapping[str, ChangesAnswer]) -> None:
+    """Clear the removals that the responses show to be over."""
+    before = cluster.removals
+    if before and (after := open_removals(before, cluster.config.names, responses)) != before:
+        cluster.record_removals(after)
+
+
+def open_removals(
+    removals: Removals, configured: Sequence[str], responses: Mapping[str, ChangesAnswer]
+) -> Removals:
+    """Return the removals that must still block their nodes."""
+    newest = newest_response(responses)
+    remaining = [name for name in configured if name not in removals] or configured
+
+    def is_over(name: str, removal: ForcedRemoval) -> bool:
+        if removal.is_overruled or newest is None or name not in active_members(newest):
+            return False
+        is_readmitted = newest.joined_epochs.get(name, 0) > removal.epoch
+        return is_readmitted or _has_lapsed(removal, remaining, responses, newest)
+
+    return {
+        name: removal
+        for name, removal in removals.items()
+        if name in configured and not is_over(name, removal)
+    }
+
+
+def _has_lapsed(
+    removal: ForcedRemoval,
+    remaining: Collection[str],
+    responses: Mapping[str, ChangesAnswer],
+    newest: ChangesAnswer,
+) -> bool:
+    """Return True if no unresponsive node can know a topology that marks the node as lost.
+
+    Any quorum includes a voter that has accepted or learned the result of a vote. A topology that
+    skipped the vote may be on a single node, so every remaining member has to respond.
+    """
+    if are_voting(responses):
+        return False
+    if set(remaining).difference(newest.lost) <= responses.keys():
+        return True
+    return newest.epoch >= removal.epoch and not removal.skips_vote and has_quorum(responses)
+
+
+def stuck_nodes(
+    removals: Removals, configured: Sequence[str], responses: Mapping[str, ChangesAnswer]
+) -> list[str]:
+    """Return the blocked nodes that the responding nodes can neither readmit nor release."""
+    if (newest := newest_response(responses)) is None:
+        return []
+    can_vote = has_quorum(responses) or responses.keys() >= set(configured)
+
+    def may_return(name: str) -> bool:
+        is_undecided = name in newest.lost or are_voting(responses)
+        return can_vote and is_undecided and name in newest.members
+
+    return [name for name in removals if name in responses and not may_return(name)]

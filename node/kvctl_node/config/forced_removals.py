@@ -1,0 +1,48 @@
+"""The record of the force-removals that have begun, which kvctl writes and the nodes read.
+
+A node that is force-removed while it is stopped cannot learn of that until it meets the remaining
+members. If it served in the meantime, the cluster would be split. kvctl therefore lists the node in
+`CLUSTER_DIR/removals.json` before it proposes the removal, and a listed node is *blocked*: it
+serves no data, but still gossips and votes, so that it can rejoin.
+
+The record has a file of its own, because the node's directory may be the lost disk, and earlier
+releases reject new fields in `cluster.json`. `kvctl.cluster.membership.blocking` maintains it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+REMOVALS_FILE = "removals.json"
+
+
+class ForcedRemoval(msgspec.Struct, frozen=True):
+    """The force-removal of one node."""
+
+    epoch: int
+    """The node has rejoined once a topology after this epoch has admitted its disk."""
+    skips_vote: bool = False
+    """Whether the node may have been marked as lost without a vote."""
+    is_overruled: bool = False
+    """Whether the node's disk is on the losing side of a split, and must move to `lost+found`."""
+
+
+Removals = Mapping[str, ForcedRemoval]
+"""The removals by node name."""
+
+
+def describe_block(*names: str) -> str:
+    """Return why these blocked nodes serve no data."""
+    verb, whose = ("serves", "its") if len(names) == 1 else ("serve", "their")
+    return f"{', '.join(names)} {verb} no reads or writes, because {whose} force-removal has begun"
+
+
+def block_hint(configured: Iterable[str], removals: Removals, tool: str = "kvctl") -> str:
+    """Return how to go on with blocked nodes. `tool` is the start of each suggested command."""
+    others = " ".join(name for name in configured if name not in removals)
+    return (
+        f"run `{tool} up` to start the other members, and heal any partition; if they are gone for "
+        f"good, run `{tool} node rm {others} --lost --force` to overrule the removal"
+    )
