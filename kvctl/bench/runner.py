@@ -175,6 +175,8 @@ def aggregate(options: WorkloadOptions, measurements: Sequence[Measurement]) -> 
         p50_ms=_percentile_ms(histogram, 50),
         p95_ms=_percentile_ms(histogram, 95),
         p99_ms=_percentile_ms(histogram, 99),
+        p999_ms=_percentile_ms(histogram, 99.9),
+        max_ms=_percentile_ms(histogram, 100),
         in_flight=options.in_flight * len(measurements),
         clients=len(measurements),
         echo_per_s=None,

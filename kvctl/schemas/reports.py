@@ -34,6 +34,11 @@ class BenchDocument(Document, kw_only=True):
     """Latency percentile in milliseconds, or null if no operation succeeded."""
     p99_ms: float | None
     """Latency percentile in milliseconds, or null if no operation succeeded."""
+    p999_ms: float | None = None
+    """The 99.9th percentile of the latency in milliseconds, or null if no operation succeeded."""
+    max_ms: float | None = None
+    """The highest latency of a successful operation in milliseconds, or null if there was none.
+    Like the percentiles, it is accurate to 1%."""
     in_flight: int
     """Maximum number of requests in flight, summed over all clients."""
     clients: int

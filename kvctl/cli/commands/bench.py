@@ -88,6 +88,8 @@ def bench(
     Every response is verified. An incorrect or stale value counts as an error, and the command then
     exits with code 1. Press Ctrl-C to stop early and print the results so far.
 
+    The latency of successful requests is reported as p50, p95, p99, p99.9 (`p999_ms`) and maximum.
+
     By default, each client keeps a fixed number of requests in flight. With --rate, requests follow
     a fixed schedule, and latency is measured from each request's scheduled time. Requests that a
     stall delays past the end of the run still count. A client that is behind schedule by then keeps
