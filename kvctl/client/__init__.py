@@ -30,6 +30,8 @@ Internal modules, in the order in which a request passes through them:
   them, and `timeouts` expires them. `write_fences` holds a write back while a canceled one could
   still replace it, and `read_window` limits the bytes of reads in flight.
 * `routing`: selects the coordinator. `topology_refresh` keeps its topology and connections current.
+* `slow_nodes`: finds the nodes that keep requests waiting. `detours` sends new requests around
+  them, and `hedging` sends an overdue read to a second node.
 * `connection`: queues the requests for one node, and tracks its health.
 * `environment`: the interfaces to the clocks, randomness and network. `zmq_transport` implements
   them with the encrypted sockets that `sockets` creates. `fd_budget` checks for descriptors.

@@ -18,18 +18,25 @@ from __future__ import annotations
 
 import random
 from collections import deque
+from collections.abc import Iterable
+from math import inf
+from typing import cast
+
+from msgspec.structs import replace
 
 from kvctl.client.clock import ClientClock
 from kvctl.client.connection import Connection, ConnectionGroup
 from kvctl.client.environment import Environment
 from kvctl.client.outcome import lost_response_error
 from kvctl.client.read_window import ReadWindow
-from kvctl.client.request import Pending
+from kvctl.client.request import Driver, Pending, PendingRead
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
+from kvctl.client.slow_nodes import SlowNodeDetector
 from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl.client.write_fences import WriteFences
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError
+from kvctl_node.protocol.client_messages import ClientGet
 
 IDLE_BACKLOG_BYTES_MAX = 8 * 1024 * 1024
 """A connection with a larger backlog is closed as soon as no write is using it."""
@@ -44,6 +51,7 @@ class Dispatcher:
 
     refresher: TopologyRefresher
     """Keeps the topology and connections current for a long-lived client."""
+    _detector: SlowNodeDetector
 
     def __init__(
         self, config: ClusterConfig, environment: Environment, *, dc: str | None = None
@@ -57,6 +65,7 @@ class Dispatcher:
         self._transport = environment.transport
         self._wall = environment.wall
         self.clock = ClientClock(self.monotonic, self._wall, skew_s=self._skew_s)
+        self._last_id = 0
         self._in_flight: dict[int, Pending] = {}
         self._fences = WriteFences()
         self._reads = ReadWindow()
@@ -67,6 +76,27 @@ class Dispatcher:
         self._group = ConnectionGroup(
             self._transport, config.limits.frame_bytes_max // 2, self.router.invalidate_health_cache
         )
+
+    def next_id(self) -> int:
+        """Return the next request ID, which also serves as a put's sequence number."""
+        self._last_id += 1
+        return self._last_id
+
+    def send_read(self, request: ClientGet, node: str, now: float) -> PendingRead:
+        """Queue a copy of a read for one node. It never times out, so `discard` it eventually."""
+        request = replace(request, id=self.next_id())
+        pending = PendingRead(cast(Driver, self), request, request.key, now, inf, inf, node)
+        self._in_flight[request.id] = pending
+        self._assign(pending, now)
+        return pending
+
+    def discard(self, reads: Iterable[PendingRead]) -> None:
+        """Stop waiting for reads from `send_read`, without holding that against their nodes."""
+        for pending in reads:
+            connection = self.router.current_connection(pending)
+            is_waiting = self._in_flight.pop(pending.request.id, None) is not None
+            if is_waiting and connection is not None and not self._dequeue(pending):
+                connection.add_backlog(pending)
 
     def _assign(self, pending: Pending, now: float, chosen: Connection | None = None) -> None:
         """Queue the request on `chosen` or the best connection, or handle the lack of one."""
@@ -85,6 +115,8 @@ class Dispatcher:
             self._on_no_node(pending, now)
             return
         pending.node = connection.name
+        if self.router.detours.is_active:
+            self.router.detours.pin(pending)
         if pending.quorum_before:
             pending.restore_quorum()
         pending.begin_attempt(now, self.clock, skew_s=self._skew_s)

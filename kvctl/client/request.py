@@ -174,6 +174,11 @@ class Pending(msgspec.Struct, eq=False):
         return isinstance(self.request, ClientPut | ClientGet | ClientScan)
 
     @property
+    def is_movable(self) -> bool:
+        """Whether this request is a get or a write that any replica of its key could coordinate."""
+        return self.via is None and bool(self.key) and not self.is_linearizable
+
+    @property
     def may_forward(self) -> bool:
         """Whether the receiving node may forward the request to another coordinator."""
         return not isinstance(self.request, ClientPut) or self.request.may_forward
@@ -435,7 +440,22 @@ class PendingGet(Pending):
 class PendingProbe(Pending):
     """A health check of a silent node, for which a rejection is the expected response."""
 
-    answer = (Failed,)
+    answer: ClassVar[tuple[type[ClientReply], ...]] = (Failed,)
+
+
+class PendingRead(PendingProbe):
+    """A read that the client sends to one node for its own purposes. Any response completes it."""
+
+    answer = (GetDone, Failed)
+
+
+class OutrunAttempt(PendingRead):
+    """The unanswered attempt of a get that a hedge has completed."""
+
+    @property
+    def is_movable(self) -> bool:
+        """True, because the get could have gone to any replica."""
+        return True
 
 
 class Page(NamedTuple):

@@ -8,14 +8,15 @@ Each `turn` has these steps:
 4. Read the monitors. A broken connection's unsent requests are rerouted unchanged, and its sent
    requests count as attempts without a response.
 5. Every `SWEEP_INTERVAL_S`, sweep all requests instead of keeping a timer for each. The sweep
-   handles deadlines, unresponsive nodes, stalled connection attempts and topology refreshes, and
-   flushes any requests that are still being coalesced.
+   handles slow nodes, hedged reads, deadlines, unresponsive nodes, stalled connection attempts and
+   topology refreshes, and flushes any requests that are still being coalesced.
 
 Nothing happens between turns: the loop runs only while the caller waits for a request or submits to
 a full batch. The loop belongs to one thread, and reconnects in a forked child.
 
-`replies` implements steps 3 and 4, and `timeouts` step 5. Both build on `dispatch`, which states
-the rules for retries. They are base classes of the loop, so a request passes through no extra call.
+`replies` implements steps 3 and 4, and `hedging` and `timeouts` step 5. They build on `dispatch`,
+which states the rules for retries, and are base classes of the loop, so a request passes through no
+extra call.
 """
 
 from __future__ import annotations
@@ -27,10 +28,11 @@ from threading import get_ident
 from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import concurrent_use_error
+from kvctl.client.hedging import ReadHedger
 from kvctl.client.outcome import abandon_request, lost_response_error
-from kvctl.client.replies import ReplyHandler
 from kvctl.client.request import Pending, PendingProbe
 from kvctl.client.routing import CONGESTION_MIN_REQUESTS
+from kvctl.client.slow_nodes import SlowNodeDetector
 from kvctl.client.timeouts import PAUSE_MIN_S, TimeoutHandler
 from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl.client.write_fences import WriteFences
@@ -40,7 +42,7 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 SWEEP_INTERVAL_S = 0.05
 
 
-class RequestLoop(ReplyHandler, TimeoutHandler):
+class RequestLoop(ReadHedger, TimeoutHandler):
     """The loop that routes, retries and completes one client's in-flight requests."""
 
     extra_fds_per_node = 0
@@ -56,20 +58,16 @@ class RequestLoop(ReplyHandler, TimeoutHandler):
         self.remembered: deque[Pending] | None = None
         """The most recent requests regardless of outcome, or None unless `Client.remember` is on.
         """
-        self._last_id = 0
         self._running_thread = 0  # ID of the thread that is running a turn, or 0.
         self.closed = False
         """Whether `close` has been called."""
         self.refresher = TopologyRefresher(self, self._transport.seed_nodes)
+        self._detector = SlowNodeDetector(self, is_multi_dc=bool(config.replicas))
+        self._hedges = {}
         for spec in config.nodes:
             self.add_connection(spec.name, spec.client_endpoint)
 
     # ------------------------------------------------------------ interface for clients and batches
-
-    def next_id(self) -> int:
-        """Return the next request ID, which also serves as a put's sequence number."""
-        self._last_id += 1
-        return self._last_id
 
     def set_next_id(self, number: int) -> None:
         """Make `number` the next request ID, unless that would reuse or lower an ID."""
@@ -239,6 +237,8 @@ class RequestLoop(ReplyHandler, TimeoutHandler):
         if ready:
             self._read(ready, now)
         if now >= self._sweep_at:
+            self._detector.on_sweep(self._in_flight, now, int((now + self.clock.ahead_s) * 1000))
+            self._hedge_reads(now)
             self._sweep(now)
             self._sweep_at = now + SWEEP_INTERVAL_S
         if self._reads.waiting:

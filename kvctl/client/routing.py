@@ -8,7 +8,7 @@ possible, because per-frame overhead dominates the cost of a read.
 A slow node (paused, or busy with a flush) accumulates requests until it holds nearly all of them.
 Requests therefore move from a congested replica to the least busy one. Overwrites do not move: two
 overwrites of a key through one node leave one value, but through two nodes they might leave
-siblings.
+siblings. They do bypass a node that has stopped making progress, within the limits of `detours`.
 
 With several data centers, the client prefers its own, and uses a remote node only if no local one
 can serve the request. The exception is a `local` put that got no response, which is retried only in
@@ -33,6 +33,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from kvctl.client.connection import Connection, ConnectionState
+from kvctl.client.detours import Detours
 from kvctl.client.outcome import no_response_error
 from kvctl.client.request import Pending
 from kvctl.text.node_names import summarize_list
@@ -53,8 +54,8 @@ CONGESTION_MIN_REQUESTS = 32
 CONGESTION_FACTOR = 2
 """A congested node has at least this multiple of the least busy node's outstanding requests."""
 
-_HEALTHY, _TO_CONNECT, FAILED_BEFORE, _STUCK, _SILENT = range(5)
-_REMOTE = _TO_CONNECT + 0.5
+_HEALTHY, TO_CONNECT, FAILED_BEFORE, _STUCK, _SILENT = range(5)
+_REMOTE = TO_CONNECT + 0.5
 """Rank of a node in another data center: after local nodes that are likely to respond, and before
 those that have failed.
 """
@@ -77,6 +78,7 @@ class Router:
         self._partition_of: Callable[[bytes], int] | None = None
         self._healthy_replicas: list[tuple[Connection, ...] | None] = []
         self._node_dcs: dict[str, str] = {}
+        self.detours = Detours(self._node_dcs)
         self.remote_nodes: set[str] = set()
         """The nodes that are known to be outside the client's data center."""
         self.add_node_dcs({spec.name: spec.dc for spec in config.nodes})
@@ -116,6 +118,10 @@ class Router:
         """Return whether a node is known to be outside the client's data center."""
         return name in self.remote_nodes
 
+    def share_dc(self, name: str, other: str) -> bool:
+        """Return whether two nodes are in the same data center."""
+        return self._node_dcs.get(name) == self._node_dcs.get(other)
+
     def record_failover(self, pending: Pending, coordinator: str) -> None:
         """Mark a request that a remote node coordinated, if it asked for a local quorum."""
         request = pending.request
@@ -149,6 +155,9 @@ class Router:
             replicas = self._find_healthy_replicas(partition)
         if not replicas:
             return None
+        if self.detours.is_active:
+            replicas = self.detours.preferred(pending, replicas)
+            self.detours.pin(pending)
         if pending.writes:
             first = replicas[0]
             return _least_busy(replicas, 0) if first.congested and not pending.is_ordered else first
@@ -177,7 +186,7 @@ class Router:
                 continue
             adjusted_rank: float = rank
             if pending.is_linearizable:
-                adjusted_rank = max(rank, _TO_CONNECT)
+                adjusted_rank = max(rank, TO_CONNECT)
             elif self.is_remote(connection.name):
                 adjusted_rank = _REMOTE + rank / 10
             if adjusted_rank < best_rank:
@@ -245,6 +254,8 @@ class Router:
                 for name in self.topology.owners_of(pending.key)
                 if name in self.connections
             ]
+        if self.detours.is_active:
+            replicas = list(dict.fromkeys([*self.detours.preferred(pending, replicas), *replicas]))
         others = [
             connection for connection in self.connections.values() if connection not in replicas
         ]
@@ -262,7 +273,7 @@ class Router:
             silent_node and isinstance(request, ClientPut) and request.w in self._local_w_values
         ):
             return True
-        return self._node_dcs.get(connection.name) == self._node_dcs.get(silent_node)
+        return self.share_dc(connection.name, silent_node)
 
     def _find_healthy_replicas(self, partition: int) -> tuple[Connection, ...]:
         assert self.topology is not None
@@ -308,9 +319,9 @@ def _rank(connection: Connection, pending: Pending, now: float) -> int | None:
     if state is ConnectionState.READY:
         return _HEALTHY
     if state is ConnectionState.IDLE:
-        return _TO_CONNECT
+        return TO_CONNECT
     if state is ConnectionState.CONNECTING:
-        return _TO_CONNECT if age_s < CONNECT_TIMEOUT_S else _STUCK
+        return TO_CONNECT if age_s < CONNECT_TIMEOUT_S else _STUCK
     return FAILED_BEFORE
 
 

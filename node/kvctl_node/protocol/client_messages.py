@@ -19,6 +19,8 @@ EXEMPT_ID_PREFIX = b"exempt-"
 """A connection whose ZeroMQ routing ID starts with this is not subject to client link faults."""
 RESET_FRAME = b""
 """The frame with which a node tells a client to close its connection, under `link --reset`."""
+HEALTH_CHECK_PREFIX = b".kvctl/health-check/"
+"""A client reads absent keys with this prefix to test whether a node can coordinate requests."""
 
 
 class PutKind(IntEnum):

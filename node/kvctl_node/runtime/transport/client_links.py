@@ -55,7 +55,7 @@ class ClientLinks:
         self._reset: deque[bytes] = deque(maxlen=_REMEMBERED_MAX)
         """The connections that a counted fault has reset. Their other messages are not counted."""
         self._probes: deque[tuple[bytes, int]] = deque(maxlen=_REMEMBERED_MAX)
-        """The connection and request ID of recent health checks, which read the empty key."""
+        """The connection and request ID of recent health checks."""
         self.delayed_requests: LinkDelays[bytes] = LinkDelays()
         self.delayed_replies: LinkDelays[bytes] = LinkDelays()
 
@@ -68,9 +68,7 @@ class ClientLinks:
         ]
         for client, requests in arrived:
             self._probes.extend(
-                (client, request.id)
-                for request in requests
-                if isinstance(request, wire.ClientGet) and not request.key
+                (client, request.id) for request in requests if _is_health_check(request)
             )
             immediate, by_due_s = self._apply(faults, client, requests)
             if immediate:
@@ -128,7 +126,7 @@ class ClientLinks:
     def _is_probe(self, client: bytes, message: object) -> bool:
         """Return whether a message is a client's health check, or the reply to one."""
         return (
-            isinstance(message, wire.ClientGet | wire.Failed)
+            isinstance(message, wire.ClientGet | wire.GetDone | wire.Failed)
             and (client, message.id) in self._probes
         )
 
@@ -142,3 +140,10 @@ class ClientLinks:
     def _hold(self, queue: LinkDelays[bytes], frame: DelayedFrame[bytes], due_s: float) -> None:
         if not queue.hold(frame, due_s):
             self._traffic.dropped["delay_queue_full"] += frame.messages
+
+
+def _is_health_check(request: wire.ClientRequest) -> bool:
+    """Return whether a request reads the empty key, or a key that is meant for health checks."""
+    return isinstance(request, wire.ClientGet) and (
+        not request.key or request.key.startswith(wire.HEALTH_CHECK_PREFIX)
+    )

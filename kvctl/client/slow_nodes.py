@@ -1,0 +1,217 @@
+"""Detection of a node that keeps requests waiting while the other nodes respond promptly.
+
+A late response alone proves little. The whole machine may be slow, or the request may be waiting
+for a replica that every coordinator would need. The detector therefore runs a *comparison*: it
+sends the same health check to the suspect and to other replicas of the check's key. A health check
+is a quorum read of an absent key, so only a node that can coordinate passes it.
+
+    0 s     A request is sent to n2.
+    0.1 s   It is unanswered, so n2 and two of its peers get a health check.
+    0.2 s   A peer has passed promptly, n2 has not, and the request is still unanswered: n2 is slow.
+
+The request is the oldest that the node owes. A node that is working through a long queue answers
+that one during the comparison, and so does not count as slow.
+
+Comparisons continue while a node is slow, and the first check that it passes in time ends that
+state. So does a lack of evidence for `VERDICT_LIFETIME_S`, as when the other nodes become slow too.
+Time for which the client itself was not running does not count against any node.
+
+All of this runs in the sweep, and costs nothing per request. Unlike a silent node (`connection`), a
+slow one is still healthy. Only `detours` and `hedging` act on the results.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from itertools import count, islice
+from math import inf
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from kvctl.client.connection import ConnectionState
+from kvctl.client.request import Pending, PendingRead
+from kvctl.client.routing import Router
+from kvctl_node.protocol.client_messages import HEALTH_CHECK_PREFIX, ClientGet, ClientPut, GetDone
+
+SUSPECT_AFTER_S = 0.075
+"""A request that has waited this long starts a comparison at the next sweep."""
+PROMPT_S = 0.1
+"""A peer must pass its check within this time, and the suspect gets at least as long."""
+SLOW_FACTOR = 3
+"""The suspect also gets this multiple of the time that the fastest peer took."""
+PEERS_MAX = 2
+INTERVAL_S = 0.2
+"""The pause after a comparison that had a prompt peer, if a request is still waiting."""
+BACKOFF_MIN_S, BACKOFF_MAX_S = 0.025, 2.0
+"""The range of the pause after a comparison without a prompt peer. It doubles each time."""
+VERDICT_LIFETIME_S = 2.0
+SWEEP_GAP_MAX_S = 0.15
+"""After a longer gap between two sweeps, the client was not running and starts measuring again."""
+CHECK_DEADLINE_MS = 1000
+"""The time for which a node works on a health check. It allows for a client's clock being off."""
+_KEYS_PER_NODE_MAX = 20
+"""Bounds the search for a check's key, since a node that is joining or leaving may have none."""
+
+
+class DetectorLoop(Protocol):
+    """The part of the request loop that `SlowNodeDetector` uses."""
+
+    router: Router
+    monotonic: Callable[[], float]
+
+    def send_read(self, request: ClientGet, node: str, now: float) -> PendingRead: ...
+    def discard(self, reads: Iterable[PendingRead]) -> None: ...
+
+
+class _Suspect:
+    """What the detector knows about one node. Times are monotonic seconds."""
+
+    def __init__(self) -> None:
+        self.check: ClientGet | None = None
+        """The latest health check. A slow node has to pass the same one that it failed."""
+        self.checks: list[PendingRead] = []
+        """The running comparison, if any: the node's own check, followed by those of its peers."""
+        self.oldest_id = 0
+        """The ID of the node's oldest unanswered request when the comparison began."""
+        self.slow_until = -inf
+        self.outpaced_until = -inf
+        """The time until which the node's overdue reads may be hedged."""
+        self.due_at = -inf
+        """The earliest time for the next comparison."""
+        self.backoff_s = BACKOFF_MIN_S
+
+    def back_off(self, now: float) -> None:
+        """Postpone the next comparison, so that checks add little load to a slow cluster."""
+        self.due_at = now + self.backoff_s
+        self.backoff_s = min(2 * self.backoff_s, BACKOFF_MAX_S)
+
+
+class SlowNodeDetector:
+    """The detector of one request loop. It needs the topology, and is inactive without it."""
+
+    def __init__(self, loop: DetectorLoop, *, is_multi_dc: bool) -> None:
+        self._loop = loop
+        self._is_multi_dc = is_multi_dc
+        self._suspects: dict[str, _Suspect] = {}
+        self._keys = (b"%s%d" % (HEALTH_CHECK_PREFIX, number) for number in count())
+        self._swept_at = loop.monotonic()
+        self.running_since = self._swept_at
+        """The time since which the client has been running without a pause."""
+
+    def on_sweep(self, in_flight: Mapping[int, Pending], now: float, wall_ms: int) -> None:
+        """Start and finish comparisons, and tell the router which nodes are slow."""
+        if now - self._swept_at > SWEEP_GAP_MAX_S:
+            self.running_since = now
+            for suspect in self._suspects.values():
+                self._end_comparison(suspect, now)
+        self._swept_at = now
+        overdue = self._oldest_overdue(in_flight.values(), now)
+        for node in overdue:
+            self._suspects.setdefault(node, _Suspect())
+        for node, suspect in list(self._suspects.items()):
+            if suspect.checks:
+                oldest = in_flight.get(suspect.oldest_id)
+                self._judge(suspect, now, is_stuck=oldest is not None and oldest.node == node)
+            elif now < suspect.due_at:
+                continue
+            elif now < suspect.slow_until:
+                self._compare(node, now, wall_ms)
+            elif node in overdue:
+                suspect.oldest_id = overdue[node].request.id
+                suspect.check = self._build_check(node, overdue[node])
+                self._compare(node, now, wall_ms)
+            elif now >= suspect.due_at + BACKOFF_MAX_S:
+                del self._suspects[node]
+        slow = {node for node, suspect in self._suspects.items() if now < suspect.slow_until}
+        self._loop.router.detours.update(slow, in_flight.values())
+
+    def outpaced_nodes(self, now: float) -> set[str]:
+        """Return the nodes that are keeping a request waiting while a peer responds promptly."""
+        return {node for node, suspect in self._suspects.items() if now < suspect.outpaced_until}
+
+    def _oldest_overdue(self, requests: Iterable[Pending], now: float) -> dict[str, Pending]:
+        """Return each node's first request that has waited long enough for a comparison."""
+        oldest: dict[str, Pending] = {}
+        cutoff = now - SUSPECT_AFTER_S
+        if cutoff >= self.running_since and self._loop.router.topology is not None:
+            for pending in requests:
+                node = pending.node
+                if (
+                    node not in oldest
+                    and node
+                    and pending.started_at <= cutoff
+                    and pending.is_movable
+                ):
+                    oldest[node] = pending
+        return oldest
+
+    def _build_check(self, node: str, waiting: Pending) -> ClientGet | None:
+        """Return a read of a key on `node` that needs as many replicas as `waiting` does."""
+        topology, request = self._loop.router.topology, waiting.request
+        assert topology is not None and isinstance(request, ClientGet | ClientPut)
+        quorum = request.r if isinstance(request, ClientGet) else request.w
+        if waiting.writes and not self._is_multi_dc:  # Otherwise, R and W share a default level.
+            read_quorum = topology.quorum.r if waiting.overwrites else 0
+            quorum = max(quorum or topology.quorum.w, read_quorum)
+        for key in islice(self._keys, _KEYS_PER_NODE_MAX * len(topology.clients)):
+            if node in topology.owners_of(key):
+                return ClientGet(0, key, 0, r=quorum, mode=request.mode, lists=True)
+        return None
+
+    def _compare(self, node: str, now: float, wall_ms: int) -> None:
+        """Start a comparison, unless the node is disconnected or has no peer."""
+        suspect, connection = self._suspects[node], self._loop.router.connections.get(node)
+        if connection is None or connection.state is not ConnectionState.READY:
+            return
+        if suspect.check is None or not (peers := self._peers(node, suspect.check.key)):
+            suspect.back_off(now)
+            return
+        check = replace(suspect.check, deadline_ms=wall_ms + CHECK_DEADLINE_MS)
+        suspect.checks = [self._loop.send_read(check, name, now) for name in (node, *peers)]
+
+    def _peers(self, node: str, key: bytes) -> list[str]:
+        """Return other replicas of the key in the node's data center that have not failed."""
+        router = self._loop.router
+        assert router.topology is not None
+        return [
+            name
+            for name in router.topology.owners_of(key)
+            if name != node
+            and router.share_dc(name, node)
+            and (peer := router.connections.get(name)) is not None
+            and (peer.healthy or peer.state is ConnectionState.IDLE)
+        ][:PEERS_MAX]
+
+    def _judge(self, suspect: _Suspect, now: float, *, is_stuck: bool) -> None:
+        """Finish the comparison if its result is known. `is_stuck` describes the oldest request."""
+        own_s, *peers_s = map(_time_to_pass_s, suspect.checks)
+        fastest_s, elapsed_s = min(peers_s), now - suspect.checks[0].started_at
+        has_passed = own_s < inf
+        if has_passed:
+            suspect.slow_until = -inf
+        if fastest_s > PROMPT_S:
+            if elapsed_s >= PROMPT_S:
+                self._end_comparison(suspect, now)
+                suspect.back_off(now)
+            return
+        suspect.backoff_s = BACKOFF_MIN_S
+        if not (is_stuck or now < suspect.slow_until):
+            self._end_comparison(suspect, now)
+            return
+        suspect.outpaced_until = now + 2 * INTERVAL_S
+        if has_passed:  # The request is waiting for another reason, such as a lost response.
+            self._end_comparison(suspect, now + INTERVAL_S)
+        elif elapsed_s >= max(PROMPT_S, SLOW_FACTOR * fastest_s):
+            suspect.slow_until = now + VERDICT_LIFETIME_S
+            self._end_comparison(suspect, now + INTERVAL_S)
+
+    def _end_comparison(self, suspect: _Suspect, due_at: float) -> None:
+        if suspect.checks:
+            self._loop.discard(suspect.checks)
+            suspect.checks, suspect.due_at = [], due_at
+
+
+def _time_to_pass_s(check: PendingRead) -> float:
+    """Return how long a health check took, or infinity if it has failed or is unanswered."""
+    return check.finished_at - check.started_at if type(check.reply) is GetDone else inf
