@@ -15,7 +15,13 @@ from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from kvctl_node.protocol.admin_messages import HASH_DIGITS, HashesAnswer, KeyRow, split_hashes
+from kvctl_node.protocol.admin_messages import (
+    HASH_DIGITS,
+    ComparisonsAnswer,
+    HashesAnswer,
+    KeyRow,
+    split_hashes,
+)
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS, LEAVES_PER_PARTITION
 
 EMPTY_HASH = "0" * HASH_DIGITS
@@ -156,6 +162,8 @@ class TreeComparison(NamedTuple):
     """Whether the root hashes are equal, for each pair that reported both, in both orders."""
     ranges: tuple[SubtreeDiff, ...] = ()
     """All ranges that the pair shares, whichever group is expanded."""
+    progress: Mapping[str, ComparisonsAnswer] = {}
+    """Each node's exchanges and streaming progress at the time of these hashes."""
 
     @property
     def problem(self) -> str:

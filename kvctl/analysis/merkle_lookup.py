@@ -31,15 +31,20 @@ from kvctl_node.protocol.admin_messages import (
     MERKLE_KEYS,
     MERKLE_ROOTS,
     PARENTS_MAX,
+    REPAIR_STATUS,
     AdminCommand,
+    ComparisonsAnswer,
     HashesRequest,
     KeyRow,
     KeysRequest,
     NoArguments,
+    SessionsRequest,
 )
 from kvctl_node.replication.anti_entropy.merkle_pair import hash_children
 from kvctl_node.replication.replica.merkle_tree import hash_leaf
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS
+
+FETCH_ATTEMPTS_MAX = 3
 
 Arguments = TypeVar("Arguments")
 Response = TypeVar("Response")
@@ -70,8 +75,33 @@ def fetch_comparison(
 ) -> TreeComparison:
     """Fetch the roots of the `serving` nodes, and the path through `target` if its pair is serving.
 
+    The progress of the nodes' exchanges is read afterward. If one of the pair's repairs has begun
+    or ended meanwhile, the hashes are from a different stage, and are fetched again.
+
     May raise `ClusterUnreachableError`.
     """
+    progress = _fetch_progress(nodes, serving)
+    for _ in range(FETCH_ATTEMPTS_MAX):
+        comparison = _fetch_trees(nodes, target, progress)  # Wait for a silent node only once.
+        before, progress = progress, _fetch_progress(nodes, progress)
+        if _repair_stages(before, target.pair) == _repair_stages(progress, target.pair):
+            break
+    return comparison._replace(progress=progress)
+
+
+def _fetch_progress(nodes: AdminQueries, names: Iterable[str]) -> dict[str, ComparisonsAnswer]:
+    return nodes.query(dict.fromkeys(names, SessionsRequest()), REPAIR_STATUS)
+
+
+def _repair_stages(progress: Mapping[str, ComparisonsAnswer], pair: Pair) -> set[tuple[int, bool]]:
+    """Return the session of each repair that the pair's nodes have begun, and whether it ended."""
+    rows = (row for name in pair if name in progress for row in progress[name].pairs)
+    return {(row.session, row.finished) for row in rows if row.keys_differing}
+
+
+def _fetch_trees(
+    nodes: AdminQueries, target: TreePosition, serving: Collection[str]
+) -> TreeComparison:
     responses = nodes.query(dict.fromkeys(serving, NoArguments()), MERKLE_ROOTS)
     roots_match = compare_roots({name: response.roots for name, response in responses.items()})
     if silent := [name for name in target.pair if name not in responses]:

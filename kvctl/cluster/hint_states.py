@@ -82,6 +82,8 @@ class HintDiagnoser(NamedTuple):
         """Return a holder's report with its `state` and `reason` filled in."""
         state, targets = self._find_state(queue)
         reason = _REASONS[state].format(holder=queue.holder, target=format_names(targets))
+        if state is HintState.DELIVERING and self.snapshots[queue.holder].slow_motion:
+            reason += " in slow motion"
         return replace(queue, state=state.value, reason=reason)
 
     def is_stuck(self, queue: HintQueueRow) -> bool:

@@ -14,9 +14,10 @@ from kvctl.client import Client, connect
 from kvctl.cluster.hint_states import HintDiagnoser, target_nodes
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
 from kvctl.cluster.repair_sessions import compare, repair, repair_dc
+from kvctl.cluster.slow_motion import timeout_clause
 from kvctl.engine.node_selectors import check_names
 from kvctl.engine.reports import Rows
-from kvctl.errors import ClusterUnreachableError
+from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.polling import poll
 from kvctl.schemas.replication import HintsDocument
@@ -142,8 +143,12 @@ class Replicas:
                 progress = repair_dc(admin, dc, self._replica_sets(admin, dc), timeout_s=timeout_s)
             else:
                 progress = repair(admin, _resolve_names(admin, nodes), timeout_s=timeout_s)
-            for rows in progress:
-                on_progress(rows)
+            try:
+                for rows in progress:
+                    on_progress(rows)
+            except WaitTimeoutError as error:
+                message = error.message + timeout_clause(self._directory)
+                raise WaitTimeoutError(message, error.hint) from error
         return tuple(rows.values())
 
     def _replica_sets(self, nodes: AdminClient, dc: str) -> Sequence[Sequence[str]]:

@@ -25,6 +25,7 @@ Suggested reading order:
   runs them, and `pasted_commands` runs several in order.
 * `dialogs`: menus, confirmation, help, the partition and link dialogs, and the value editor.
 * `key_browser` and `traffic`: the key browser and the background traffic, which use the engine.
+* `slow_motion`: the dashboard's lease on slow motion, and the tip that offers it.
 * `node_queries`: on-demand queries for data that only one page needs. `lookup_runner` schedules
   them, and `sibling_events` reads the events that give each sibling's vector clock.
 * `web`, `export` and `asciicast`: the browser version, exported files and asciinema output.

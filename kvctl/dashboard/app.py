@@ -11,7 +11,7 @@ import asyncio
 import os
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -50,6 +50,7 @@ from kvctl.dashboard.painter import PAINTS_PER_S, Painter
 from kvctl.dashboard.pasted_commands import run_pasted_commands
 from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, is_typing
+from kvctl.dashboard.slow_motion import POLL_INTERVAL_S, SlowMotionControl
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.terminal_encoding import UTF8, limited_encoding, use_terminal_encoding
 from kvctl.dashboard.termination import ignore_needless_resumes, quit_on_termination
@@ -89,6 +90,8 @@ class KvctlApp(App[None]):
     """Page names by key binding."""
     BINDINGS: ClassVar[list[BindingType]] = keymap.BINDINGS
     FOOTER_KEYS: ClassVar[Sequence[str]] = keymap.FOOTER_KEYS
+    starts_in_slow_motion = False
+    """Whether to turn slow motion on at startup. Set this before running the application."""
     HORIZONTAL_BREAKPOINTS = WIDTHS
     VERTICAL_BREAKPOINTS = HEIGHTS
     CSS = """
@@ -174,6 +177,14 @@ class KvctlApp(App[None]):
             read_only=not self.can_control_nodes,
         )
         self.painter = self._create_painter(use_symbols=ascii or self.no_color)
+
+    @cached_property
+    def slow_motion(self) -> SlowMotionControl:
+        """The collaborator that holds the lease on slow motion."""
+        read_only, is_demo = self.actions.is_read_only, self.narration is not None
+        return SlowMotionControl(
+            self.monitor, self.status, self._engine, read_only=read_only, is_demo=is_demo
+        )
 
     def _create_painter(self, *, use_symbols: bool) -> Painter:
         return Painter(
@@ -286,6 +297,9 @@ class KvctlApp(App[None]):
         if self._paints_per_s:
             self.run_worker(self.painter.run(self._paints_per_s), name="paints")
             self.run_worker(look_up_forever(self.lookups, self.navigator), name="lookups")
+            self.set_interval(POLL_INTERVAL_S, self.slow_motion.poll)
+        if self.starts_in_slow_motion:
+            self.run_worker(self.slow_motion.start(), name="slow motion")
         if self.is_web:
             exit_with_server()
         elif not (IN_BROWSER or self.is_headless):
@@ -295,6 +309,7 @@ class KvctlApp(App[None]):
         self.call_after_refresh(self.paint)
 
     async def on_unmount(self) -> None:
+        self.slow_motion.close()
         await self.traffic.close()
 
     def _fatal_error(self) -> None:
@@ -477,6 +492,9 @@ class KvctlApp(App[None]):
         else:
             feature = Capability.NODE_CONTROL.value
             self.status.show_error(self._engine.unsupported(feature, "background traffic"))
+
+    async def action_slow_motion(self) -> None:
+        await self.slow_motion.toggle()
 
     async def action_browse(self) -> None:
         read_only = self.actions.is_read_only

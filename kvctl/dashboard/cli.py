@@ -52,6 +52,11 @@ class DashboardOptions(Struct, frozen=True):
     """Options that select the dashboard's data source and display."""
 
     read_only: Annotated[bool, "Disable all actions that change the cluster."] = False
+    slow_motion: Annotated[
+        bool,
+        "Start in slow motion, in which a recovery takes about 15 seconds. Z turns it on and off.",
+        Capability.SLOW_MOTION,
+    ] = False
     record: Annotated[
         Path | None,
         "Record the session to a new file, which grows by about 860 MB a day for five idle nodes.",
@@ -80,6 +85,7 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
     Examples:
       kvctl dashboard
       kvctl dashboard --read-only              monitor only
+      kvctl dashboard --slow-motion            watch hints and repair at work
       kvctl dashboard --record monday.kvrec    record the session
       kvctl dashboard --replay monday.kvrec    replay it; the arrow keys seek
       kvctl dashboard --replay monday.kvrec --cast monday.cast    export for asciinema
@@ -89,6 +95,8 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
         record=look.record, replay=look.replay, web=look.web and not look.replay
     )
     check_mutually_exclusive(replay=look.replay, keyspace=look.keyspace)
+    for other in ("read_only", "replay", "web"):
+        check_mutually_exclusive(slow_motion=look.slow_motion, **{other: getattr(look, other)})
     if look.cast is not None and (look.replay is None or look.web):
         raise InvalidRequestError("--cast requires --replay and cannot be used with --web")
     if not look.web and (look.port is not None or look.writable):
@@ -150,6 +158,7 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
             cluster_option=run.options.cluster or "",
             read_only=options.read_only,
         )
+        application.starts_in_slow_motion = options.slow_motion
         application.run()
     for task in application.actions.unfinished_tasks:
         if task.quit_note is not None:

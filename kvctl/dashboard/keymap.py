@@ -50,6 +50,9 @@ GLOBAL_KEYS = (
     cluster_key("A", "add node", "add_node", "Add a node and stream its share of the data to it."),
     cluster_key("D", "remove node", "to_node('node rm')", "Decommission the selected node."),
     cluster_key("W", "wipe disk", "to_node('wipe')", "Erase the selected node's data."),
+    cluster_key(
+        "Z", "slow motion", "slow_motion", "Turn slow motion on or off: recoveries take 15 seconds."
+    ),
     cluster_key("U", "undo", "undo", "Undo the last change, such as a kill or a partition."),
 )
 """The keys for all pages. Destructive keys are capitals, so that a typo cannot trigger them."""
@@ -66,6 +69,7 @@ _LIKELY_GUESSES = (
     ("r", "R (uppercase)", "restart or start a node"),
     ("p", "P (uppercase)", "pause or resume a node"),
     ("a", "A (uppercase)", "add a node"),
+    ("z", "Z (uppercase)", "turn slow motion on or off"),
     ("h", "the Enter key on the hints page", "pause or resume hint delivery"),
 )
 """Unbound keys that users are likely to try, as (key, the right key, its purpose)."""

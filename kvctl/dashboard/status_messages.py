@@ -36,6 +36,10 @@ class StatusReporter:
         line = command_line(command, self.cluster_option)
         self._app.query_one(StatusBar).show_message(message, style, hint, line, sticky=sticky)
 
+    def show_tip(self, tip: str) -> None:
+        """Show a tip below the current message, until the next message or for a while."""
+        self._app.query_one(StatusBar).show_tip(tip)
+
     @property
     def message(self) -> str:
         """The message on display, or "" if the last one has expired."""

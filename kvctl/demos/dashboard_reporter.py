@@ -13,6 +13,7 @@ from itertools import pairwise, takewhile
 from rich.text import Text
 from textual.app import App
 
+from kvctl.cluster.slow_motion import SlowMotionLease, notify_nodes
 from kvctl.dashboard.cli import create_live_app
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.narration_pane import Narration, Subject
@@ -28,6 +29,7 @@ from kvctl.demos.runner import (
 )
 from kvctl.demos.scenario import Scenario
 from kvctl.demos.signals import defer_signals
+from kvctl.paths import open_cluster
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
 from kvctl.text.shell_split import split_posix
@@ -109,6 +111,33 @@ class DashboardReporter(ScenarioReporter):
         self._narration.add_lines(*(Text(paragraph) for paragraph in paragraphs if paragraph))
 
 
+class PacingReporter(DashboardReporter):
+    """A reporter that also holds the lease on slow motion during the steps that ask for it."""
+
+    def __init__(self, narration: Narration, scenario: Scenario, cluster: str) -> None:
+        super().__init__(narration, scenario)
+        self._cluster = cluster
+        self._lease: SlowMotionLease | None = None
+
+    def on_pace(self, *, slow_motion: bool) -> None:
+        """Take or release the lease. One that the viewer has ended is not taken again."""
+        if slow_motion != (self._lease is not None):
+            directory, _ = open_cluster(self._cluster)
+            self.release()
+            self._lease = SlowMotionLease(directory) if slow_motion else None
+            notify_nodes(directory)
+
+    def show_verdict(self, result: Result, conclusion: str) -> None:
+        super().show_verdict(result, conclusion)
+        self.release()
+
+    def release(self) -> None:
+        """Release the lease, if there is one."""
+        lease, self._lease = self._lease, None
+        if lease is not None:
+            lease.release()
+
+
 def _command_subject(view: str, command: str, arguments: Sequence[str]) -> Subject:
     """Return a command's view, narrowed to the key, nodes or kind of event that it asks about."""
     subject = Subject(VIEW_PAGES[view], view)
@@ -158,7 +187,7 @@ def run_with_app(
 def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -> Result:
     """Run a scenario on the dashboard. Raise the same errors as `play.run_scenario`."""
     story = Narration()
-    reporter = DashboardReporter(story, scenario)
+    reporter = PacingReporter(story, scenario, fixture.cluster)
 
     def execute(arguments: Sequence[str], stdin: bytes) -> CommandResult:
         can_cancel = arguments[0] not in FAULT_COMMANDS
@@ -171,6 +200,7 @@ def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -
         app = create_live_app(fixture.cluster, read_only=True, narration=story)
         return run_with_app(app, runner, story, reporter)
     finally:
+        reporter.release()
         if fixture.needs_cleanup:
             for problem in runner.clean_up():
                 out.warn(problem)

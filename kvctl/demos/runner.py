@@ -78,6 +78,9 @@ class ScenarioReporter:
     def on_view(self, view: str, node: str) -> None:
         """Report the dashboard view that a step names, and the node to select in it, or ""."""
 
+    def on_pace(self, *, slow_motion: bool) -> None:
+        """Report whether the step that has just begun asks for slow motion."""
+
     def on_command(self, line: str, waits_s: float) -> None:
         """Report a command that is about to run and may be retried for up to `waits_s` seconds."""
 
@@ -144,6 +147,7 @@ class ScenarioRunner:
         for number, step in enumerate(steps, start=1):
             steps_run = number
             self._reporter.on_step(number, len(steps), self._variables.expand(step.say))
+            self._reporter.on_pace(slow_motion=step.slow_motion)
             if step.dashboard:
                 view, node = parse_view(step.dashboard)
                 self._reporter.on_view(view, self._variables.expand(node))

@@ -147,6 +147,8 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     dashboard: str = ""
     """View that `--dashboard` shows until the next narration, and optionally a node to select, such
     as `vnodes n5` (default: chosen by each command)."""
+    slow_motion: bool = False
+    """Whether `--dashboard` keeps the cluster in slow motion from this step until the next one."""
 
     @property
     def selectors(self) -> dict[str, str]:

@@ -93,3 +93,4 @@ class Capability(Enum):
     BACKUP = "backups"
     GATEWAY = "gateways"
     AUTOSCALE = "autoscaling"
+    SLOW_MOTION = "slow motion"

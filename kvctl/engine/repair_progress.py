@@ -23,6 +23,7 @@ RepairState = Literal["running", "waiting", "finished", "interrupted"]
 INDICATOR_DELAY_S = 0.5
 """A command shows its progress only if it takes this long."""
 _UNFINISHED_MAX = 0.99
+_SAMPLE_KEYS_MIN = 100
 
 
 class RepairProgress(NamedTuple):
@@ -93,7 +94,9 @@ class RepairProgress(NamedTuple):
             return f"{self.state}: {self.note}" if self.note else self.state
         if self.left_s is None:
             return self.note
-        return f"{self.keys_per_s:,} keys/s, {format_duration(math.ceil(self.left_s))} left"
+        return (
+            f"{pluralize(self.keys_per_s, 'key')}/s, {format_duration(math.ceil(self.left_s))} left"
+        )
 
     def __str__(self) -> str:
         return f"{self.title}: {self.amount}, {self.outlook}"
@@ -105,12 +108,12 @@ def streaming_progress(
     """Return the progress of a rebuild or join.
 
     `keys_per_range` is the average on the other nodes. It gives the total until the node has copied
-    a range and can estimate the total itself.
+    enough keys to estimate the total itself.
     """
-    total = status.keys_total
-    if total is None and keys_per_range is not None:
+    total, is_copied = status.keys_total, status.partitions_copied == status.partitions
+    is_rough = not is_copied and status.keys_done < _SAMPLE_KEYS_MIN
+    if (total is None or is_rough) and keys_per_range is not None:
         total = max(status.keys_done, round(keys_per_range * status.partitions))
-    is_copied = status.partitions_copied == status.partitions
     ranges = pluralize(status.partitions_left, "range")
     if status.waiting:
         note = f"{status.waiting} ({ranges} to check)" if is_copied else status.waiting

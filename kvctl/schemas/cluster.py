@@ -103,6 +103,8 @@ class StatusDocument(Document, kw_only=True):
     the R and W in `quorum`. Present only in `kvctl status`, if there are named data centers."""
     split: str | UnsetType = UNSET
     """Which nodes have conflicting topologies. Present only if their responses prove a split."""
+    slow_motion: bool | UnsetType = UNSET
+    """Present, and true, only while a dashboard keeps any responding node in slow motion."""
 
 
 class BeliefDocument(Document, kw_only=True):

@@ -14,5 +14,6 @@
 * `json_stream`: splits a stream into JSON objects, regardless of layout.
 * `memory_guard`: detects a lack of memory before the JSON decoder does.
 * `problem_summary`: groups the problems in an input file by cause.
+* `slow_motion`: says that slow motion is on, and what it costs.
 * `write_waits`: says which replicas each kind of write waits for.
 """

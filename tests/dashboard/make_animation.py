@@ -1,8 +1,8 @@
 """Regenerate the README's animation: `python -m tests.dashboard.make_animation`.
 
 The script opens the dashboard on a real five-node cluster under light load, and presses the keys
-that kill a node and start it again. Each step waits for the cluster to reach the state that its
-caption describes. The frames go to `.github/pictures/recovery.svg`.
+that kill a node, start it again in slow motion, and wipe its disk. Each step waits for the cluster
+to reach the state that its caption describes. The frames go to `.github/pictures/recovery.svg`.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ from tests.dashboard.make_pictures import (
 )
 
 SIZE = (120, 35)
-FRAME_S = 0.9
+FRAME_S = 1.0
 STEP_FRAMES_MAX = 30
 REQUEST_INTERVAL_S = 0.15
 VICTIM = "n3"
-TITLE = "A node is killed, its peers store hints, and it catches up after a restart"
+TITLE = "In slow motion, a node catches up through hints, and then rebuilds a wiped disk"
 
 
 class Recorder:
@@ -46,7 +46,7 @@ class Recorder:
 
     def __init__(self, app: KvctlApp) -> None:
         self.frames: list[Frame] = []
-        self._app = app
+        self.app = app
 
     async def record(
         self, caption: str, frames: int, until: Callable[[ClusterView], bool] = lambda _: True
@@ -55,8 +55,8 @@ class Recorder:
         heading = [Segment(caption, Style(color="#ffffff", bold=True))]
         for number in range(1, STEP_FRAMES_MAX):
             await asyncio.sleep(FRAME_S)
-            self.frames.append([heading, [], *self._app.screen._compositor.render_strips()])
-            if number >= frames and until(self._app.view):
+            self.frames.append([heading, [], *self.app.screen._compositor.render_strips()])
+            if number >= frames and until(self.app.view):
                 return
         raise TimeoutError(f"the cluster did not complete this step: {caption}")
 
@@ -81,17 +81,29 @@ def is_recovered(view: ClusterView) -> bool:
     return set(node_conditions(view).values()) == {Condition.UP} and not view.hints_total
 
 
+def is_rebuilding(view: ClusterView) -> bool:
+    """Return True while the victim is rebuilding its disk."""
+    return bool(view.nodes[VICTIM].snapshot.rebuilding)
+
+
 async def perform(pilot: Pilot[None], recorder: Recorder) -> None:
-    """Kill the victim, show its hints, and start it again."""
+    """Kill the victim, start it again, and wipe it."""
     await pilot.press("down", "down")
     await recorder.record("1. Five nodes share the ring, and each key has three replicas.", 3)
     await pilot.press("K")
     caption = f"2. K kills {VICTIM}. Its ranges are degraded, but writes still succeed."
     await recorder.record(caption, 6, is_detected)
-    await recorder.record(f"3. The other nodes store hints for the writes that {VICTIM} misses.", 4)
+    await pilot.press("4", "Z")
+    caption = f"3. The other nodes store hints for {VICTIM}. Z turns on slow motion."
+    await recorder.record(caption, 3)
     await pilot.press("U")
     await recorder.record(f"4. U starts {VICTIM}, and the hints are delivered.", 4, is_recovered)
-    await recorder.record("5. Every range has all its replicas again.", 3, is_recovered)
+    await pilot.press("1", "W")
+    await pilot.press(*VICTIM, "enter", "5")
+    await wait_for(recorder.app, is_rebuilding)
+    caption = f"5. W wipes {VICTIM}'s disk. Merkle trees find the missing keys, range by range."
+    await recorder.record(caption, 4, lambda view: not is_rebuilding(view))
+    await recorder.record("6. Every range has all its replicas again.", 3, is_recovered)
 
 
 async def record(app: KvctlApp) -> list[Frame]:

@@ -8,7 +8,7 @@ A duplicate or outdated observation returns the same view object.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from msgspec.structs import asdict, replace
@@ -152,8 +152,7 @@ def _on_response(view: ClusterView, response: NodeResponse) -> ClusterView:
         quorum=quorum,
         stable_ring=_stable_ring(view, response),
         hints=_update_hints(view, response),
-        merkle=_update_exchanges(view.merkle, response.node, response.repair),
-        repairs=_update_repairs(view, response),
+        **_exchange_fields(view, response.node, response.repair),
         operations=_merge_operations(view, operations),
         fault_onsets=_update_fault_onsets(view, after),
     )
@@ -237,8 +236,32 @@ def _update_exchanges(
     return {**known, **abandoned, **{(row.a, row.b): row for row in reported}}
 
 
+def with_exchanges(view: ClusterView, node: str, reported: Sequence[ComparisonRow]) -> ClusterView:
+    """Return the view with the exchanges that `node` has reported outside a poll.
+
+    The report may be older than the view, so an exchange that it lacks was not interrupted.
+    """
+    merkle, repairs = (
+        {pair: row for pair, row in known.items() if row.finished or row.a != node}
+        for known in (view.merkle, view.repairs)
+    )
+    view = replace(view, merkle=merkle, repairs=repairs)
+    return replace(view, **_exchange_fields(view, node, reported))
+
+
+def _exchange_fields(
+    view: ClusterView, node: str, reported: Sequence[ComparisonRow]
+) -> dict[str, Mapping[tuple[str, str], ComparisonRow]]:
+    differing = {(row.a, row.b): row for row in reported if row.finished and row.keys_differing}
+    return {
+        "merkle": _update_exchanges(view.merkle, node, reported),
+        "repairs": _update_repairs(view, node, reported),
+        "differences": {**view.differences, **differing},
+    }
+
+
 def _update_repairs(
-    view: ClusterView, response: NodeResponse
+    view: ClusterView, node: str, reported: Sequence[ComparisonRow]
 ) -> Mapping[tuple[str, str], ComparisonRow]:
     """Return the notable exchanges, including those that turned out not to be after all.
 
@@ -248,15 +271,15 @@ def _update_repairs(
     known = {
         pair: row
         for pair, row in view.repairs.items()
-        if row.finished or row.started_ms or row.a != response.node
+        if row.finished or row.started_ms or row.a != node
     }
     followed = {(row.a, row.started_ms, row.session) for row in known.values() if not row.finished}
     notable = [
         row
-        for row in response.repair
+        for row in reported
         if is_notable(row) or (row.a, row.started_ms, row.session) in followed
     ]
-    return _update_exchanges(known, response.node, notable)
+    return _update_exchanges(known, node, notable)
 
 
 def _compute_rates(response: NodeResponse, previous: NodeResponse) -> Rates:

@@ -205,6 +205,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The latest anti-entropy exchange of each node pair, keyed by (initiator, peer)."""
     repairs: Mapping[tuple[str, str], ComparisonRow] = {}
     """Like `merkle`, but with the latest exchange that `is_notable`."""
+    differences: Mapping[tuple[str, str], ComparisonRow] = {}
+    """Like `merkle`, but with the latest exchange that ended and had found differing keys."""
     operations: tuple[OperationObservation, ...] = ()
     """The most recent operations, oldest first."""
     events: tuple[NodeEvent, ...] = ()

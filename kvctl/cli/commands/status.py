@@ -23,6 +23,7 @@ from kvctl.engine.status_warnings import status_warnings
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.cluster import StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
+from kvctl.text.slow_motion import HOW_TO_END, slow_motion_note
 from kvctl_node.errors import UnavailableError
 
 STATUS_TIMEOUT_S = 1.0
@@ -137,6 +138,9 @@ def _show(run: Invocation, status: ClusterStatus, *, is_default_keyspace: bool) 
             run.out.note_if_table(str(warning))
         else:
             run.out.note(str(warning))
+    if status.slow_motion:
+        snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
+        run.out.warn(slow_motion_note(snapshots), hint=HOW_TO_END)
     if status.in_force:
         run.out.note(active_faults_note(status.in_force))
     if any(node.state == UP for node in status.nodes):  # Otherwise, the table says it all.

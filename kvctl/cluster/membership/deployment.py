@@ -69,6 +69,10 @@ class Deployment(ABC):
     def sleep(self, seconds: float) -> None:
         """Block until `monotonic` has advanced by `seconds`."""
 
+    def timeout_clause(self) -> str:
+        """Return what to add to the message of a rebalance that has timed out, or ""."""
+        return ""
+
     def poll(
         self, timeout_s: float, *, every_s: float = POLL_INTERVAL_S, first_s: float = math.inf
     ) -> Iterator[None]:

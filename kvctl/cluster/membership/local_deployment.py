@@ -23,6 +23,7 @@ from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.processes.orphans import was_started_in
 from kvctl.cluster.processes.readiness import start_failure
 from kvctl.cluster.processes.spawn import spawn_membership_finalizer
+from kvctl.cluster.slow_motion import timeout_clause
 from kvctl.cluster.state.autoscale import untrack_added_node
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
@@ -75,6 +76,9 @@ class LocalDeployment(Deployment):
     def lock(self) -> Iterator[LockedDeployment]:
         with lock_cluster(self._directory, self._caller) as state:
             yield LockedLocalDeployment(state)
+
+    def timeout_clause(self) -> str:
+        return timeout_clause(self._directory)
 
     def spawn_finalizer(self) -> None:
         if self._directory.exists():

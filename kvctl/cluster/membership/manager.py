@@ -220,7 +220,7 @@ class Members:
                         if newest.members.keys() >= set(cluster.config.names):
                             return
                         run = cluster.run
-        raise _rebalance_timeout_error(timeout_s)
+        raise _rebalance_timeout_error(self._cluster, timeout_s)
 
     def _until_done(
         self, change: MembershipChange, plan: PlanAnswer, *, timeout_s: float
@@ -248,7 +248,7 @@ class Members:
                     if not behind or (is_late and behind.isdisjoint(dcs)):
                         break
             else:
-                raise _rebalance_timeout_error(timeout_s)
+                raise _rebalance_timeout_error(self._cluster, timeout_s)
         self.wait_and_finalize(timeout_s=timeout_s)
         record = self._cluster.run.change
         if record and record.epoch == plan.epoch and is_partway(record, self._newest()):
@@ -366,8 +366,8 @@ def _query_changes(cluster: Deployment, nodes: AdminClient) -> dict[str, Changes
     )
 
 
-def _rebalance_timeout_error(timeout_s: float) -> WaitTimeoutError:
+def _rebalance_timeout_error(cluster: Deployment, timeout_s: float) -> WaitTimeoutError:
     return WaitTimeoutError(
-        f"the rebalance is still in progress after {timeout_s:g} s",
+        f"the rebalance is still in progress after {timeout_s:g} s{cluster.timeout_clause()}",
         hint="run `kvctl node changes --watch` to follow it; it continues in the background",
     )

@@ -159,6 +159,7 @@ def run_health_check(
         nodes=tuple(map(node_status, config.nodes)),
         linearizable=config.linearizable,
         split=describe_split(views) or UNSET,
+        slow_motion=any(snapshot.slow_motion for snapshot in snapshots.values()) or UNSET,
     )
 
 

@@ -23,6 +23,7 @@ from itertools import combinations
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import poll_interval_s
 from kvctl.cluster.processes.readiness import can_reach
+from kvctl.cluster.slow_motion import timeout_clause
 from kvctl.engine.caller import ignore_progress
 from kvctl.engine.node_selectors import check_names
 from kvctl.engine.repair_progress import RepairProgress, node_progress, show_slowest
@@ -82,9 +83,11 @@ def wait_for(
                     streaming = _active_streaming(nodes, config, missing)
                     show_slowest(streaming, show_progress)
                     if age_s >= timeout_s:  # Not the current time, which may follow a Ctrl-Z.
+                        is_recovery = text.strip() in ("converged", "hints=0")
                         raise WaitTimeoutError(
                             f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: "
-                            f"{summarize_list([missing, *map(str, streaming)], '; ')}",
+                            f"{summarize_list([missing, *map(str, streaming)], '; ')}"
+                            f"{timeout_clause(directory) if is_recovery else ''}",
                             hint=timeout_hint(text, missing),
                         )
                 time.sleep(poll_interval_s(_POLL_INTERVAL_S, len(config.nodes)))

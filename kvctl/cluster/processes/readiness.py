@@ -14,6 +14,7 @@ from kvctl.cluster.membership.restore_votes import stranded_nodes
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots, poll_interval_s
 from kvctl.cluster.processes.spawn import read_exit_reason
+from kvctl.cluster.slow_motion import timeout_clause
 from kvctl.engine.caller import ignore_message, ignore_progress
 from kvctl.engine.reports import JOINING, LEAVING
 from kvctl.errors import NodeStartError, PortTakenError, WaitTimeoutError
@@ -133,6 +134,8 @@ def wait_until_ready(
             if unblock and (is_stuck or is_stale):
                 unblock(nodes, tuple(snapshots))
             show_progress(*progress.describe(len(running)))
+    if any(node.rebuilding for node in snapshots.values()):
+        missing += timeout_clause(directory)
     raise WaitTimeoutError(
         f"cluster {config.name!r} {problem}: {missing}",
         hint="run `kvctl status`, `kvctl doctor` and `kvctl logs` for details, or `kvctl faults` "

@@ -60,9 +60,11 @@ class PollSchedule:
         """The delay of a poll that an event triggers. One failure causes events on every node."""
 
     def on_response(self, response: NodeResponse, now_ms: int) -> None:
-        """Record activity if the node has requests, repairs, faults or hints."""
+        """Record activity if the node has requests, repairs, faults, hints or slow motion."""
         is_repairing = any(not pair.finished for pair in response.repair)
-        is_busy = response.operations or response.snapshot.in_flight
+        is_busy = (
+            response.operations or response.snapshot.in_flight or response.snapshot.slow_motion
+        )
         if is_busy or is_repairing or response.faults or response.snapshot.hints:
             self._last_activity_ms = now_ms
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from rich.text import Text
 from textual.actions import SkipAction
@@ -13,7 +14,7 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.merkle_diff import Pair, TreeComparison
 from kvctl.dashboard.model.explanations import Explanation, explain_comparison
 from kvctl.dashboard.model.outages import is_down
-from kvctl.dashboard.model.repairs import current_repairs
+from kvctl.dashboard.model.repairs import as_of_comparison, current_repairs
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.convergence_text import convergence_lines, repair_remedy, with_remedy
@@ -200,9 +201,15 @@ class MerklePage(Page):
     # ------------------------------------------------------------ display
 
     def paint(self, context: RenderContext) -> None:
+        """Paint the page with the progress of the moment at which the trees were fetched."""
         self._last_context = context
+        if (repairs := current_repairs(context.view)) != self._repairs:
+            self._repairs = repairs  # Lookups slow down under load, but must keep up with these.
+            self.host.request_lookup()
+        comparison = self._trees.fresh_comparison(context.view)
+        context = replace(context, view=as_of_comparison(context.view, comparison))
         self._paint_repairs(context)
-        rows = pair_rows(context, self._trees.roots_match(context.view))
+        rows = pair_rows(context, comparison.roots_match)
         self.table.show(PAIR_COLUMNS, rows, context.empty_message("no node pairs to compare"))
         self._follow_repair(context.view)
         remedy = repair_remedy(context, self.cursor_node)
@@ -218,8 +225,5 @@ class MerklePage(Page):
         if len(lines) > REPAIRS_SHOWN_MAX:
             hidden = len(lines) - REPAIRS_SHOWN_MAX + 1
             lines[-hidden:] = [Text(f"and {hidden} more repairs", DIM)]
-        if repairs != self._repairs:  # Lookups slow down under load, but must keep up with these.
-            self._repairs = repairs
-            self.host.request_lookup()
         pane.display = bool(lines)
         pane.show(*lines, layout=len(lines) != pane.size.height)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from rich.text import Text
 
 from kvctl.dashboard.model.convergence import SyncState
+from kvctl.dashboard.model.hint_queues import hint_queues
 from kvctl.dashboard.model.repairs import current_repairs, streaming
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
@@ -20,7 +21,9 @@ def convergence_lines(context: RenderContext) -> list[Text]:
         return [Text(f"unknown: {describe_silence(context) or 'no Merkle roots to compare'}", DIM)]
     if sync.state is SyncState.DIVERGED:
         pairs = pluralize(len(sync.pairs), "pair differs", "pairs differ")
-        lines = [Text(f"{pairs} in {pluralize(sync.ranges, 'range')}", f"bold {WARN}")]
+        # The count takes seconds to confirm, so it would trail the progress of a recovery.
+        ranges = "" if _is_recovering(context) else f" in {pluralize(sync.ranges, 'range')}"
+        lines = [Text(pairs + ranges, f"bold {WARN}")]
         if sync.behind:
             lines.append(Text(f"{_subject(sync.behind)} behind", WARN))
     elif context.view.changes or any(item.is_active for item in streaming(context.view)):
@@ -38,6 +41,14 @@ def convergence_lines(context: RenderContext) -> list[Text]:
     if sync.uncompared:
         lines.append(Text(f"{format_names(sync.uncompared)} cannot be compared", DIM))
     return lines
+
+
+def _is_recovering(context: RenderContext) -> bool:
+    """Return True if keys are being repaired, or hints are being delivered."""
+    repairs = current_repairs(context.view)
+    if any(item.state == "running" and item.done and item.kind != "comparison" for item in repairs):
+        return True
+    return any(queue.pending and not queue.is_blocked for queue in hint_queues(context.view))
 
 
 def with_remedy(parts: list[Text], remedy: Text, width: int) -> Text:
@@ -71,7 +82,7 @@ def repair_remedy(context: RenderContext, selected_node: str) -> Text:
     """Say what would end the differences between replicas, if the user has to do anything."""
     sync = context.convergence
     is_repairing = any(repair.state == "running" for repair in current_repairs(context.view))
-    if context.read_only or is_repairing or not sync.pairs:
+    if context.read_only or is_repairing or _is_recovering(context) or not sync.pairs:
         return Text()
     if any(context.is_cut(*pair.nodes) for pair in sync.pairs):
         return link_advice("press H to heal" if context.view.faults else "")

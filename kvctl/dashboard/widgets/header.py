@@ -95,6 +95,8 @@ def _mode_texts(context: RenderContext) -> Iterator[Text]:
         yield Text("READ-ONLY", "bold")
     if keyspace := truncate_middle(context.view.keyspace, KEYSPACE_WIDTH_MAX, ELLIPSIS):
         yield Text.assemble("keyspace ", (keyspace, "bold"))
+    if any(node.answers and node.snapshot.slow_motion for node in context.view.nodes.values()):
+        yield Text("SLOW MOTION", f"bold reverse {WARN}")
     if context.recording:
         yield Text("REC", f"bold {WARN}")
     if context.filter:

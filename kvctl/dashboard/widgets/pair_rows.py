@@ -17,7 +17,7 @@ from kvctl.analysis.cluster_view.connectivity import disconnection_onset
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Onset
 from kvctl.analysis.merkle_diff import Pair, TreeLevel
 from kvctl.dashboard.model.convergence import SyncState
-from kvctl.dashboard.model.repairs import as_observed
+from kvctl.dashboard.model.repairs import as_observed, streaming
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import UNKNOWN, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, WARN
@@ -51,6 +51,7 @@ _LEVELS = {
 }
 """The tree level and the label of each stage that a running exchange reports."""
 _BAR_WIDTH = 10
+_FINISHING = "finishing"
 RESULT_FRESH_MS = 10_000
 """How long the result of an exchange stands in for root hashes that are unavailable."""
 
@@ -158,7 +159,9 @@ def _pair_row(
     style = DIM if exchange.finished else PLAIN
     diff_style = WARN if exchange.keys_differing > exchange.keys_repaired else style
     cells = (
-        _exchange_cell(exchange, context.now_ms),
+        Cell(_FINISHING, WARN)
+        if _is_finishing(exchange, roots_match)
+        else _exchange_cell(exchange, context.now_ms),
         Cell(str(exchange.partitions), style),
         Cell(format_count(exchange.leaves_differing), diff_style),
         Cell(format_count(exchange.keys_differing), diff_style),
@@ -177,7 +180,7 @@ def _state_cell(
     if is_unreachable(context, pair):
         age = format_onset(disconnection_onset(context.view, pair), context.now_ms)
         return Cell(f"unreachable {age}".rstrip(), BAD)
-    if exchange is not None and not exchange.finished:
+    if exchange is not None and not (exchange.finished or _is_finishing(exchange, roots_match)):
         return Cell(exchange.state, WARN)
     if roots_match is None:
         if exchange is None or exchange.last_success_ms is None:
@@ -192,8 +195,17 @@ def _state_cell(
     return Cell("equal", OK) if roots_match else Cell("differs", WARN)
 
 
+def _is_finishing(exchange: ComparisonRow, roots_match: bool | None) -> bool:
+    """Return True if a repair is still running, although the trees have become equal."""
+    return bool(roots_match) and not exchange.finished and exchange.state == "repairing"
+
+
 def _may_be_in_flight(context: RenderContext, pair: Pair) -> bool:
-    sync = context.convergence
+    sync, view = context.convergence, context.view
+    behind = {repair.nodes[0] for repair in streaming(view) if repair.is_active}
+    behind.update(target for (_, target), queue in view.hints.items() if queue.latest.count)
+    if not behind.isdisjoint(pair):
+        return False
     return sync.is_changing and pair not in sync.differing and sync.state is not SyncState.CHECKING
 
 
@@ -221,6 +233,8 @@ def exchange_summary(context: RenderContext, pair: Pair, roots_match: bool | Non
         return Text(f"no repair is possible while {pair[0]} and {pair[1]} are partitioned", BAD)
     if exchange is None:
         return Text("these nodes have not run an exchange yet", DIM)
+    if _is_finishing(exchange, roots_match):
+        return Text(f"this exchange: {pluralize(exchange.keys_repaired, 'key')}, {_FINISHING}")
     if not exchange.finished:
         progress = exchange_progress([exchange])
         return Text(f"this exchange: {progress.amount}, {progress.outlook}")
@@ -229,13 +243,37 @@ def exchange_summary(context: RenderContext, pair: Pair, roots_match: bool | Non
         return Text(f"the last exchange was {outcome}", DIM if roots_match else WARN)
     finished_ms = exchange.last_success_ms
     age = "" if finished_ms is None else f", {_format_since(finished_ms, context.now_ms)} ago"
-    result = "no keys differed"
-    if exchange.keys_differing:
-        found = pluralize(exchange.keys_differing, "key")
-        result = f"{found} differed, {exchange.keys_repaired:,} repaired"
+    result = _describe_result(exchange)
     if roots_match is not None and roots_match == (exchange.state == "different"):
         result += "; the data has changed since"
     return Text(f"last exchange{age}: {result}", DIM)
+
+
+def with_last_difference(
+    summary: Text, context: RenderContext, pair: Pair, width: int
+) -> list[Text]:
+    """Add the pair's last difference to the summary of a later exchange that has found none."""
+    latest = latest_exchange(context.view, pair)
+    found = filter(None, map(context.view.differences.get, (pair, pair[::-1])))
+    earlier = max(found, key=_ended_ms, default=None)
+    if earlier is None or latest is None or latest.keys_differing:
+        return [summary]
+    age = _format_since(_ended_ms(earlier), context.now_ms)
+    difference = Text(f"last difference, {age} ago: {_describe_result(earlier)}", DIM)
+    joined = Text("; ", DIM).join([summary, difference])
+    return [joined] if joined.cell_len <= width else [summary, difference]
+
+
+def _ended_ms(exchange: ComparisonRow) -> int:
+    """Return when an exchange ended. Nodes before release 0.8.0 report no start time."""
+    return exchange.started_ms + exchange.elapsed_ms or exchange.last_success_ms or 0
+
+
+def _describe_result(exchange: ComparisonRow) -> str:
+    if not exchange.keys_differing:
+        return "no keys differed"
+    found = pluralize(exchange.keys_differing, "key")
+    return f"{found} differed, {exchange.keys_repaired:,} repaired"
 
 
 def outage_lines(context: RenderContext, pair: Pair) -> list[Text]:

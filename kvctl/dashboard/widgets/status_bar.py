@@ -14,7 +14,7 @@ import time
 from rich.text import Text
 from textual.timer import Timer
 
-from kvctl.dashboard.widgets.glyphs import DIM
+from kvctl.dashboard.widgets.glyphs import DIM, OK
 from kvctl.dashboard.widgets.key_hints import link_advice
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.width import cell_width, stabilize_width
@@ -27,6 +27,7 @@ SHORT_HEIGHT = 24
 """Up to this screen height, a command that needs an extra line is hidden while traffic runs."""
 COMMAND_IS_LONG = "[command too long to show]"
 _GAP = "  "
+_TIP = "tip:"
 
 
 class StatusBar(WrappedText):
@@ -40,6 +41,7 @@ class StatusBar(WrappedText):
         self._hides_if_empty = hides_if_empty
         self.display = not hides_if_empty
         self._current = ("", "", "", "")
+        self._tip = ""
         self._aging_timer: Timer | None = None
         self._shown_s = 0.0
         self._age_s = 0
@@ -58,9 +60,18 @@ class StatusBar(WrappedText):
             self._aging_timer.stop()
         self._aging_timer = None if sticky else self.set_interval(AGE_STEP_S, self._grow_older)
         self._shown_s, self._age_s = time.monotonic(), 0
-        self._current = (message, style, hint, command)
+        self._current, self._tip = (message, style, hint, command), ""
         self.display = bool(message) or not self._hides_if_empty
         self.on_resize()
+
+    def show_tip(self, tip: str) -> None:
+        """Show a tip on a line of its own, without hiding the outcome of the last action."""
+        is_expiring = self._age_s >= MESSAGE_TIMEOUT_S / 2
+        if self.message and not is_expiring:
+            self._tip = tip
+            self.on_resize()
+        else:
+            self.show_message(_TIP, OK, tip)
 
     def prefix_message(self, text: str) -> None:
         """Put `text` in front of the current message, keeping its style, hint and command."""
@@ -82,12 +93,15 @@ class StatusBar(WrappedText):
     def on_resize(self) -> None:
         """Wrap the message for the new width."""
         message, style, hint, command = self._current
-        if message and self._age_s and style != DIM:  # A dim message is advice, not an outcome.
+        is_advice = style == DIM or message == _TIP  # Only an outcome has an age.
+        if message and self._age_s and not is_advice:
             message += f" ({self._age_s}s ago)"
         width, height = max(20, self.app.size.width), self.app.size.height
         lines = status_lines(message, style, hint, command, width=width)
         if len(lines) > 1 and height <= SHORT_HEIGHT and self.screen.query("#traffic"):
             lines = status_lines(message, style, hint, "", width=width)
+        if self._tip:
+            lines += status_lines(_TIP, OK, self._tip, "", width=width)
         self.show(*lines)
 
 

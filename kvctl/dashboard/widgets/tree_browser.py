@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import ClassVar, cast
 
 from rich.text import Text
@@ -23,6 +23,7 @@ from kvctl.dashboard.widgets.pair_rows import (
     latest_exchange,
     outage_lines,
     running_level,
+    with_last_difference,
 )
 from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line
 
@@ -122,9 +123,9 @@ class TreeBrowser(Vertical):
         self._target = self._requested = None
         self._comparison = TreeComparison()
 
-    def roots_match(self, view: ClusterView) -> Mapping[Pair, bool]:
-        """Return whether each pair's roots match, unless the hashes are stale."""
-        return self._comparison.roots_match if view.at_ms - self._compared_ms <= FRESH_MS else {}
+    def fresh_comparison(self, view: ClusterView) -> TreeComparison:
+        """Return the latest comparison, or an empty one if its hashes are stale."""
+        return self._comparison if view.at_ms - self._compared_ms <= FRESH_MS else TreeComparison()
 
     def _neighbor(self, selector: str) -> Widget:
         """Return a widget of this page, which includes the list of pairs."""
@@ -198,7 +199,7 @@ class TreeBrowser(Vertical):
 
     def paint(self, context: RenderContext) -> None:
         age_ms = context.view.at_ms - self._compared_ms
-        roots_match = self.roots_match(context.view)
+        roots_match = self.fresh_comparison(context.view).roots_match
         target, tree = self.target, self.query_one(TreePane)
         is_offline = target is not None and not context.offline.isdisjoint(target.pair)
         levels = () if is_offline else self.levels
@@ -206,7 +207,8 @@ class TreeBrowser(Vertical):
         lines = []
         if target is not None:
             title = Text(f"Merkle trees of {target.pair[0]} and {target.pair[1]}")
-            lines = [exchange_summary(context, target.pair, roots_match.get(target.pair))]
+            summary = exchange_summary(context, target.pair, roots_match.get(target.pair))
+            lines = with_last_difference(summary, context, target.pair, tree.size.width)
             if is_offline:
                 lines += outage_lines(context, target.pair)
             else:

@@ -141,7 +141,7 @@ class SessionsRequest(msgspec.Struct, frozen=True):
     """Arguments that select the anti-entropy sessions to report."""
 
     sessions: tuple[int, ...] | None = None
-    """The session IDs, or None for each peer's latest session and its latest notable one."""
+    """The session IDs, or None for the latest ones (see `AntiEntropyScheduler.status_rows`)."""
 
 
 class ComparisonRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -202,6 +202,8 @@ class ComparisonsAnswer(msgspec.Struct, frozen=True, kw_only=True):
     pairs: tuple[ComparisonRow, ...] = ()
     rebuilding: str = ""
     """The reason why the node is rebuilding, or "" if it is not."""
+    streaming: StreamingStatus | None = None
+    """The running or latest rebuild or bootstrap. Releases before 0.14.0 omit it."""
 
 
 class SlowMotionAnswer(msgspec.Struct, frozen=True):

@@ -19,7 +19,7 @@ from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.protocol.admin_messages import SLOW_MOTION, NoArguments, SlowMotionAnswer
 from kvctl_node.replication.slow_motion import SlowMotion
 
-LEASE_S = 8.0
+LEASE_S = 6.0
 POLL_INTERVAL_S = 1.0
 
 

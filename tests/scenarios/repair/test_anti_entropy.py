@@ -329,3 +329,22 @@ def test_only_conflicts_visible_to_readers_are_counted(cluster):
     assert [len(version) for version in siblings("deleted twice")] == [2] * 3
     for name in cluster.hosts:
         assert cluster.node(name).parts.replica.conflicted == {b"in conflict"}
+
+
+@pytest.mark.parametrize("pairs", [("n3 n1", "n3 n2"), ("n1 n3", "n2 n3")], ids=["pull", "push"])
+def test_keys_that_a_concurrent_exchange_repairs_first_do_not_count_as_differing(pairs):
+    cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY, latency_s=(0.001, 0.001))
+    for number in range(5):
+        store(cluster, "n3", b"key%d" % number, version(b"old", actor="n3#1"))
+        for name in ("n1", "n2"):
+            store(cluster, name, b"key%d" % number, version(b"old", actor="n3#1"))
+            store(cluster, name, b"key%d" % number, version(b"new"))
+    sessions = [
+        (name, admin(cluster, name, "repair", peers=[peer])["sessions"][peer])
+        for name, peer in map(str.split, pairs)
+    ]
+    rows = [await_exchange(cluster, name, session) for name, session in sessions]
+    assert sum(row["keys_repaired"] for row in rows) == 5
+    for row in rows:
+        assert row["leaves_differing"] <= row["keys_differing"] == row["keys_repaired"]
+        assert row["state"] == ("repaired" if row["keys_repaired"] else "equal")

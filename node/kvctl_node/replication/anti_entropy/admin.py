@@ -91,7 +91,8 @@ class AntiEntropyCommands:
     def on_status_command(self, arguments: SessionsRequest, now: Instant) -> ComparisonsAnswer:
         """Return the progress of the requested exchanges."""
         rows = self._scheduler.status_rows(arguments.sessions)
-        return ComparisonsAnswer(pairs=rows, rebuilding=self._scheduler.rebuild_status)
+        rebuilding, streaming = self._scheduler.rebuild_status, self._scheduler.streaming_status()
+        return ComparisonsAnswer(pairs=rows, rebuilding=rebuilding, streaming=streaming)
 
     def on_roots_command(self, arguments: NoArguments, now: Instant) -> RootsAnswer:
         """Return the root hash of the tree shared with each peer."""

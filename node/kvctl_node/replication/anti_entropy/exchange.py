@@ -23,8 +23,8 @@ Any other exchange repairs the side that has space, and then ends as `interrupte
 from __future__ import annotations
 
 import math
-from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter, deque
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, TypeVar
 
@@ -103,8 +103,8 @@ class Exchange:
         self._pair = pair
         self._reason = ""
         self._level = MerkleLevel.ROOT.name.lower()
-        self._leaves: set[int] = set()
-        """The leaves that contain differing keys."""
+        self._leaves: Counter[int] = Counter()
+        """The number of differing keys in each leaf that has any."""
         self._differing = self._repaired = self._bytes = 0
         self._skipped: set[int] = set()
         """The partitions that the peer left out as corrupt, even if it has repaired them since."""
@@ -262,8 +262,10 @@ class Exchange:
                 end = request.stop if reply.next_key is None else reply.next_key
                 if end is not None and end > request.start:
                     pages.appendleft((request.partition, end))
-            yield from self._process_listings(replies)
             self._progress.on_listed(partition for partition, _ in pages)
+            self._progress.on_waiting(partition for partition, _ in taken)
+            yield from self._process_listings(replies)
+            self._progress.on_waiting(())
         self._progress.on_listed(())
 
     def _build_page_request(
@@ -332,8 +334,11 @@ class Exchange:
         self, keys: Sequence[bytes], changed: set[bytes], listed: int
     ) -> Task[None]:
         """Repair the keys that still differ out of `listed` keys, in batches if in slow motion."""
+        partition_of = self._context.ring.map.partition_of
         while keys and self._context.pacing.is_on:
             self.state, self._level = ExchangeState.REPAIRING, "exchange"
+            keys = sorted(keys, key=partition_of)
+            self._progress.on_waiting(map(partition_of, keys))
             backlog = self._progress.estimate_backlog() - (listed - len(keys))
             if count := (yield from self._await_allowance(len(keys), backlog)):
                 yield from self._repair_keys(keys[:count], changed)
@@ -341,6 +346,7 @@ class Exchange:
                 keys, changed, listed = keys[count:], set(), listed - count
         yield from self._repair_keys(keys, changed)
         self._progress.keys_handled += listed
+        self._progress.on_waiting(())
 
     def _await_allowance(self, wanted: int, backlog: int) -> Task[int]:
         """Return how many of the `wanted` keys may be repaired now, or 0 after a short wait."""
@@ -359,7 +365,7 @@ class Exchange:
 
         `changed` holds the keys that have already been repaired on either side.
         """
-        waiting, sent = deque(keys), set[bytes]()
+        waiting, sent, equal = deque(keys), set[bytes](), set[bytes]()
         while waiting:
             self.state, self._level = ExchangeState.REPAIRING, "exchange"
             batch = RepairBatch()
@@ -380,11 +386,33 @@ class Exchange:
             waiting.extend(key for key in reply.deferred if key in sent)
             changed.update(key for index, key in enumerate(batch_keys) if index in reply.changed)
             changed |= self._merge([copy for copy in reply.copies if copy[0] in sent and copy[1]])
+            equal.update(self._equal_keys([key for key in batch_keys if key not in changed], reply))
+        self._discount(equal - changed)
         if changed:
             self.state = ExchangeState.REPAIRING
         self._repaired += len(changed)
         if len(self.repaired_keys) < KEYS_NAMED_MAX:
             self.repaired_keys += sorted(changed)
+
+    def _equal_keys(self, keys: Sequence[bytes], reply: RepairKeysReply) -> Iterator[bytes]:
+        """Yield the keys for which the reply shows that both nodes have the same record."""
+        returned = {key: content for key, content, _ in reply.copies} if keys else {}
+        for key in keys:
+            if key in returned:
+                if returned[key] == (self._read_record(key) or NO_RECORD).content:
+                    yield key
+            elif key not in reply.deferred and not reply.is_read_only:
+                yield key
+
+    def _discount(self, keys: Collection[bytes]) -> None:
+        """Stop counting keys as differing, because another exchange or a hint came first."""
+        partition_of = self._context.ring.map.partition_of
+        self._differing -= len(keys)
+        for key in keys:
+            leaf = partition_of(key) * LEAVES_PER_PARTITION + leaf_of(key)
+            self._leaves[leaf] -= 1
+            if self._leaves[leaf] <= 0:
+                del self._leaves[leaf]
 
     def _merge(self, copies: Sequence[RepairRecord]) -> set[bytes]:
         """Merge the peer's records, and return the keys whose local record changed."""

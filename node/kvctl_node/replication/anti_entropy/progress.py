@@ -70,6 +70,8 @@ class ExchangeProgress:
         self._differing: Sequence[int] | None = None
         """The partitions whose hashes differ, in order, or None until they are known."""
         self._unlisted = set(partitions)
+        self._unrepaired: set[int] = set()
+        """The partitions with listed keys that are waiting to be repaired."""
         self._found: Counter[int] = Counter()
 
     def on_hashes_compared(self, differing: Sequence[int]) -> None:
@@ -84,16 +86,18 @@ class ExchangeProgress:
         """Record that only these partitions still have keys to list."""
         self._unlisted = set(unlisted)
 
+    def on_waiting(self, partitions: Iterable[int]) -> None:
+        """Record that only these partitions have listed keys that are waiting to be repaired."""
+        self._unrepaired = set(partitions)
+
     @property
     def partitions_left(self) -> int:
-        """The number of partitions that are not known to be equal, and are not fully listed."""
-        return len(self._unlisted)
+        """The number of partitions that still have keys to list or to repair."""
+        return len(self._unlisted | self._unrepaired)
 
     def passed(self, partitions: Sequence[int]) -> Sequence[int]:
-        """Return those of the sorted `partitions` that come before the first unlisted one."""
-        if not self._unlisted:
-            return partitions
-        return partitions[: bisect_left(partitions, min(self._unlisted))]
+        """Return those of the sorted `partitions` that come before the first unfinished one."""
+        return _before_first(partitions, self._unlisted | self._unrepaired)
 
     def estimate_keys_left(self, keys_done: int) -> int | None:
         """Estimate how much `keys_done` will still grow, or return None if it is too early."""
@@ -116,13 +120,17 @@ class ExchangeProgress:
             return None
         expected: float = self._found.total()
         if self._unlisted:
-            sample = self.passed(self._differing)
+            sample = _before_first(self._differing, self._unlisted)
             if not sample:
                 return None
             average = sum(self._found[partition] for partition in sample) / len(sample)
             listed = sum(self._found[partition] for partition in self._unlisted)
             expected += max(0.0, average * len(self._unlisted) - listed)
         return expected
+
+
+def _before_first(partitions: Sequence[int], others: Collection[int]) -> Sequence[int]:
+    return partitions[: bisect_left(partitions, min(others))] if others else partitions
 
 
 class StreamingMeter:

@@ -417,8 +417,9 @@ class AntiEntropyScheduler:
     def status_rows(self, sessions: Sequence[int] | None) -> tuple[ComparisonRow, ...]:
         """Return the status of these sessions.
 
-        If `sessions` is None, return the latest session with each peer. The latest notable one
-        precedes it, so that an observer sees its result even if a routine exchange follows at once.
+        If `sessions` is None, return the latest session with each peer. The latest notable one and
+        the latest one that found differences precede it, so that an observer sees their results
+        even if a routine exchange follows at once.
         """
         running = {
             exchange.id: exchange.progress(self._last_success_ms.get(peer))
@@ -428,10 +429,11 @@ class AntiEntropyScheduler:
         if sessions is None:
             latest = {row.b: session for session, row in known.items()}
             notable = {row.b: session for session, row in known.items() if is_notable(row)}
+            differing = {row.b: session for session, row in known.items() if row.keys_differing}
             sessions = [
                 session
                 for peer, last in sorted(latest.items())
-                for session in dict.fromkeys((notable.get(peer, last), last))
+                for session in sorted({differing.get(peer, last), notable.get(peer, last), last})
             ]
         return tuple(known[session] for session in sessions if session in known)
 
