@@ -31,7 +31,7 @@ from kvctl_node.coordinator import get_batch, put_batch, replica_plan
 from kvctl_node.coordinator.batch import RequestBatch
 from kvctl_node.coordinator.forward_filter import ForwardFilter
 from kvctl_node.coordinator.get import GetCoordinator
-from kvctl_node.coordinator.log_trimming import trim_logs
+from kvctl_node.coordinator.log_trimming import on_stable
 from kvctl_node.coordinator.put import PutCoordinator
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.read_before_write import PriorRead
@@ -57,6 +57,7 @@ from kvctl_node.replication.replica import overwrite_fixups
 from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.peer_request_handlers import ReplicaService
+from kvctl_node.replication.replica.trim_policy import ProofPlan
 from kvctl_node.ring.preference_list import assign_slots
 
 Mutant = Callable[[pytest.MonkeyPatch], None]
@@ -214,7 +215,9 @@ def log_is_trimmed_before_it_is_stable(patch: pytest.MonkeyPatch) -> None:
     def succeed_and_trim(self: PutCoordinator) -> None:
         succeed(self)
         self.here.replica.stability.is_cluster_clean = True
-        trim_logs(self, self._plan, [(self._partition, self._request.key, self._minted.record)])
+        minted = msgspec.structs.replace(self._minted, proof_plan=ProofPlan.TRIM)
+        on_stable(self, self._plan, [(self._partition, self._request.key, minted)])
+        self.here.replica.stability.mark_unstable(self._request.key)
 
     patch.setattr(PutCoordinator, "_succeed", succeed_and_trim)
 

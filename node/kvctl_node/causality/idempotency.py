@@ -13,7 +13,7 @@ versions, including this one, and no member has any hints (see
 window, up to `PER_CLIENT` per client and `entries_max` in total, so a client that constantly
 overwrites a key does not grow the log. The records of a live request with several dots are
 not stable, because a later put may supersede only one of those dots. Stable records are evicted by
-the next put, or by a trim (see `kvctl_node.coordinator.log_trimming`).
+the next put, or by a trim (see `kvctl_node.replication.replica.trim_policy`).
 
 While a primary is unreachable, no record becomes stable, so the log grows. Its *cap* is
 `HARD_CAP_FACTOR` times `entries_max`. Whether a record can be evicted then depends on its request:
@@ -28,10 +28,6 @@ After a restart, a node does not know which requests it had answered. It therefo
 records that it applied to a key before it evicts any (`pin_after_restart`). This pin can come too
 late: another node may reach the cap first, or this node may have reached it before responding. The
 record is then already evicted, and a retry that was applied elsewhere can reappear as a sibling.
-
-A replica learns of an eviction only from a put whose coordinator started from the same log as its
-own. Otherwise it keeps the union of both, which would never shrink. It therefore reports such a log
-if it is long or has pins, and the coordinator merges it, so that a later put evicts everywhere.
 
 Below the cap, merging two logs is a set union. `floor_ms` is the timestamp of the newest evicted
 record. The coordinator responds to a retry with `indeterminate` in two cases:
@@ -57,9 +53,6 @@ PER_CLIENT = 3
 """Records kept per client and key, which is how many requests a client can retry concurrently."""
 
 HARD_CAP_FACTOR = 4
-
-TRIM_INTERVAL = 8
-"""The number of records by which a log grows between two attempts to trim it."""
 
 BEFORE_RESTART = -1
 
@@ -130,26 +123,6 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
     def has_pins(self) -> bool:
         """Whether any record is pinned."""
         return any(map(attrgetter("attempt"), self.applied))
-
-    @property
-    def is_long(self) -> bool:
-        """Whether the log has enough records to be worth trimming."""
-        return len(self.applied) >= PER_CLIENT + TRIM_INTERVAL
-
-    @property
-    def is_at_trim_length(self) -> bool:
-        """Whether the log has one of the lengths at which a trim can be due."""
-        return (len(self.applied) - PER_CLIENT) % TRIM_INTERVAL == 0 and self.is_long
-
-    def is_trim_due(self, *, oldest_ms: int) -> bool:
-        """Return whether the put that grew the log to this length should try to trim it.
-
-        `oldest_ms` is the start of the retry window. A request that was pinned since then defers
-        the trim, because another of its attempts may still be in flight.
-        """
-        return self.is_at_trim_length and not any(
-            record.attempt and record.stamp_ms >= oldest_ms for record in self.applied
-        )
 
     def trim(self, *, oldest_ms: int, entries_max: int) -> IdempotencyLog:
         """Return what remains of the log if all of its records are stable.

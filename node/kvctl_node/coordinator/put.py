@@ -45,7 +45,7 @@ from kvctl_node.coordinator.base import (
     UnfinishedRequest,
 )
 from kvctl_node.coordinator.fanout import fan_out, store_hints_for_unreachable, store_local_hints
-from kvctl_node.coordinator.log_trimming import trim_logs
+from kvctl_node.coordinator.log_trimming import on_stable
 from kvctl_node.coordinator.put_responses import record_write_event
 from kvctl_node.coordinator.put_states import PutState
 from kvctl_node.coordinator.quorum import Quorum
@@ -71,7 +71,7 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.request_facts import RequestFacts
 from kvctl_node.protocol.trace_messages import NEXT_ROUND, ROUND_BITS
-from kvctl_node.replication.replica.local_replica import MintedVersion
+from kvctl_node.replication.replica.local_replica import NO_RECORD, MintedVersion
 from kvctl_node.replication.replica.overwrite_fixups import (
     merge_idempotency_log,
     pin_idempotency_record,
@@ -93,19 +93,22 @@ _OVERWRITE: Final = int(PutKind.OVERWRITE)
 _RESTORE: Final = int(PutKind.RESTORE)
 _WITH_CONTEXT: Final = frozenset((int(PutKind.CONTEXT), _RESTORE))
 
+_NOT_STORED: Final = MintedVersion(NO_RECORD, Dot("", 0), 0, EMPTY_CONTEXT)
+"""The version of a put that has not been stored yet."""
+
 
 class PutCoordinator(RequestCoordinator):
     """Coordinator for a single put or delete, on a node that is in the key's replica plan."""
 
-    _prior_read: PriorRead
-    """The read that precedes the write. Set on entering READING."""
+    _prior_read: PriorRead | None = None
+    """The read that preceded the write, if the put has entered READING."""
     _read_quorum: Quorum | None = None
     """The tally toward R of the prior read or of the first round's reports, once there is one."""
-    _minted: MintedVersion
-    """The locally stored version. Set at the start of each replication round."""
-    _older_dots: frozenset[Dot]
-    """The older versions that must be superseded before success. Set on entering SUPERSEDING."""
-    _needs_stability = False
+    _minted = _NOT_STORED
+    """The locally stored version, which each replication round replaces."""
+    _older_dots: frozenset[Dot] = frozenset()
+    """The older versions that must be superseded before success."""
+    _seeks_proof = False
     """Whether the put asked for reports only so that idempotency records can be evicted."""
     _has_report = False
     """Whether any replica reported a different previous record, even after the response."""
@@ -172,11 +175,11 @@ class PutCoordinator(RequestCoordinator):
         is_overwrite = self._request.kind == _OVERWRITE
         self._minted = minted
         self._state = _OVERWRITING if is_overwrite else _REPLICATING
-        self._needs_stability = minted.needs_stability and not is_overwrite
+        self._seeks_proof = minted.proof_plan.needs_reports and not is_overwrite
         self._quorum.add_all(quorum)
         if answered:
             self.answered = True
-            self._state = _CONFIRMING if is_overwrite or self._needs_stability else _DRAINING
+            self._state = _CONFIRMING if is_overwrite or self._seeks_proof else _DRAINING
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
         if type(message) is ReplicaPutAck:
@@ -198,12 +201,11 @@ class PutCoordinator(RequestCoordinator):
                 self._check_acks(now)
         elif isinstance(message, ReplicaRefused):
             self.on_link_lost(sender, now)
-        elif self._state is _READING and self._prior_read.add_reply(sender, message):
-            self._check_read(self._prior_read, now)
+        elif (prior := self._read_in_progress) and prior.add_reply(sender, message):
+            self._check_read(prior, now)
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
-        if self._state is _READING:
-            prior = self._prior_read
+        if prior := self._read_in_progress:
             if prior.quorum.is_waiting_for(peer):
                 prior.quorum.add_failure(peer)
                 self._check_read(prior, now)
@@ -218,8 +220,8 @@ class PutCoordinator(RequestCoordinator):
 
     def on_deadline(self, now: Instant) -> None:
         self.timed_out = True
-        if self._state is _READING:
-            self._fail_reading(self._prior_read)
+        if prior := self._read_in_progress:
+            self._fail_reading(prior)
             return
         targets = self._plan.by_node.items()
         unresponsive = tuple(
@@ -271,6 +273,11 @@ class PutCoordinator(RequestCoordinator):
         self._replicate(_REPLICATING, minted, now)
 
     # ------------------------------------------------------------ READING
+
+    @property
+    def _read_in_progress(self) -> PriorRead | None:
+        """The prior read in the state READING, and None in any other."""
+        return self._prior_read if self._state is _READING else None
 
     def _start_read(self, now: Instant) -> None:
         prior = PriorRead(self.here, self._request, self._partition, self._plan.read_plan)
@@ -347,7 +354,7 @@ class PutCoordinator(RequestCoordinator):
 
     def replicate_stored(self, minted: MintedVersion, now: Instant) -> None:
         """Replicate a version that needs only W acknowledgments."""
-        self._needs_stability = minted.needs_stability
+        self._seeks_proof = minted.proof_plan.needs_reports
         self._replicate(_REPLICATING, minted, now)
 
     def _replicate(self, state: PutState, minted: MintedVersion, now: Instant) -> None:
@@ -371,7 +378,7 @@ class PutCoordinator(RequestCoordinator):
             self.deadline_ms,
             minted.base.digest,
             "",
-            state is _OVERWRITING or self._needs_stability,
+            state is _OVERWRITING or self._seeks_proof,
             fingerprint_log(minted.base.recent),
         )
         fan_out(here, plan, message, self._request.attempt)
@@ -400,15 +407,18 @@ class PutCoordinator(RequestCoordinator):
             self.done
             and self._state is _CONFIRMING
             and not self._has_report
-            and self._minted.may_shrink
+            and self._minted.proof_plan
             and self._plan.proves_stable(self._quorum)
         ):
-            key, record = self._request.key, self._minted.record
-            self.here.replica.stability.mark_stable(key, record)
-            if self._minted.is_trim_due:
-                trim_logs(self, self._plan, [(self._partition, key, record)])
+            on_stable(self, self._plan, [(self._partition, self._request.key, self._minted)])
 
     # ------------------------------------------------------------ OVERWRITING and SUPERSEDING
+
+    def _report_quorum(self) -> Quorum:
+        """Return the reports' tally toward R. Until there is a report, every ack counts."""
+        if self._reports is not None:
+            return self._reports.quorum
+        return self._plan.read_plan.quorum(self.here.quorum.r).add_all(self._quorum)
 
     def _ensure_reports(self) -> ReadResolver:
         """Return the resolver for the replicas' reports.
@@ -416,9 +426,7 @@ class PutCoordinator(RequestCoordinator):
         It counts authoritative replies separately from write acknowledgments.
         """
         if self._reports is None:
-            here, read_plan = self.here, self._plan.read_plan
-            quorum = read_plan.quorum(here.quorum.r).add_all(self._quorum)
-            recent_max = here.limits.recent_requests_max
+            quorum, recent_max = self._report_quorum(), self.here.limits.recent_requests_max
             self._reports = ReadResolver(quorum, None, recent_max=recent_max)
             self._read_quorum = quorum
         return self._reports
@@ -494,7 +502,7 @@ class PutCoordinator(RequestCoordinator):
     def respond(self, reply: ClientReply) -> None:
         super().respond(reply)
         state = self._state
-        if state is _OVERWRITING or self._needs_stability:
+        if state is _OVERWRITING or self._seeks_proof:
             self._state = _CONFIRMING
         elif state is not _PREPARING and state is not _READING:  # A rejection stops the machine.
             self._state = _DRAINING
@@ -564,17 +572,18 @@ class PutCoordinator(RequestCoordinator):
 
     @property
     def current_quorum(self) -> Quorum:
-        return self._prior_read.quorum if self._state is _READING else self._quorum
+        prior = self._read_in_progress
+        return prior.quorum if prior else self._quorum
 
     def facts(self) -> RequestFacts | None:
         facts = super().facts()
         assert facts is not None
-        reads = self._ensure_reports().quorum if self._state is _OVERWRITING else self._read_quorum
+        reads = self._report_quorum() if self._state is _OVERWRITING else self._read_quorum
         facts.tallies = [self._quorum.tally("write")]
         if reads is not None:
             facts.tallies.append(reads.tally("read"))
         facts.is_overwrite = self._request.kind == _OVERWRITE
-        if hasattr(self, "_prior_read"):
+        if self._prior_read is not None:
             facts.reads[self.here.name] = self._prior_read.own_exchange()
         if self._state not in (_PREPARING, _READING):
             facts.dot = fold_dot(self._minted.dot, self._minted.answer)

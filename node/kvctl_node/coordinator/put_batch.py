@@ -22,7 +22,7 @@ from kvctl_node.coordinator.batch import (
 )
 from kvctl_node.coordinator.fanout import fan_out, store_local_hints
 from kvctl_node.coordinator.in_flight import RequestsInFlight
-from kvctl_node.coordinator.log_trimming import StableRecord, trim_logs
+from kvctl_node.coordinator.log_trimming import on_stable
 from kvctl_node.coordinator.put import PutCoordinator
 from kvctl_node.coordinator.put_responses import record_write_event
 from kvctl_node.coordinator.read_before_write import as_retry
@@ -69,7 +69,7 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
         self._actor_epoch = self.here.replica.identity.actor_epoch
         # An overwrite needs R replicas to confirm their previous record, which an ack does.
         self._start_quorum(max(quorum.w, quorum.r) if self.overwrites else quorum.w)
-        self._wants_reports = self.overwrites or self._local_results[0].needs_stability
+        self._wants_reports = self.overwrites or self._local_results[0].proof_plan.needs_reports
         """Whether replicas report a record that differs. Without a report, a record is stable."""
         puts = []
         for request, minted in zip(self._requests, self._local_results, strict=True):
@@ -147,17 +147,14 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
             self._on_stable()
 
     def _on_stable(self) -> None:
-        """Mark the records that no replica reported as stable, and trim the logs that are due."""
-        mark_stable, detached = self.here.replica.stability.mark_stable, self._detached
-        due: list[StableRecord] = []
-        for index, minted in enumerate(self._local_results):
-            if minted.may_shrink and index not in detached:
-                key = self._requests[index].key
-                mark_stable(key, minted.record)
-                if minted.is_trim_due:
-                    due.append((self._partitions[index], key, minted.record))
-        if due:
-            trim_logs(self, self.plan, due)
+        """Use the proofs of the records that no replica reported."""
+        detached = self._detached
+        stable = [
+            (self._partitions[index], self._requests[index].key, minted)
+            for index, minted in enumerate(self._local_results)
+            if minted.proof_plan and index not in detached
+        ]
+        on_stable(self, self.plan, stable)
 
     @property
     def _needs_replies(self) -> bool:
@@ -179,10 +176,11 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
 
 def _split_by_reports(entries: list[PutEntry]) -> list[list[PutEntry]]:
     """Separate the puts that need reports, because a report can carry a large record."""
-    reporting = [entry for entry in entries if entry.local_result.needs_stability]
+    reporting = [entry for entry in entries if entry.local_result.proof_plan.needs_reports]
     if not reporting or len(reporting) == len(entries):
         return [entries]
-    return [reporting, [entry for entry in entries if not entry.local_result.needs_stability]]
+    others = [entry for entry in entries if not entry.local_result.proof_plan.needs_reports]
+    return [reporting, others]
 
 
 class PutBatcher(NamedTuple):

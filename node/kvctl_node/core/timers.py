@@ -88,9 +88,8 @@ class Timers:
         if now.monotonic_s >= self._membership.next_s():
             for peer in self._membership.on_tick(now):
                 self._on_peer_lost(peer, "silent", now)
-            self._stability.on_membership_tick(
-                now, is_cluster_clean=self._membership.is_cluster_clean
-            )
+            self._stability.is_cluster_clean = self._membership.is_cluster_clean
+            self._replica.trim_policy.on_membership_tick(now)
 
     @property
     def _may_replicate(self) -> bool:

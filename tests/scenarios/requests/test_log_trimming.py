@@ -6,18 +6,13 @@ from msgspec.structs import replace
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.network import LinkQuality
 from kvctl_node.causality.dvvset import decode_object
-from kvctl_node.causality.idempotency import (
-    HARD_CAP_FACTOR,
-    PER_CLIENT,
-    TRIM_INTERVAL,
-    IdempotencyLog,
-    decode_idempotency_log,
-)
+from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, PER_CLIENT, decode_idempotency_log
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaGetReply, ReplicaPuts
-from kvctl_node.replication.replica import fully_replicated_records
+from kvctl_node.replication.replica import fully_replicated_records, trim_policy
 from kvctl_node.replication.replica.overwrite_fixups import pin_idempotency_record
+from kvctl_node.replication.replica.trim_policy import TRIM_INTERVAL
 from tests.scenarios.frames import Tap, send_batch, write_to_one_replica
 from tests.scenarios.repair.helpers import position_of, watch
 from tests.scenarios.requests.test_clock_pruning import token
@@ -95,7 +90,7 @@ def test_logs_stay_short_if_the_last_ack_arrives_after_the_next_put(cluster, mon
 @pytest.mark.slow
 def test_a_log_from_an_earlier_release_shrinks(cluster, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(IdempotencyLog, "is_trim_due", lambda *_, **__: False)
+        patch.setattr(trim_policy, "TRIM_INTERVAL", 1000)
         write(cluster, HARD_CAP_FACTOR * cluster.config.limits.recent_requests_max - 4)
     write(cluster, 2 * TRIM_INTERVAL)
     assert max(lengths(cluster)) < DUE
@@ -202,7 +197,7 @@ def test_a_retry_on_a_fallback_defers_trims_until_its_hint_is_known(reads_coordi
 
 
 def test_a_deferral_ends(cluster):
-    cluster.node("n2").parts.replica.stability.on_fallback_read(cluster.now)
+    cluster.node("n2").parts.replica.trim_policy.on_fallback_read(cluster.now)
     cluster.run_for(20)
     write(cluster, DUE)
     assert lengths(cluster) == [PER_CLIENT] * 3

@@ -12,6 +12,7 @@
 * `conflicts`: tracks the keys that have siblings, with counts per replica set.
 * `fully_replicated_records`: tracks the records that all N primaries hold, whose idempotency
   records can be evicted.
+* `trim_policy`: decides when an idempotency log is trimmed, and what remains of it.
 * `long_clocks`: tracks the vector clocks that exceed their limit, and what they may drop.
 * `merkle_tree`: the incrementally updated hashes of all local records.
 * `unverified_keys`: the keys whose record replaced a corrupt one and is not authoritative yet.

@@ -56,6 +56,7 @@ from kvctl_node.replication.replica.gc_marks import GcMarkStore, newest_stamp_ms
 from kvctl_node.replication.replica.long_clocks import LongClocks
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.promises import Promises
+from kvctl_node.replication.replica.trim_policy import ProofPlan, TrimPolicy
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -74,12 +75,8 @@ class MintedVersion(msgspec.Struct, frozen=True, gc=False):
     """The causal context for the client: the versions that the put superseded, plus the new dot."""
     base: Record = NO_RECORD
     """The record that the version was built on. A replica with the same record needs no merge."""
-    may_shrink: bool = False
-    """Whether the record has idempotency records to evict once all primaries hold it."""
-    is_trim_due: bool = False
-    """Whether to evict them as soon as all primaries hold it, instead of with the next put."""
-    needs_stability: bool = False
-    """Whether the put must ask for reports, because a trim is due or the log is over its cap."""
+    proof_plan: ProofPlan = ProofPlan.IGNORE
+    """How the put helps to shorten the record's idempotency log."""
 
 
 class Replica:
@@ -107,8 +104,9 @@ class Replica:
         self.limits = limits
         self._timing = timing
         self._outbox = outbox
-        self.stability = StabilityTracker(timing)
+        self.stability = StabilityTracker()
         """The records that all primaries are known to hold."""
+        self.trim_policy = TrimPolicy(self.stability, limits, timing)
         self.long_clocks = LongClocks()
         self.promises = Promises(storage)
         """The Paxos promises for linearizable keys."""
@@ -384,26 +382,10 @@ class Replica:
         recent = encode_idempotency_log(requests)
         record = Record(content, compute_digest(content), recent, write.actor, base.hints)
         self.store(partition, key, local, record, minted)
-        length = len(requests.applied)
-        may_shrink = length >= PER_CLIENT
-        is_trim_due = (
-            length > len(before.applied)
-            and len(minted.siblings) == 1  # A sibling may still need its record.
-            and requests.is_trim_due(oldest_ms=stamp_ms - self._timing.retry_window_ms)
-            and not self.stability.defers_trims
-        )
-        needs_stability = is_trim_due or length > HARD_CAP_FACTOR * self.limits.recent_requests_max
-        versions = 1 if len(minted.siblings) == 1 else count_versions(minted, stamp_ms)
-        return MintedVersion(
-            record,
-            write.dot,
-            versions,
-            client_context,
-            base,
-            may_shrink,
-            is_trim_due,
-            needs_stability,
-        )
+        siblings = len(minted.siblings)
+        proof_plan = self.trim_policy.plan_put(before, requests, siblings, stamp_ms)
+        versions = 1 if siblings == 1 else count_versions(minted, stamp_ms)
+        return MintedVersion(record, write.dot, versions, client_context, base, proof_plan)
 
     def _add_idempotency_record(
         self,

@@ -11,7 +11,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from kvctl_node.causality.idempotency import decode_idempotency_log
 from kvctl_node.errors import CorruptRecordError, FailureKind
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Instant, Record
@@ -185,9 +184,7 @@ class ReplicaService:
         """Merge a put, and return a report of the previous record if one is due. HOT PATH.
 
         With `wants_report`, a record is reported unless it was authoritative and equal to the put's
-        base. In that case, it is reported only if its idempotency log differs from the
-        coordinator's and is long or has pins (see `causality.idempotency`), or to defer a trim (see
-        `fully_replicated_records`).
+        base. In that case, `TrimPolicy.must_report` decides.
         """
         replica = self._replica
         record, is_authoritative = replica.read_for_quorum(partition, put.key)
@@ -196,15 +193,7 @@ class ReplicaService:
         else:
             merged = replica.merge_into(record, partition, put)
         if is_authoritative and (record or NO_RECORD).digest == put.base:
-            if merged.recent != put.recent:
-                log = decode_idempotency_log(merged.recent)
-                if not (log.has_pins or (wants_report and log.is_long)):
-                    return None
-            elif not (
-                replica.stability.defers_trims
-                and wants_report
-                and decode_idempotency_log(put.recent).is_at_trim_length
-            ):
+            if not replica.trim_policy.must_report(merged.recent, put.recent, wants_report):
                 return None
         elif not wants_report:
             return None
@@ -254,7 +243,7 @@ class ReplicaService:
         if not message.known:  # A retry never sends a digest.
             ring = self._ring.map
             if sender not in ring.owners[ring.partition_of(message.key)]:
-                self._replica.stability.on_fallback_read(now)
+                self._replica.trim_policy.on_fallback_read(now)
         report = self._report_if_different(message.key, message.known)
         if report is None:
             self._outbox.send(sender, ReplicaSame(message.id))
