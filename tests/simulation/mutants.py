@@ -216,7 +216,9 @@ def log_is_trimmed_before_it_is_stable(patch: pytest.MonkeyPatch) -> None:
         succeed(self)
         self.here.replica.stability.is_cluster_clean = True
         minted = msgspec.structs.replace(self._minted, proof_plan=ProofPlan.TRIM)
-        on_stable(self, self._plan, [(self._partition, self._request.key, minted)])
+        on_stable(
+            self, self._plan, [(self._partition, self._request.key, minted)], is_overwrite=False
+        )
         self.here.replica.stability.mark_unstable(self._request.key)
 
     patch.setattr(PutCoordinator, "_succeed", succeed_and_trim)

@@ -25,14 +25,18 @@ StablePut = tuple[int, bytes, MintedVersion]
 
 
 def on_stable(
-    coordinator: RequestCoordinator, plan: ReplicaPlan, stable: Iterable[StablePut]
+    coordinator: RequestCoordinator,
+    plan: ReplicaPlan,
+    stable: Iterable[StablePut],
+    *,
+    is_overwrite: bool,
 ) -> None:
     """Use the proofs that `coordinator` has completed in this turn. HOT PATH."""
     here, now_ms = coordinator.here, coordinator.began.wall_ms
     on_proof = here.replica.trim_policy.on_proof
     puts = []
     for partition, key, minted in stable:
-        trimmed = on_proof(key, minted.record, minted.proof_plan, now_ms)
+        trimmed = on_proof(key, minted.record, minted.proof_plan, now_ms, is_overwrite=is_overwrite)
         if trimmed and (put := _trim_locally(here, partition, key, minted.record, trimmed)):
             puts.append(put)
     if puts:

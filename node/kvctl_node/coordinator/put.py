@@ -410,7 +410,8 @@ class PutCoordinator(RequestCoordinator):
             and self._minted.proof_plan
             and self._plan.proves_stable(self._quorum)
         ):
-            on_stable(self, self._plan, [(self._partition, self._request.key, self._minted)])
+            stable = (self._partition, self._request.key, self._minted)
+            on_stable(self, self._plan, [stable], is_overwrite=not self._seeks_proof)
 
     # ------------------------------------------------------------ OVERWRITING and SUPERSEDING
 

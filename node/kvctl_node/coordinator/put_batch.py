@@ -154,7 +154,7 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
             for index, minted in enumerate(self._local_results)
             if minted.proof_plan and index not in detached
         ]
-        on_stable(self, self.plan, stable)
+        on_stable(self, self.plan, stable, is_overwrite=self.overwrites)
 
     @property
     def _needs_replies(self) -> bool:

@@ -7,6 +7,7 @@ from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.network import LinkQuality
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, PER_CLIENT, decode_idempotency_log
+from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaGetReply, ReplicaPuts
@@ -19,6 +20,7 @@ from tests.scenarios.requests.test_clock_pruning import token
 from tests.scenarios.responses import values
 from tests.support.simulated_disks import primary_records
 
+RETRY_WINDOW_MS = 20_000
 DUE = PER_CLIENT + TRIM_INTERVAL
 batched_or_not = pytest.mark.parametrize("is_batched", [False, True])
 
@@ -194,6 +196,63 @@ def test_a_retry_on_a_fallback_defers_trims_until_its_hint_is_known(reads_coordi
     cluster.tap = None
     cluster.run_for(20)
     assert values(cluster.get(via, "k", r=2)) == ["new"]
+
+
+def retry_after_losing_the_first_attempt(cluster):
+    """Apply a put on n3 and again on the others, and return n3's record from before a wipe."""
+    write(cluster)
+    first = next_put(cluster, "old")
+    cluster.isolate(["n3"])
+    cluster.send("n3", first)
+    cluster.run_for(0.02)
+    snapshot = cluster.hosts["n3"].storage.get(*position_of(cluster, "k"))
+    cluster.kill("n3")
+    cluster.heal()
+    assert isinstance(send_batch(cluster, replace(first, id=1000, attempt=1))[0], PutDone)
+    cluster.wipe("n3")
+    cluster.start("n3")
+    cluster.run_for(8)
+    return snapshot
+
+
+@pytest.mark.slow
+@batched_or_not
+@pytest.mark.parametrize("has_cached_proofs", [False, True])
+@pytest.mark.parametrize("value", ["new", "large" * 1000], ids=["small", "too large to trim"])
+def test_a_retried_value_does_not_return_from_a_restored_disk(
+    value, has_cached_proofs, is_batched, monkeypatch
+):
+    if has_cached_proofs:
+        monkeypatch.undo()
+    cluster = clean_cluster(timing=TimingConfig(retry_window_ms=RETRY_WINDOW_MS))
+    snapshot = retry_after_losing_the_first_attempt(cluster)
+    cluster.run_for(RETRY_WINDOW_MS / 1000)
+    write(cluster, 3 * DUE, value=value, is_batched=is_batched)
+    write(cluster, value=None)
+    replica = cluster.node("n3").parts.replica
+    replica.apply(*position_of(cluster, "k"), snapshot.content, snapshot.recent)
+    assert values(cluster.get("n1", "k", r=3)) == []
+
+
+def test_a_pin_does_not_stop_the_trimming_of_other_records(cluster):
+    write(cluster, attempt=1)
+    pin = log_on(cluster, "n1").applied[0]
+    write(cluster, 3 * DUE)
+    assert max(lengths(cluster)) < DUE
+    assert all(pin in log_on(cluster, name).applied for name in cluster.hosts)
+
+
+@pytest.mark.slow
+def test_old_pins_leave_room_for_new_retries():
+    cluster = clean_cluster(
+        timing=TimingConfig(retry_window_ms=RETRY_WINDOW_MS),
+        limits=LimitsConfig(recent_requests_max=8),
+    )
+    for _ in range(5):
+        write(cluster, TRIM_INTERVAL, attempt=1)
+        cluster.run_for(RETRY_WINDOW_MS / 1000)
+        write(cluster, 2 * TRIM_INTERVAL)
+    assert sum(record.attempt for record in log_on(cluster, "n1").applied) == HARD_CAP_FACTOR * 4
 
 
 def test_a_deferral_ends(cluster):

@@ -21,7 +21,6 @@ from kvctl_node.causality.idempotency import (
     IdempotencyRecord,
     decode_idempotency_log,
 )
-from kvctl_node.ports import Record
 
 TRACKED_KEYS_MAX: Final = 16384
 PARTIAL_CHECK_MIN: Final = 8
@@ -41,10 +40,10 @@ class StabilityTracker:
         self.is_cluster_clean = False
         """Whether all members are reachable and none holds a hint or a stray record."""
 
-    def mark_stable(self, key: bytes, record: Record) -> None:
-        """Record that all N primaries hold `record` and also held the previous record."""
+    def mark_stable(self, key: bytes, recent: bytes) -> None:
+        """Record that the entries of the encoded log `recent` are stable, and may be evicted."""
         stable = self._stable
-        stable[key] = record.recent
+        stable[key] = recent
         stable.move_to_end(key)
         if len(stable) > TRACKED_KEYS_MAX:
             stable.popitem(last=False)

@@ -383,7 +383,7 @@ class Replica:
         record = Record(content, compute_digest(content), recent, write.actor, base.hints)
         self.store(partition, key, local, record, minted)
         siblings = len(minted.siblings)
-        proof_plan = self.trim_policy.plan_put(before, requests, siblings, stamp_ms)
+        proof_plan = self.trim_policy.plan_put(before, requests, siblings)
         versions = 1 if siblings == 1 else count_versions(minted, stamp_ms)
         return MintedVersion(record, write.dot, versions, client_context, base, proof_plan)
 

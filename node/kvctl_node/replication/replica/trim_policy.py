@@ -13,6 +13,11 @@ Every `TRIM_INTERVAL` writes, a growing log is therefore due for a *trim*, in wh
 evicts as soon as it has the proof, and replicates the shorter log
 (`kvctl_node.coordinator.log_trimming`).
 
+**Pins.** A stable record can still be needed if a restored disk brings back another dot of its
+request. That is possible only for a pinned request, so neither a trim nor a proof that was
+requested for one evicts a pinned record. Pins go with an overwrite's proof, with the proof of a log
+that is over its cap, or when newer pins fill half of the cap.
+
 **Deferral.** Members gossip whether they hold hints. That takes time, during which a fallback may
 hold a retry that no primary has seen. A retry reads first, so a primary that has served a
 fallback's read defers trims until gossip has caught up: it starts none, and reports its record to
@@ -21,6 +26,7 @@ any put that could start one.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from enum import IntEnum
 from typing import Final
 
@@ -28,6 +34,7 @@ from kvctl_node.causality.idempotency import (
     HARD_CAP_FACTOR,
     PER_CLIENT,
     IdempotencyLog,
+    IdempotencyRecord,
     decode_idempotency_log,
     encode_idempotency_log,
 )
@@ -76,6 +83,7 @@ class TrimPolicy:
     ) -> None:
         self._stability = stability
         self._entries_max = limits.recent_requests_max
+        self._cap = HARD_CAP_FACTOR * limits.recent_requests_max
         self._retry_window_ms = timing.retry_window_ms
         self._deferred_until_s: float | None = None
         """Set while a fallback may hold a write that gossip has not reported yet."""
@@ -91,9 +99,7 @@ class TrimPolicy:
         if self._deferred_until_s is not None and now.monotonic_s >= self._deferred_until_s:
             self._deferred_until_s = None
 
-    def plan_put(
-        self, before: IdempotencyLog, after: IdempotencyLog, siblings: int, now_ms: int
-    ) -> ProofPlan:
+    def plan_put(self, before: IdempotencyLog, after: IdempotencyLog, siblings: int) -> ProofPlan:
         """Return the plan of a put that has changed a log from `before` to `after`. HOT PATH."""
         length = len(after.applied)
         if length < PER_CLIENT:
@@ -103,15 +109,9 @@ class TrimPolicy:
             and siblings == 1  # A sibling may still need its record.
             and self._deferred_until_s is None
             and _is_trim_length(length)
-            and not self._has_recent_pin(after, now_ms)
         ):
             return _TRIM
-        return _REQUEST if length > HARD_CAP_FACTOR * self._entries_max else _CACHE
-
-    def _has_recent_pin(self, log: IdempotencyLog, now_ms: int) -> bool:
-        """Return whether another attempt of a pinned request may still be in flight."""
-        oldest_ms = now_ms - self._retry_window_ms
-        return any(record.attempt and record.stamp_ms >= oldest_ms for record in log.applied)
+        return _REQUEST if length > self._cap else _CACHE
 
     def must_report(self, merged: bytes, received: bytes, wants_report: bool) -> bool:
         """Return whether a replica must report a record that equaled the put's base. HOT PATH.
@@ -131,22 +131,46 @@ class TrimPolicy:
             and _is_trim_length(len(decode_idempotency_log(received).applied))
         )
 
-    def on_proof(self, key: bytes, record: Record, plan: ProofPlan, now_ms: int) -> bytes | None:
+    def on_proof(
+        self, key: bytes, record: Record, plan: ProofPlan, now_ms: int, *, is_overwrite: bool
+    ) -> bytes | None:
         """Cache a put's proof that `record` is stable, and return its trimmed log if a trim is due.
 
         The caller may store that log only in place of this very record. HOT PATH.
         """
-        if plan is not _IGNORE:
-            self._stability.mark_stable(key, record)
-        if plan is not _TRIM or not self._stability.is_cluster_clean:
+        if plan is not _TRIM:
+            if plan is not _IGNORE:
+                self._stability.mark_stable(key, record.recent)
             return None
-        if len(record.content) > CONTENT_TO_LOG_RATIO_MAX * len(record.recent):
+        log, oldest_ms = decode_idempotency_log(record.recent), now_ms - self._retry_window_ms
+        pins = self._pins_to_keep(log, oldest_ms)
+        if is_overwrite or not pins or len(log.applied) > self._cap:
+            self._stability.mark_stable(key, record.recent)
+        else:
+            evictable = tuple([entry for entry in log.applied if entry not in pins])
+            proved = IdempotencyLog(log.floor_ms, evictable)
+            self._stability.mark_stable(key, encode_idempotency_log(proved))
+        is_large = len(record.content) > CONTENT_TO_LOG_RATIO_MAX * len(record.recent)
+        if is_large or not self._stability.is_cluster_clean:
             return None
-        before = decode_idempotency_log(record.recent)
-        after = before.trim(oldest_ms=now_ms - self._retry_window_ms, entries_max=self._entries_max)
-        if len(before.applied) - len(after.applied) < TRIM_INTERVAL / 2:
+        trimmed = log.trim(oldest_ms=oldest_ms, entries_max=self._entries_max)
+        if pins:
+            trimmed = IdempotencyLog(trimmed.floor_ms, tuple(sorted({*trimmed.applied, *pins})))
+        if len(log.applied) - len(trimmed.applied) < TRIM_INTERVAL / 2:
             return None
-        return encode_idempotency_log(after)
+        return encode_idempotency_log(trimmed)
+
+    def _pins_to_keep(self, log: IdempotencyLog, oldest_ms: int) -> Collection[IdempotencyRecord]:
+        """Return the records of the pinned requests that a trim must not evict.
+
+        Those are the newest, up to half of the cap, so that the log keeps room for further retries.
+        A request since `oldest_ms` is kept anyway, because another attempt may still be in flight.
+        """
+        if not log.has_pins:
+            return ()
+        pinned = {entry.request for entry in log.applied if entry.attempt}
+        pins = [entry for entry in log.applied if entry.request in pinned]
+        return {*pins[-self._cap // 2 :], *(pin for pin in pins if pin.stamp_ms >= oldest_ms)}
 
 
 def _is_long(length: int) -> bool:
