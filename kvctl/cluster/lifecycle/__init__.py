@@ -5,6 +5,7 @@
 * `data_safety`: checks permissions before a start, and warns of lost data.
 * `blocked_nodes`: releases or reports the nodes whose force-removal has begun.
 * `last_copies`: decides whether a wipe may erase the last copy of some data.
+  `hinted_versions` looks for such a copy among the hinted records.
 * `salvage`: replaces the store of a node that cannot start.
 * `reset`: returns a cluster to the state of a new one, without replacing its processes.
 * `scheduled_actions`: undoes an action when its `--for` or `--ttl` expires.

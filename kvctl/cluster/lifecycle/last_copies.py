@@ -1,9 +1,10 @@
 """The check of whether wiping some nodes may erase the last copy of any data.
 
-The wipe is safe if no write quorum lies among the nodes that are wiped or already lack data (see
-`WriteQuorums`). Otherwise, it is safe only if every token range that has records on a wiped node
-has the same Merkle hash on a node that remains. A running node reports its hashes, and those of any
-other node are computed from its files.
+If no write quorum lies among the nodes that are wiped or already lack data (see `WriteQuorums`),
+only a write below the default quorum is at risk, which `hinted_versions` looks for. Otherwise, the
+wipe is safe only if every token range that has records on a wiped node has the same Merkle hash on
+a node that remains. A running node reports its hashes, and those of any other node are computed
+from its files.
 
 A stopped node cannot report corruption, so its checksums are verified before it counts as intact.
 """
@@ -17,6 +18,7 @@ from operator import attrgetter
 from os.path import lexists
 from pathlib import Path
 
+from kvctl.cluster.lifecycle.hinted_versions import has_unreplicated_hint
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl_node.config.node_layout import DATABASE_FILE, TABLES_DIRECTORY, read_exit_record
@@ -43,8 +45,10 @@ def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
     stores = _Stores(state)
     erased = [name for name in names if stores.has_data(name)]
     remaining = [name for name in state.config.names if name not in names and stores.can_open(name)]
-    if not erased or not _would_lose_write_quorum(state, stores, remaining):
+    if not erased:
         return False
+    if not _would_lose_write_quorum(state, stores, remaining):
+        return has_unreplicated_hint(state, stores.snapshots, erased, remaining)
     if not remaining or state.config.quorum.n == 1:
         return True  # No other node can have a copy.
     if not all(stores.can_open(name) for name in erased):
@@ -78,11 +82,11 @@ class _Stores:
 
     def __init__(self, state: LockedState) -> None:
         self._state = state
-        self._snapshots = state.query_running()
+        self.snapshots = state.query_running()
         self._processes = state.processes()
 
     def has_data(self, name: str) -> bool:
-        if snapshot := self._snapshots.get(name):
+        if snapshot := self.snapshots.get(name):
             return snapshot.storage.keys_estimate > 0
         path = self._state.directory.node(name)
         return lexists(path / DATABASE_FILE) or lexists(path / TABLES_DIRECTORY)
@@ -90,13 +94,13 @@ class _Stores:
     def can_open(self, name: str) -> bool:
         """Return True if a node responds, or has a database and has not failed."""
         path = self._state.directory.node(name)
-        return name in self._snapshots or (
+        return name in self.snapshots or (
             lexists(path / DATABASE_FILE) and read_exit_record(path) is None
         )
 
     def is_intact(self, name: str) -> bool:
         """Return False if a node that has a database is known to lack data."""
-        if snapshot := self._snapshots.get(name):
+        if snapshot := self.snapshots.get(name):
             return not (snapshot.rebuilding or snapshot.storage.corrupt_sstables)
         path = self._state.directory.node(name)
         if name in self._processes:  # The process is paused or busy, and has locked its database.
@@ -104,7 +108,7 @@ class _Stores:
         return not needs_rebuild(path, is_locked=False) and has_all_records(path)
 
     def responds(self, name: str) -> bool:
-        return name in self._snapshots
+        return name in self.snapshots
 
     def range_hashes(self, name: str) -> RangeHashes:
         """Return a node's hashes. Raises `OSError`.
@@ -112,7 +116,7 @@ class _Stores:
         The Merkle tree does not cover a fallback node's hints or the ranges with corrupt records,
         so the files of a node that has either are read even if it responds.
         """
-        snapshot = self._snapshots.get(name)
+        snapshot = self.snapshots.get(name)
         if snapshot and not snapshot.hints and not snapshot.storage.corrupt_sstables:
             hashes = self._query_hashes(name)
             if hashes is not None:

@@ -78,3 +78,22 @@ def test_a_stopped_peer_with_a_corrupt_sstable_is_not_intact(
             [table] = (cluster.directory.node("n2") / "sstables").iterdir()
             table.write_bytes(table.read_bytes().replace(b"precious", b"Precious"))
         assert warns("wipe n1") is (peer == "corrupt")
+
+
+@pytest.mark.sample("dead", ci=("up",))
+@pytest.mark.parametrize("holder", ["dead", "up", "paused"])
+def test_a_hinted_version_warns_only_while_no_other_node_has_it(
+    holder: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with kvctl.Cluster(nodes=3) as cluster:
+        warns = commands(cluster, monkeypatch)
+        assert not warns("put order new -w all", "kill n3", "put other v --via n1")
+        assert not warns("wipe n1 --no-wait", "start n3", "wait converged")  # n2 had the version.
+        assert not warns("kill n3")
+        assert not warns("kill n2", "put order paid -w 1")
+        if holder == "up":
+            assert not warns("isolate n1")
+        else:
+            assert not warns("kill n1" if holder == "dead" else "pause n1")
+        assert not warns("start n2 n3 --no-wait")
+        assert warns("wipe n1 --no-wait")
