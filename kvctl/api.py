@@ -57,6 +57,7 @@ from kvctl.schemas.settings import QuorumChange
 from kvctl.schemas.storage import StorageDocument
 from kvctl.text.durations import parse_milliseconds, parse_offset
 from kvctl.transfer import backup as backups
+from kvctl.transfer.backpressure import Backpressure
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -786,7 +787,11 @@ class Cluster:
         backups.read_manifest(Path(directory))
         failures: list[StoreError] = []
         with self._builtin().connect(timeout_s=_REQUEST_TIMEOUT_S) as client:
-            restorer = backups.Restorer(client, lambda _, key, error: failures.append(error))
+            restorer = backups.Restorer(
+                client,
+                lambda _, key, error: failures.append(error),
+                Backpressure(client, self.config),
+            )
             restorer.restore(Path(directory), replace=replace)
         if failures:
             raise failures[0]

@@ -1376,7 +1376,7 @@ NAMES: dict[str, dict[str, str]] = {
         "Fate": "RecordProgress",
         "OnRefusal": "OnRejection",
         "REFUSALS_NAMED_MAX": "REPORTED_REJECTIONS_MAX",
-        "delete_found": "delete_scanned",
+        "delete_found": "kvctl.transfer.bulk_delete:delete_scanned",
     },
     "kvctl.transfer.token_sort": {
         "Line": "kvctl.transfer.csv_layout:Line",

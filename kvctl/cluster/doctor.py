@@ -38,11 +38,7 @@ from kvctl.cluster.membership.diagnoses import membership_diagnoses
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
-from kvctl.cluster.monitoring.status import (
-    has_flush_backlog,
-    rebuild_warnings,
-    write_rejection_warnings,
-)
+from kvctl.cluster.monitoring.status import rebuild_warnings, write_rejection_warnings
 from kvctl.cluster.permissions import (
     access_diagnoses,
     collect_findings,
@@ -91,7 +87,7 @@ from kvctl_node.config.node_layout import NODES_FOLDER, read_exit_record
 from kvctl_node.config.permissions import is_missing, permission_hint
 from kvctl_node.errors import ConfigError, StoreError
 from kvctl_node.protocol.admin_messages import CHANGES
-from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.protocol.status import NodeSnapshot, has_flush_backlog
 from kvctl_node.storage.offline_identity import read_offline_identity
 from kvctl_node.storage.salvage import DRAFT_SUFFIX
 

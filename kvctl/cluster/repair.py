@@ -22,7 +22,8 @@ from kvctl.paths import ClusterDirectory
 from kvctl.processes.polling import poll
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.node_names import split_list, summarize_list
-from kvctl.transfer.loader import delete_scanned
+from kvctl.transfer.backpressure import Backpressure
+from kvctl.transfer.bulk_delete import delete_scanned
 from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (
@@ -88,7 +89,8 @@ class Replicas:
         """Delete every key on all of its replicas, so that no value can reappear."""
         with self._connect() as client:
             n = client.describe().quorum.n
-            delete_scanned(client, client.scan(r=n, keys_only=True), w=n)
+            backpressure = Backpressure(client, self._directory.load(), w=n)
+            delete_scanned(client, client.scan(r=n, keys_only=True), w=n, backpressure=backpressure)
 
     # ------------------------------------------------------------------ comparisons
 

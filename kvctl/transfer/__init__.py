@@ -12,5 +12,7 @@
 * `token_sort` sorts a file's records by token. `loader` submits them and counts the outcomes,
   with the help of `repeated_keys`. `typed_records` has the rules for counters, sets and
   linearizable keys.
+* `bulk_delete` deletes the keys of a scan. `backpressure` repeats the writes of a load, a restore
+  or a deletion that failed because of a flush backlog.
 * `backup` writes all records to a directory and restores them.
 """

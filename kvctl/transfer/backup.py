@@ -36,6 +36,8 @@ from kvctl.client.results import plain_value
 from kvctl.client.scans import pages_of
 from kvctl.schemas.data import BackupDocument
 from kvctl.text.json_stream import Fragment
+from kvctl.transfer.backpressure import Backpressure
+from kvctl.transfer.bulk_delete import delete_scanned
 from kvctl.transfer.jsonl import (
     backup_line,
     line_too_long,
@@ -43,7 +45,7 @@ from kvctl.transfer.jsonl import (
     read_lines,
     to_backup_object,
 )
-from kvctl.transfer.loader import Loader, OnRejection, RecordProgress, delete_scanned
+from kvctl.transfer.loader import Loader, OnRejection, RecordProgress
 from kvctl.transfer.reader_types import InputEntry, LoadedRecord, pack_expiry, pack_types
 from kvctl.transfer.token_sort import BYTES_MAX
 from kvctl.transfer.typed_records import check_fits_linearizable
@@ -279,6 +281,7 @@ class _KeyRead:
         self.saved = saved
         self._context: str | None = None
         self._read: Pending | None = reads.get(key, on_done=self._on_done)
+        self.started_at = self._read.started_at
 
     def _on_done(self, _: Pending) -> None:
         with suppress(StoreError):  # The restorer's own call raises the error again.
@@ -296,11 +299,23 @@ class _KeyRead:
         return self._context
 
 
+class _RestoreProgress(RecordProgress):
+    """The progress of one key, whose versions are restored by a single write."""
+
+    def __init__(
+        self, number: int, record: LoadedRecord, saved: BackupObject, *, converts: bool
+    ) -> None:
+        super().__init__(number, record, 1, converts=converts)
+        self.saved = saved
+
+
 class Restorer(Loader):
     """A loader that replaces each key in the cluster with its versions from a backup."""
 
-    def __init__(self, client: Client, on_rejection: OnRejection) -> None:
-        super().__init__(on_rejection, in_flight=client.usual_in_flight)
+    def __init__(
+        self, client: Client, on_rejection: OnRejection, backpressure: Backpressure | None = None
+    ) -> None:
+        super().__init__(on_rejection, in_flight=client.usual_in_flight, backpressure=backpressure)
         self._keys: set[bytes] = set()
         """The digests of the backup's unexpired keys, if all other keys will be deleted."""
         self._replaces = False
@@ -331,7 +346,7 @@ class Restorer(Loader):
             return 0
         keys = client.scan(keys_only=True)
         extra = (result for result in keys if _digest(result.key) not in self._keys)
-        return delete_scanned(client, extra)
+        return delete_scanned(client, extra, backpressure=self._backpressure)
 
     def _prefetch(self, lines: Iterable[Fragment], reads: Batch) -> Iterator[InputEntry]:
         """Yield an entry for each line, well after the read of its key has been submitted."""
@@ -368,15 +383,32 @@ class Restorer(Loader):
         saved = read.saved
         if self._replaces:
             self._keys.add(_digest(key.encode()))
+        is_linearizable = self._is_linearizable(key)
+        converts = is_linearizable and bool(saved.types)
+        progress = _RestoreProgress(number, record, saved, converts=converts)
         try:
-            if is_linearizable := self._is_linearizable(key):
+            if is_linearizable:
                 check_fits_linearizable(_to_record(key, saved))
             context = read.context_to_replace()
             if context is None:
                 self.loaded += 1
                 return
-            progress = RecordProgress(1, converts=is_linearizable and bool(saved.types))
-            on_done = partial(self.on_done, number, key, progress)
-            batch.restore(key, saved, context=context, on_done=on_done)
+            self._track(progress)
+            batch.restore(key, saved, context=context, on_done=partial(self.on_done, progress))
         except StoreError as error:
-            self.reject(number, key, error)
+            if self._backpressure is not None:  # A backlog also fails reads that use Paxos.
+                self._backpressure.look_back_to(read.started_at)
+            self._fail(self._track(progress), error)
+
+    def _write_again(self, batch: Batch, progress: RecordProgress, current: GetResult) -> None:
+        assert isinstance(progress, _RestoreProgress)
+        key, saved = progress.record.key, progress.saved
+        if _is_restored(current, saved):  # The read has repaired the replicas that rejected it.
+            self._count_loaded(progress)
+        elif self._is_linearizable(key):
+            # A restore is conditional there, and the earlier attempt may still take effect first.
+            progress.record = _to_record(key, saved)
+            self._write_versions(batch, progress)
+        else:
+            on_done = partial(self.on_done, progress)
+            batch.restore(key, saved, context=current.context, on_done=on_done)

@@ -1,10 +1,16 @@
-"""Bulk loading of records into a store, with a count of each outcome."""
+"""Bulk loading of records into a store, with a count of each outcome.
+
+With a `Backpressure`, a record that fails is not counted at once. The loader finishes the writes in
+flight, and repeats the whole record if a flush backlog explains the failure. Only one record per
+key is then unfinished at a time, so that a repetition never replaces a later record.
+"""
 
 from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable, Iterable
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, ClassVar
@@ -14,6 +20,7 @@ from kvctl.errors import ClusterUnreachableError
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl.text.problem_summary import ProblemSummary
+from kvctl.transfer.backpressure import BACKPRESSURE_ERRORS, Backpressure
 from kvctl.transfer.reader_types import InputEntry, LoadedRecord, quote_text
 from kvctl.transfer.repeated_keys import RepeatedKeys
 from kvctl.transfer.token_sort import BYTES_MAX
@@ -22,7 +29,7 @@ from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
-    from kvctl.client import GetResult, KeyValueClient
+    from kvctl.client import GetResult
     from kvctl.client.batch_protocols import BatchClient, BatchRequest, WriteBatch
     from kvctl.client.request import PendingGet
 
@@ -30,6 +37,8 @@ FAILURE_MARGIN = 10
 """How far consecutive unanswered writes may exceed the in-flight limit before a load aborts."""
 REPORTED_REJECTIONS_MAX = 20
 """The maximum number of `on_rejection` calls. `Loader.problems` still counts every failure."""
+ROOM_POLL_S = 0.001
+"""How often a sibling checks for room. It is sent only if the one before it has not failed."""
 _DETAILS = re.compile(r"""(?<!\w)['"].*['"]|0x[0-9a-f]+|\d+""")
 """The parts of a message that vary between failures with the same cause."""
 
@@ -48,12 +57,23 @@ class _StalledError(Exception):
 class RecordProgress:
     """The progress of one record, whose versions are stored in order until one fails."""
 
-    def __init__(self, versions: int, *, converts: bool = False) -> None:
+    def __init__(
+        self, number: int, record: LoadedRecord, versions: int, *, converts: bool = False
+    ) -> None:
+        self.number = number
+        """The record's line number."""
+        self.record = record
         self.versions = versions
+        """The number of writes that store the record."""
         self.converts = converts
         """Whether the record is a counter that becomes an integer in a linearizable key."""
         self.stored = 0
         self.failed = False
+        self.is_repeated = False
+
+    def restart(self) -> None:
+        """Prepare to store the whole record again."""
+        self.stored, self.failed, self.is_repeated = 0, False, True
 
 
 class Loader:
@@ -64,7 +84,12 @@ class Loader:
     outage_hint = "check `kvctl status` and `kvctl faults` for the cause"
 
     def __init__(
-        self, on_rejection: OnRejection, *, in_flight: int, w: Quorum | None = None
+        self,
+        on_rejection: OnRejection,
+        *,
+        in_flight: int,
+        w: Quorum | None = None,
+        backpressure: Backpressure | None = None,
     ) -> None:
         self.in_flight = in_flight
         """The maximum number of requests in flight."""
@@ -99,6 +124,14 @@ class Loader:
         self._typed: dict[str, tuple[int, LoadedRecord, PendingGet]] = {}
         """The counters and sets whose keys are being read, with their line numbers."""
         self._typed_bytes = 0
+        self._backpressure = backpressure
+        self._unfinished: dict[str, RecordProgress] = {}
+        """The records that have been sent and may have to be repeated."""
+        self._failures: dict[str, StoreError] = {}
+        """The errors of the unfinished records that have failed."""
+        self._held: dict[str, deque[tuple[int, LoadedRecord]]] = {}
+        """The records that follow an unfinished record of their key, with their line numbers."""
+        self._held_records = self._held_bytes = 0
         self._is_interrupted = False
         self._indeterminate_messages: set[str] = set()
         """The messages already reported for indeterminate writes, so that each appears once."""
@@ -134,12 +167,14 @@ class Loader:
                             self.submit(batch, line, live)
                         else:
                             self.expired += 1
+                        if self._failures:
+                            self._resolve_failures(batch)
                         on_entry(size)
                         if self.unreachable is not None:
                             break
                 except InvalidRequestError as error:
                     unreadable = error  # Raise it after the writes in flight have finished.
-                self._submit_typed(batch)
+                self._drain(batch)
         finally:
             self._batch = None
             self.replaced = self.repeated_keys.finish()
@@ -173,21 +208,56 @@ class Loader:
 
     def flush(self, batch: WriteBatch) -> None:
         """Send the writes that `batch` has queued."""
-        self._submit_typed(batch)
+        self._drain(batch)
         batch.wait()
+
+    def _drain(self, batch: WriteBatch) -> None:
+        """Submit every record that is waiting, and count those that may have to be repeated."""
+        while self._typed or self._unfinished or self._held:
+            self._submit_typed(batch)
+            self._resolve_failures(batch)
+            for key, records in list(self._held.items()):
+                self._send(batch, *records.popleft())
+                if not records:
+                    del self._held[key]
+        self._held_records = self._held_bytes = 0
 
     def finish(self) -> None:
         """Run after every write has completed. Subclasses can override this hook."""
 
     def submit(self, batch: WriteBatch, number: int, record: LoadedRecord) -> None:
-        """Submit a write for each version of the record on line `number`."""
-        key, versions, _, types = record
+        """Start to store the record on line `number`."""
+        key = record.key
         if key in self._typed:  # The last record for a key must win.
             self._submit_typed(batch)
-        if (types or len(versions) > 1) and self._divert(batch, number, record):
+        if key not in self._unfinished and key not in self._held:
+            self._send(batch, number, record)
             return
-        progress = RecordProgress(len(versions), converts=bool(types))
-        on_done = partial(self.on_done, number, key, progress)
+        self._held.setdefault(key, deque()).append((number, record))
+        self._held_records += 1
+        self._held_bytes += _value_bytes(record)
+        if self._held_records >= self.in_flight or self._held_bytes > BYTES_MAX:
+            self._drain(batch)
+
+    def _send(self, batch: WriteBatch, number: int, record: LoadedRecord) -> None:
+        _, versions, _, types = record
+        if not ((types or len(versions) > 1) and self._divert(batch, number, record)):
+            progress = RecordProgress(number, record, len(versions), converts=bool(types))
+            self._write_versions(batch, self._track(progress))
+
+    def _track(self, progress: RecordProgress) -> RecordProgress:
+        """Keep a record until it is counted, if it may have to be repeated."""
+        if self._backpressure is not None:
+            self._unfinished[progress.record.key] = progress
+        return progress
+
+    def _write_versions(
+        self, batch: WriteBatch, progress: RecordProgress, context: str | None = None
+    ) -> None:
+        """Submit a write for each version. The first replaces `context`, or the stored value."""
+        record = progress.record
+        key, versions = record.key, record.versions
+        on_done = partial(self.on_done, progress)
         joins = False
         try:
             if len(versions) > 1:  # The first write replaces the stored value, so validate all.
@@ -195,28 +265,32 @@ class Loader:
                     batch.check(key, value)
                 batch.check_siblings(versions)
             for value, expires_ms in record.with_expiry():
+                while joins and isinstance(batch, Batch) and batch.room <= 0:
+                    batch.wait(ROOM_POLL_S)
                 if progress.failed:
                     return  # An earlier version failed while this one waited for room.
                 if value is None:
-                    batch.delete(key, blind=joins, joins=joins, w=self._w, on_done=on_done)
+                    batch.delete(
+                        key, context=context, blind=joins, joins=joins, w=self._w, on_done=on_done
+                    )
                 else:
                     batch.put(
                         key,
                         value,
+                        context=context,
                         blind=joins,
                         joins=joins,
                         w=self._w,
                         on_done=on_done,
                         expires_ms=expires_ms,
                     )
-                joins = True
+                joins, context = True, None
         except (InvalidRequestError, UnavailableError) as error:
             # The record exceeds a limit, or the cluster does not support expiry yet.
             if not progress.failed:
-                progress.failed = True
                 message = f"may have stored only some of the record's siblings: {error.message}"
-                self.reject(
-                    number, key, IndeterminateError(message, hint=error.hint) if joins else error
+                self._fail(
+                    progress, IndeterminateError(message, hint=error.hint) if joins else error
                 )
 
     def _divert(self, batch: WriteBatch, number: int, record: LoadedRecord) -> bool:
@@ -234,7 +308,7 @@ class Loader:
             self.reject(number, record.key, error)
             return True
         self._typed[record.key] = number, record, read
-        self._typed_bytes += sum(len(value or b"") for value in record.versions)
+        self._typed_bytes += _value_bytes(record)
         if len(self._typed) >= self.in_flight or self._typed_bytes > BYTES_MAX:
             self._submit_typed(batch)
         return True
@@ -246,37 +320,70 @@ class Loader:
         assert isinstance(batch, Batch)
         batch.wait()
         waiting, self._typed, self._typed_bytes = self._typed, {}, 0
-        for key, (number, record, read) in waiting.items():
-            on_done = partial(self.on_done, number, key, RecordProgress(1))
+        for number, record, read in waiting.values():
+            progress = self._track(RecordProgress(number, record, 1))
             try:
-                context = read.result().context
-                kept = with_new_dots(record)
-                batch.restore(key, kept, context=context, w=self._w, on_done=on_done)
+                self._write_typed(batch, progress, read.result())
             except StoreError as error:
-                self.reject(number, key, error)
+                self._fail(progress, error)
 
-    def on_done(
-        self, number: int, key: str, progress: RecordProgress, pending: BatchRequest
-    ) -> None:
+    def _write_typed(self, batch: Batch, progress: RecordProgress, current: GetResult) -> None:
+        record, on_done = progress.record, partial(self.on_done, progress)
+        kept = with_new_dots(record)
+        batch.restore(record.key, kept, context=current.context, w=self._w, on_done=on_done)
+
+    def _resolve_failures(self, batch: WriteBatch) -> None:
+        """Finish the writes in flight, then repeat or reject the records that have failed."""
+        if self._backpressure is None:
+            return
+        batch.wait()
+        failures, self._failures = self._failures, {}
+        remaining = self._backpressure.repeat(
+            failures, partial(self._repeat, batch), should_stop=lambda: self._is_interrupted
+        )
+        for key, error in remaining.items():
+            self.reject(self._unfinished.pop(key).number, key, error)
+        if remaining:
+            self._check_for_outage()
+
+    def _repeat(self, batch: WriteBatch, keys: Sequence[str]) -> dict[str, StoreError]:
+        """Store unfinished records again, and return the errors of those that failed."""
+        assert isinstance(batch, Batch) and self._backpressure is not None
+        for key, read in self._backpressure.read_replicas(keys).items():
+            progress = self._unfinished[key]
+            progress.restart()
+            try:
+                self._write_again(batch, progress, read.result())
+            except StoreError as error:
+                self._fail(progress, error)
+        batch.wait()
+        failures, self._failures = self._failures, {}
+        return failures
+
+    def _write_again(self, batch: Batch, progress: RecordProgress, current: GetResult) -> None:
+        """Submit the writes that replace `current`, which covers earlier attempts, by a record."""
+        if self._is_linearizable(progress.record.key):
+            self._write_versions(batch, progress)  # A context would make the write conditional.
+        elif progress.record.types:
+            self._write_typed(batch, progress, current)
+        else:
+            self._write_versions(batch, progress, current.context)
+
+    def on_done(self, progress: RecordProgress, pending: BatchRequest) -> None:
         """Count the outcome of the write of one version."""
         error = pending.error
-        self._consecutive_failures = (
-            self._consecutive_failures + 1 if isinstance(error, self.outage_errors) else 0
-        )
-        is_stalled = error is not None and self.is_stalled(pending, self._consecutive_failures)
-        is_outage = is_stalled or self._consecutive_failures > self.in_flight + FAILURE_MARGIN
-        if is_outage and self.unreachable is None:
-            self.unreachable = ClusterUnreachableError(
-                "the store has stopped acknowledging writes", hint=self.outage_hint
-            )
         if error is None:
+            self._consecutive_failures = 0
             progress.stored += 1
-            if progress.stored == progress.versions:
-                self.loaded += 1
-                self.converted += progress.converts
-                self.repeated_keys.add(key)
-        elif not progress.failed:
-            progress.failed = True
+            if progress.stored == progress.versions and not progress.failed:
+                self._count_loaded(progress)
+            return
+        is_outage_error = isinstance(error, self.outage_errors)
+        self._consecutive_failures = self._consecutive_failures + 1 if is_outage_error else 0
+        is_stalled = self.is_stalled(pending, self._consecutive_failures)
+        if self._backpressure is None:
+            self._check_for_outage(is_stalled=is_stalled)
+        if not progress.failed:
             if progress.stored and not isinstance(error, ClusterUnreachableError):
                 error = IndeterminateError(
                     f"stored only {progress.stored} of the record's {progress.versions} siblings: "
@@ -285,9 +392,33 @@ class Loader:
                         "load the record again to store all of its siblings", error.hint
                     ),
                 )
-            self.reject(number, key, error)
+            self._fail(progress, error)
         if is_stalled:
             raise _StalledError
+
+    def _count_loaded(self, progress: RecordProgress) -> None:
+        key = progress.record.key
+        self.loaded += 1
+        self.converted += progress.converts
+        self.repeated_keys.add(key)
+        self._unfinished.pop(key, None)
+
+    def _fail(self, progress: RecordProgress, error: StoreError) -> None:
+        """Reject a record, or leave it to `_resolve_failures` if it may have to be repeated."""
+        key, progress.failed = progress.record.key, True
+        may_repeat = progress.is_repeated or isinstance(error, BACKPRESSURE_ERRORS)
+        if may_repeat and self._backpressure is not None:
+            self._failures[key] = error
+        else:
+            self._unfinished.pop(key, None)
+            self.reject(progress.number, key, error)
+
+    def _check_for_outage(self, *, is_stalled: bool = False) -> None:
+        is_outage = is_stalled or self._consecutive_failures > self.in_flight + FAILURE_MARGIN
+        if is_outage and self.unreachable is None:
+            self.unreachable = ClusterUnreachableError(
+                "the store has stopped acknowledging writes", hint=self.outage_hint
+            )
 
     def is_stalled(self, failed: BatchRequest, consecutive_failures: int) -> bool:
         """Return whether to abandon the queued writes. Subclasses can override this hook."""
@@ -350,30 +481,10 @@ class Loader:
         return ", ".join(parts)
 
 
+def _value_bytes(record: LoadedRecord) -> int:
+    return sum(len(value or b"") for value in record.versions)
+
+
 def _join_hints(hint: str, other: str) -> str:
     """Append a second hint, which may be empty."""
     return f"{hint}; {other}" if other else hint
-
-
-def delete_scanned(
-    client: KeyValueClient, results: Iterable[GetResult], *, w: Quorum | None = None
-) -> int:
-    """Delete the versions that a scan returned, and return the number of keys.
-
-    Each delete uses the scan's causal context, because a scan queries all nodes, whereas a plain
-    delete reads from a quorum that may not have those versions yet. A linearizable key needs none,
-    and a context would make its delete conditional. Raise the error of the first failed delete.
-    """
-    contexts = {result.key: None if result.revision else result.context for result in results}
-    first_error: StoreError | None = None
-
-    def on_done(delete: BatchRequest) -> None:
-        nonlocal first_error
-        first_error = first_error or delete.error
-
-    with client.batch() as batch:
-        for key, context in contexts.items():
-            batch.delete(key, context=context, w=w, on_done=on_done)
-    if first_error is not None:
-        raise first_error
-    return len(contexts)

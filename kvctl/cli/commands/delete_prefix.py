@@ -14,24 +14,30 @@ from kvctl.terminal.output import OutputFormat, escape_line
 from kvctl.terminal.progress import Progress
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import pluralize
+from kvctl.transfer.backpressure import Backpressure
+from kvctl.transfer.bulk_delete import BATCH_KEYS, delete_keys
 from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client import GetResult, KeyValueClient
     from kvctl.client.operations import WriteOptions
 
-BATCH_KEYS = 1000
-
 
 class PrefixDeletion:
     """The progress of deleting the keys of one scan."""
 
     def __init__(
-        self, client: KeyValueClient, options: WriteOptions, *, has_contexts: bool
+        self,
+        client: KeyValueClient,
+        options: WriteOptions,
+        backpressure: Backpressure | None,
+        *,
+        has_contexts: bool,
     ) -> None:
         self._client = client
         self._has_contexts = has_contexts
         self._options = options
+        self._backpressure = backpressure
         self.matched = self.deleted = self.unknown = 0
         self.is_scan_complete = False
         self.error: StoreError | None = None
@@ -49,18 +55,18 @@ class PrefixDeletion:
             self.error = self.error or error
 
     def _delete(self, results: Sequence[GetResult], progress: Progress) -> None:
-        requests = []
-        with self._client.batch() as batch:
-            for result in results:
-                # A context would make the delete of a linearizable key conditional.
-                context = result.context if self._has_contexts and not result.revision else None
-                options: WriteOptions = {**self._options, "context": context}
-                requests.append(batch.delete(result.key, **options))
-                self.unknown += 1
-        for request in requests:
-            self.unknown -= not isinstance(request.error, IndeterminateError)
-            self.error = self.error or request.error
-            if request.error is None:
+        # A context would make the delete of a linearizable key conditional.
+        contexts = {
+            result.key: result.context if self._has_contexts and not result.revision else None
+            for result in results
+        }
+        self.unknown += len(contexts)  # An interrupt leaves their outcome unknown.
+        errors = delete_keys(self._client, contexts, self._options, self._backpressure)
+        for key in contexts:
+            error = errors.get(key)
+            self.unknown -= not isinstance(error, IndeterminateError)
+            self.error = self.error or error
+            if error is None:
                 self.deleted += 1
                 progress.advance()
 
@@ -84,7 +90,10 @@ def delete_prefix(
     A failure raises `IndeterminateError`, unless it is certain that no key was deleted.
     """
     has_contexts = Capability.SIBLINGS in run.engine.capabilities
-    deletion = PrefixDeletion(client, options, has_contexts=has_contexts)
+    backpressure = Backpressure.for_client(
+        client, run.engine.config, w=options["w"], on_wait=run.out.note
+    )
+    deletion = PrefixDeletion(client, options, backpressure, has_contexts=has_contexts)
     scan = kvctl_command("scan", fsdecode(prefix), options=["--keys-only"])
     hint = f"run `{scan}` to list the remaining keys, or repeat this command to delete them"
     try:

@@ -31,6 +31,7 @@ from kvctl.stores.client_adapter import StoreClient
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
 from kvctl.text.escaping import shell_join
+from kvctl.transfer.backpressure import Backpressure
 from kvctl.transfer.format_detection import read_entries
 from kvctl.transfer.input_stream import GZIP_SIGNATURE, PackedInputError, read_chunks
 from kvctl.transfer.loader import Loader
@@ -113,11 +114,17 @@ def load(
             _preview(run, file, options, preview)
             return ExitCode.DONE
         reporter, in_flight = LoadReporter(run), in_flight or client.usual_in_flight
-        loader = (
-            ExternalLoader(client, reporter.on_rejection, in_flight=in_flight, merge=merge)
-            if isinstance(client, StoreClient)
-            else Loader(reporter.on_rejection, in_flight=in_flight, w=w)
-        )
+        if isinstance(client, StoreClient):
+            loader: Loader = ExternalLoader(
+                client, reporter.on_rejection, in_flight=in_flight, merge=merge
+            )
+        else:
+            backpressure = Backpressure.for_client(
+                client, run.engine.config, w=w, on_wait=run.out.note
+            )
+            loader = Loader(
+                reporter.on_rejection, in_flight=in_flight, w=w, backpressure=backpressure
+            )
         chunks = read_chunks(stream, loader.on_idle)
         entries = reporter.announce_format(_read(run, file, chunks, options, reporter.input))
         if size is not None and not target:

@@ -16,6 +16,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
 from kvctl.text.plural import pluralize
+from kvctl.transfer.backpressure import Backpressure
 from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, Restorer, read_manifest
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import InvalidRequestError
@@ -64,7 +65,8 @@ def restore(
         run.connect_builtin(at) as client,
         Progress("restore", enabled=not run.out.quiet) as progress,
     ):
-        restorer = Restorer(client, reporter.on_rejection)
+        backpressure = Backpressure(client, run.engine.config, on_wait=run.out.note)
+        restorer = Restorer(client, reporter.on_rejection, backpressure)
         with reporter.summarizing(restorer):
             deleted = restorer.restore(directory, replace=replace, on_line=progress.advance)
     if code := load_exit_code(restorer):

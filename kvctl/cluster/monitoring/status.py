@@ -56,7 +56,7 @@ from kvctl_node.config.loader import read_removals
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments
-from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.protocol.status import NodeSnapshot, has_flush_backlog
 from kvctl_node.ring.ownership import replica_shares
 from kvctl_node.storage.lost_found import LostFound
 from kvctl_node.topology.initial import initial_topology
@@ -212,11 +212,6 @@ def _loss_warnings(directory: ClusterDirectory, names: Sequence[str]) -> dict[st
             if name not in warnings or note.state == "missing":
                 warnings[name] = LOSS_WARNINGS[note.state]
     return warnings
-
-
-def has_flush_backlog(snapshot: NodeSnapshot, storage: StorageConfig) -> bool:
-    """Return True if a node has so many memtables to flush that it rejects writes."""
-    return snapshot.storage.frozen_memtables >= storage.frozen_memtables_max
 
 
 def _describe_rejection(snapshot: NodeSnapshot, storage: StorageConfig) -> str:

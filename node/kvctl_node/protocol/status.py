@@ -15,6 +15,8 @@ from typing import Any, ClassVar
 
 import msgspec
 
+from kvctl_node.config import StorageConfig
+
 
 class DictAccessMixin:
     """A mixin that adds dict-style access to a struct: `status["keys"]` is `status.keys`.
@@ -82,6 +84,8 @@ class StorageStats(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """Number of older records that the node has moved to `lost+found` with the discarded ones."""
     row_cache_hits: int | None = None
     """Number of lookups that the row cache answered, or None if the node does not count them."""
+    backlog_ended_ms_ago: int | None = None
+    """Time since a flush last ended a backlog that made the node reject writes, or None."""
 
 
 class QuorumSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):
@@ -291,3 +295,8 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     turns: int = 0
     """Number of event loop iterations."""
     transport: TransportSnapshot = TransportSnapshot()
+
+
+def has_flush_backlog(snapshot: NodeSnapshot, storage: StorageConfig) -> bool:
+    """Return True if a node has so many memtables to flush that it rejects writes."""
+    return snapshot.storage.frozen_memtables >= storage.frozen_memtables_max

@@ -441,6 +441,7 @@ class SqliteStorageEngine:
             bloom_hits=tables.bloom_hits,
             bloom_false_positives=tables.bloom_false_positives,
             flushes=self.maintenance.flushes,
+            backlog_ended_ms_ago=self.maintenance.backlog_ended_ms_ago,
             compactions=self.maintenance.compactions,
             compaction_due=self.maintenance.compaction_due,
             corrupt_sstables=tuple(table.path.name for table in tables.quarantined_tables()),

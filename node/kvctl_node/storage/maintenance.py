@@ -102,6 +102,7 @@ class Maintenance:
         self._on_step = on_step
         self._on_abandoned = on_abandoned
         self._quiet_at_s = float("-inf")
+        self._backlog_ended_s: float | None = None
         self._compact_through = 0
         """The last segment of a requested compaction that has not started, or 0."""
         self._obsolete_files: list[Path] = []
@@ -199,8 +200,16 @@ class Maintenance:
             tables.directory, memtable, next(tables.new_ids), bits, self._on_background_step
         )
 
+    @property
+    def backlog_ended_ms_ago(self) -> int | None:
+        """The time since a flush last completed while writes were rejected, or None."""
+        ended_s = self._backlog_ended_s
+        return None if ended_s is None else int((time.monotonic() - ended_s) * 1000)
+
     def _on_flushed(self, table: SSTable) -> None:
         self._tables.install(table, ())
+        if len(self.frozen) >= self._config.frozen_memtables_max:
+            self._backlog_ended_s = time.monotonic()
         memtable = self.frozen.pop(0)
         self._tables.row_cache.replace_with(memtable.entries)
         self._log.release(memtable.last_sequence)

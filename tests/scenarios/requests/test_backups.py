@@ -9,7 +9,7 @@ import pytest
 from kvctl.sim.driver import Driver
 from kvctl.transfer import backup, jsonl, reader_types
 from kvctl.transfer.backup import Restorer, read_manifest, write_backup
-from kvctl.transfer.loader import delete_scanned
+from kvctl.transfer.bulk_delete import delete_scanned
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutDone, PutKind

@@ -54,6 +54,7 @@ def test_restore_deletes_with_the_context_from_its_scan(
     write_backup(client_with(), "shop", tmp_path, r=2)
     client = client_with("later")
     delete = client.batch.return_value.__enter__.return_value.delete
+    delete.return_value.error = None
     assert Restorer(client, Mock()).restore(tmp_path, replace=True) == 1
     assert delete.call_args.kwargs.get("context") == "seen"
 

@@ -1,0 +1,65 @@
+"""Deletion of the keys that a scan returned."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from kvctl.transfer.backpressure import Backpressure
+from kvctl_node.config.data_centers import Quorum
+from kvctl_node.errors import StoreError
+
+if TYPE_CHECKING:
+    from kvctl.client import GetResult, KeyValueClient
+    from kvctl.client.batch_protocols import BatchRequest
+    from kvctl.client.operations import WriteOptions
+
+BATCH_KEYS = 1000
+"""The number of keys that are deleted before any failed deletes are repeated."""
+
+
+def delete_keys(
+    client: KeyValueClient,
+    contexts: Mapping[bytes, str | None],
+    options: WriteOptions,
+    backpressure: Backpressure | None,
+) -> dict[bytes, StoreError]:
+    """Delete each key with its causal context, and return the errors of those that failed.
+
+    A repeated delete has the same context, so it removes nothing that was written since the scan.
+    """
+
+    def delete(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
+        requests: list[BatchRequest] = []
+        with client.batch() as batch:
+            for key in keys:
+                with_context: WriteOptions = {**options, "context": contexts[key]}
+                requests.append(batch.delete(key, **with_context))
+        return {request.key: request.error for request in requests if request.error is not None}
+
+    errors = delete(list(contexts))
+    return errors if backpressure is None else backpressure.repeat(errors, delete)
+
+
+def delete_scanned(
+    client: KeyValueClient,
+    results: Iterable[GetResult],
+    *,
+    w: Quorum | None = None,
+    backpressure: Backpressure | None = None,
+) -> int:
+    """Delete the versions that a scan returned, and return the number of keys.
+
+    Each delete uses the scan's causal context, because a scan queries all nodes, whereas a plain
+    delete reads from a quorum that may not have those versions yet. A linearizable key needs none,
+    and a context would make its delete conditional. Raise the error of the first failed delete.
+    """
+    contexts = [(result.key, None if result.revision else result.context) for result in results]
+    first_error: StoreError | None = None
+    for start in range(0, len(contexts), BATCH_KEYS):
+        chunk = dict(contexts[start : start + BATCH_KEYS])
+        errors = delete_keys(client, chunk, {"w": w}, backpressure)
+        first_error = first_error or next(iter(errors.values()), None)
+    if first_error is not None:
+        raise first_error
+    return len(contexts)
