@@ -135,7 +135,9 @@ def test_a_restore_reproduces_the_values_and_clocks(disks, seed, tmp_path, monke
     with target.driver:
         target.add_backlog(["n1", "n2"], 0, 0.2)
         target.add_random_backlogs(rng)
-        restorer = Restorer(target.client, lambda *failure: failures.append(failure), target.backpressure())
+        restorer = Restorer(
+            target.client, lambda *failure: failures.append(failure), target.backpressure()
+        )
         restorer.restore(tmp_path, replace=False)
         restored = target.settled_results()
     assert not failures
