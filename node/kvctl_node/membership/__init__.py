@@ -1,6 +1,7 @@
 """Cluster membership: gossip, health checks and failure detection.
 
     identity               this node's identity across restarts, wipes and restored backups
+    disk_assessment        whether a starting node can trust its disk
       rebuild_reason       the reasons why a disk must be rebuilt
     service                gossip rounds and the five message handlers; ties the modules together
       peer_health_check    direct health checks: which peers have responded to a probe

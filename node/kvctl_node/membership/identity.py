@@ -52,6 +52,7 @@ import msgspec
 
 from kvctl_node.causality.causal_context import CausalContext, actor_name, split_actor
 from kvctl_node.errors import DataDirectoryError
+from kvctl_node.membership.disk_assessment import DiskEvidence, assess_disk
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.ports import StorageEngine
 from kvctl_node.ports.storage import InspectableStore
@@ -181,37 +182,29 @@ def open_identity(
     Raise `DataDirectoryError` if the disk belongs to another node, and `StorageError` if the
     identity cannot be committed.
     """
-    is_new = storage.metadata("storage_uuid") is None
     identity = _load_identity(storage, name, fresh_uuid, nonce, pid)
-    is_inherited = _is_inherited(storage, cluster_id, name, former_clusters)
     is_other_boot = storage.metadata("boot_id") != boot_id.encode()
-    has_lost_commits = is_other_boot and _may_have_unsynced_commits(storage, durability)
-    is_copy = disk_doubt is RebuildReason.OLD_COPY
-    is_excused = is_other_boot and fits_power_failure and (has_lost_commits or is_copy)
-    reason = None
-    if is_new:
-        if known_generation or disk_doubt:
-            reason = RebuildReason.WIPED
-        elif members_changed:
-            reason = RebuildReason.NEW_DISK
-    elif disk_doubt and not (is_excused or (is_inherited and is_copy)):
-        reason = disk_doubt
-    elif known_generation > identity.generation:
-        reason = RebuildReason.OLD_COPY
-    elif has_lost_commits:
-        reason = RebuildReason.LOST_COMMITS
-    elif known_actor_epoch > identity.actor_epoch:
-        reason = RebuildReason.OLD_COPY
+    disk = DiskEvidence(
+        is_new=storage.metadata("storage_uuid") is None,
+        is_inherited=_is_inherited(storage, cluster_id, name, former_clusters),
+        has_started_before=bool(known_generation),
+        members_changed=members_changed,
+        is_behind_generation=known_generation > identity.generation,
+        is_behind_actor_epoch=known_actor_epoch > identity.actor_epoch,
+        doubt=disk_doubt,
+        fits_power_failure=is_other_boot and fits_power_failure,
+        has_lost_commits=is_other_boot and _may_have_unsynced_commits(storage, durability),
+    )
+    reason, must_retire = assess_disk(disk)
     if _is_behind_generation(storage, COMPLETE_PARTITIONS_GENERATION):
         store_partitions(storage, COMPLETE_PARTITIONS, _infer_complete_partitions(storage, name))
     if reason:
         _require_rebuild(storage, reason)
-    if is_inherited:
+    if disk.is_inherited:
         storage.set_metadata(VOTES_SUSPENDED, b"1")
     _choose_uuid(storage, identity, reason, fresh_uuid, founding_uuid)
-    must_retire = bool(reason) or is_inherited or is_excused
     _choose_actor_epoch(
-        storage, identity, known_actor_epoch, must_retire=must_retire, is_new=is_new
+        storage, identity, known_actor_epoch, must_retire=must_retire, is_new=disk.is_new
     )
     identity.raise_generation(storage, above=known_generation)
     storage.set_metadata(OWNER, f"{cluster_id} {name}".encode())
