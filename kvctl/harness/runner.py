@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import count
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kvctl.check.analyze import check, parse_guarantee, run_checkers
 from kvctl.check.guarantees import Guarantee
@@ -66,12 +66,6 @@ class CheckedRun(NamedTuple):
             if not self.directory.path.exists():
                 self.directory.create(self.plan)
             self.directory.write_history(self.history)
-
-
-def run_check(plan: Plan, **options: Any) -> CheckedRun:
-    """Return the result of `checked_run` after its cleanup."""
-    with checked_run(plan, **options) as checked:
-        return checked
 
 
 @contextmanager

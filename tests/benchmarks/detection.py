@@ -21,6 +21,7 @@ from kvctl.check import Result
 from kvctl.harness import runner
 from kvctl.harness.options import Plan
 from kvctl.stores.fault_schedule import FaultKind
+from tests.support.checked_runs import run_check
 from tests.unit.harness.defective_target import Defect, DefectiveTarget
 
 RATES_HZ = {"`--rate 10`": 10.0, "`--rate 30`": 30.0, "No rate limit": 0.0}
@@ -53,7 +54,7 @@ def run_once(defect: Defect, rate_hz: float, arguments: argparse.Namespace, seed
         crash_s = random.Random(seed).uniform(0.2, 0.5) * arguments.seconds
         threading.Timer(crash_s, target.crash).start()
         threading.Timer(crash_s + OUTAGE_S, target.restart).start()
-    verdict = runner.run_check(plan).verdict
+    verdict = run_check(plan).verdict
     return Run(target.has_misbehaved, verdict.result is Result.INVALID)
 
 

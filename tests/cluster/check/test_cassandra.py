@@ -14,11 +14,11 @@ from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.check import Guarantee, Result
 from kvctl.harness.options import Plan
-from kvctl.harness.runner import run_check
 from kvctl.stores.client_adapter import connect_external
 from kvctl.stores.fault_schedule import FaultKind
 from tests.cli.cli_run import Command
 from tests.cluster.check.cassandra_nodes import cassandra_cluster, unavailable_reason
+from tests.support.checked_runs import run_check
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("no_open_driver_clusters")]
 

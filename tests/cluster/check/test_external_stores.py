@@ -19,7 +19,6 @@ from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.check import Guarantee, Result
 from kvctl.harness.options import Plan
-from kvctl.harness.runner import run_check
 from kvctl.stores.client_adapter import connect_external
 from kvctl.stores.fault_schedule import FaultKind
 from kvctl.stores.registry import open_target
@@ -27,6 +26,7 @@ from kvctl.stores.target import RequestOptions
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 from tests.cluster.check.external_stores import etcd_cluster, free_ports, redis_server
+from tests.support.checked_runs import run_check
 from tests.support.waiting import DEADLINE_S, wait_until
 
 ETCD = pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed")

@@ -14,7 +14,6 @@ from kvctl.api import Cluster
 from kvctl.check import Guarantee, Result
 from kvctl.check.verdict import Verdict
 from kvctl.harness.options import Plan
-from kvctl.harness.runner import run_check
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, TimingConfig
 from tests.cluster.check.mutant_nodes import (
     conditions_always_hold,
@@ -22,6 +21,7 @@ from tests.cluster.check.mutant_nodes import (
     install_mutant,
     reads_wait_for_one_replica,
 )
+from tests.support.checked_runs import run_check
 
 KEYS = 40
 HINTS_LOST = 10

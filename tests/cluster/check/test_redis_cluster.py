@@ -11,10 +11,10 @@ import redis
 
 from kvctl.check import Guarantee, Result
 from kvctl.harness.options import Plan
-from kvctl.harness.runner import run_check
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl.stores.process_faults import ExternalTarget
 from tests.cluster.check.external_stores import redis_cluster
+from tests.support.checked_runs import run_check
 from tests.support.waiting import wait_until
 
 STALE_FAILOVER_SEED = 38356

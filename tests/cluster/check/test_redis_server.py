@@ -13,12 +13,12 @@ import redis
 
 from kvctl.check import Guarantee, Result, Verdict
 from kvctl.harness.options import Plan
-from kvctl.harness.runner import run_check
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl.stores.registry import open_target
 from kvctl_node.errors import InvalidRequestError
 from tests.cluster.check.external_stores import processes_in, redis_cluster, redis_server
 from tests.cluster.command_process import start_kvctl
+from tests.support.checked_runs import run_check
 from tests.support.waiting import wait_until
 
 pytestmark = [

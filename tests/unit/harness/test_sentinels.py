@@ -20,6 +20,7 @@ from kvctl.harness.run_phases import Trial
 from kvctl.harness.sentinels import SentinelWriter
 from kvctl.harness.workloads import WORKLOADS, ClientSession, WorkloadStep
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
+from tests.support.checked_runs import run_check
 from tests.support.waiting import wait_until
 from tests.unit.harness.defective_target import Defect, DefectiveTarget
 from tests.unit.harness.memory_target import MemoryTarget
@@ -88,7 +89,7 @@ def check(monkeypatch: pytest.MonkeyPatch) -> Callable[..., runner.CheckedRun]:
             rate_hz=8000,
             target="redis://memory.invalid:1",
         )
-        return runner.run_check(plan, should_stop_load=lambda: target.sentinel_writes >= stop_at)
+        return run_check(plan, should_stop_load=lambda: target.sentinel_writes >= stop_at)
 
     return run
 

@@ -19,6 +19,7 @@ from kvctl.harness.key_cleanup import GROUP_KEYS, KeyCleanup
 from kvctl.harness.options import Plan
 from kvctl.stores.fault_schedule import FaultKind
 from kvctl_node.errors import UnavailableError
+from tests.support.checked_runs import run_check
 from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
 
 Check = Callable[..., Verdict]
@@ -45,7 +46,7 @@ def check(target: MemoryTarget, monkeypatch: pytest.MonkeyPatch, tmp_path: Path)
         target="redis://memory.invalid:1",
     )
     return lambda **options: (
-        runner.run_check(
+        run_check(
             plan, out=tmp_path / "run", should_stop_load=lambda: target.writes > 20, **options
         ).verdict
     )
@@ -113,7 +114,7 @@ def test_a_hinted_write_does_not_outlive_the_cleanup_of_an_aborted_run(
         target="redis://memory.invalid:1",
     )
     with pytest.raises(Terminated):
-        runner.run_check(plan, should_stop_load=terminate_after_some_writes)
+        run_check(plan, should_stop_load=terminate_after_some_writes)
     deliver_hints()
     assert not live_keys(target)
 
