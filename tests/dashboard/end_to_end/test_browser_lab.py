@@ -49,6 +49,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The built site. Set KVCTL_TEST_SITE to test an existing build."""
     if existing := os.environ.get("KVCTL_TEST_SITE"):
         return Path(existing).absolute()
+    pytest.importorskip("mkdocs")
     directory = tmp_path_factory.mktemp("www") / "kvctl"
     subprocess.run([sys.executable, ROOT / ".ci/site.py", directory], check=True)
     return directory
