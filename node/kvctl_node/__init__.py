@@ -31,6 +31,10 @@ which they run.
       17 coordinator/quorum                          counts acknowledgments until it has W
       18 coordinator/put_responses                   builds the response or the error
 
+Puts that arrive in one frame and go to the same replicas share steps 8 to 18 in
+`coordinator/put_batch`, which sends each replica one message for all of them. A put leaves its
+batch for `coordinator/put` if it needs a reply or a further round of its own.
+
 **A primary is unreachable** (hinted handoff). In sloppy mode, the default, the next non-primary
 node clockwise acts as a fallback for that primary. The fallback stores the record with a hint
 that names the primary. When the primary responds to a probe again,
@@ -76,6 +80,8 @@ kvctl has recorded, or by a peer's gossip. If only an SSTable is corrupt,
 * A **probe** is a `Ping` message.
 * In an anti-entropy **exchange**, two replicas compare Merkle trees to find the keys that differ.
 * A **turn** is one iteration of the event loop.
+* **HOT PATH** in a docstring marks code that runs for every request or record, where even one more
+  function call is measurable.
 
 **Layout**
 
@@ -105,7 +111,9 @@ The code that drives a `Node` (`runtime/event_loop`, or a simulation) must, in t
 3. Send the contents of the outbox.
 
 Imports between subpackages only go downward, and nothing in this package imports `kvctl`. Only
-`runtime`, `storage`, `server` and `launcher` perform I/O or read the clock. Tests enforce this.
+`runtime`, `storage`, `server` and `launcher` perform I/O or read the clock, except for the modules
+of `config` that access files for the server and the CLI, such as `config/loader`. The core does not
+import those. Tests enforce this.
 """
 
 from __future__ import annotations
