@@ -26,7 +26,14 @@ from kvctl_node.errors import (
     StoreError,
     UnavailableError,
 )
-from kvctl_node.protocol.client_messages import ClientConditionalPut, ClientGet, Failed, RepairMode
+from kvctl_node.protocol.client_messages import (
+    ClientConditionalPut,
+    ClientGet,
+    Failed,
+    FailureCause,
+    RepairMode,
+    cause_of,
+)
 
 _HINT_INDETERMINATE = "read the key to check whether the write was applied; it is safe to retry"
 _HINT_MAY_DUPLICATE = (
@@ -56,10 +63,16 @@ def is_retryable(failed: Failed) -> bool:
 def failure_error(failed: Failed, hint: str) -> StoreError:
     """Return the exception for a node's failure reply."""
     error = ERROR_BY_FAILURE.get(failed.kind, StoreError)(failed.message, hint=hint)
+    error._cause = cause_of(failed)
     if isinstance(error, ConditionFailedError):
         current = GetResult(b"", failed.current, cluster_id="", is_linearizable=True)
         error.value, error.revision = current.value, current.revision
     return error
+
+
+def has_cause(error: StoreError, cause: FailureCause) -> bool:
+    """Return whether a node reported this cause for the error."""
+    return error._cause == cause
 
 
 def rejection_error(pending: Pending, failed: Failed) -> StoreError:

@@ -62,6 +62,8 @@ class StoreError(Exception):
     """
 
     kind = "error"
+    _cause = 0
+    """The `FailureCause` that a node reported."""
 
     def __init_subclass__(cls) -> None:
         if "kind" not in vars(cls):

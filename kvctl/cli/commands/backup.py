@@ -8,13 +8,14 @@ from typing import Annotated
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, check_directory_path, complete_from
 from kvctl.cli.registration import command
+from kvctl.client.outcome import has_cause
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import Table
 from kvctl.terminal.progress import Progress
 from kvctl.transfer.backup import overlapping_read_quorum, require_no_backup, write_backup
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.errors import InvalidRequestError, UnavailableError
-from kvctl_node.protocol.client_messages import SCAN_INCOMPLETE
+from kvctl_node.protocol.client_messages import FailureCause
 
 
 @command("backup", needs=Capability.BACKUP)
@@ -62,7 +63,7 @@ def backup(
                 client, cluster.name, directory, r=r, complete=complete, on_key=progress.advance
             )
         except UnavailableError as error:
-            if SCAN_INCOMPLETE in error.message:
+            if has_cause(error, FailureCause.SCAN_INCOMPLETE):
                 error.hint += f", or add `-r {r}` to back up without those writes"
             raise
     if complete:

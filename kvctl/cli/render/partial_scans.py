@@ -8,9 +8,10 @@ from typing import Annotated
 
 from kvctl.cli.context import Invocation
 from kvctl.client import ScanGaps
+from kvctl.client.outcome import has_cause
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import UnavailableError
-from kvctl_node.protocol.client_messages import SCAN_WITHOUT_QUORUM
+from kvctl_node.protocol.client_messages import FailureCause
 
 Partial = Annotated[
     bool,
@@ -31,7 +32,7 @@ def reporting_gaps(run: Invocation, *, partial: bool) -> Iterator[ScanGaps | Non
         yield gaps
     except UnavailableError as error:
         has_option = Capability.PARTIAL_SCANS in run.engine.capabilities
-        if has_option and not partial and SCAN_WITHOUT_QUORUM in error.message:
+        if has_option and not partial and has_cause(error, FailureCause.SCAN_WITHOUT_QUORUM):
             hint = "add --partial to list what is reachable"
             error.hint = f"{hint}, or {error.hint}" if error.hint else hint
         raise

@@ -248,9 +248,9 @@ class RequestCoordinator(ABC):
         if here.tracer.active:
             here.tracer.on_response(self, reply)
 
-    def fail(self, kind: FailureKind, message: str, hint: str = "") -> None:
-        """Finish the request with a failure of the given kind."""
-        self.reject(Failed(self.origin.request_id, kind, message, hint))
+    def fail(self, kind: FailureKind, message: str, hint: str = "", *, cause: int = 0) -> None:
+        """Finish the request with a failure of the given kind and `FailureCause`."""
+        self.reject(Failed(self.origin.request_id, kind, message, hint, cause=cause))
 
     def reject(self, failed: Failed) -> None:
         """Finish the request with `failed` as its response."""

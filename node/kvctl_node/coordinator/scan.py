@@ -73,12 +73,7 @@ from kvctl_node.coordinator.base import (
 from kvctl_node.coordinator.errors import UNREACHABLE_HINT
 from kvctl_node.errors import CORRUPTION_HINT, CorruptRecordError, FailureKind
 from kvctl_node.ports import Instant, Position
-from kvctl_node.protocol.client_messages import (
-    SCAN_INCOMPLETE,
-    SCAN_WITHOUT_QUORUM,
-    ClientScan,
-    ScanDone,
-)
+from kvctl_node.protocol.client_messages import ClientScan, FailureCause, ScanDone
 from kvctl_node.protocol.peer_messages import (
     CORRUPT_RECORDS,
     ReplicaRefused,
@@ -215,17 +210,19 @@ class ScanCoordinator(RequestCoordinator):
         if short is not None:
             self.fail(
                 FailureKind.UNAVAILABLE,
-                f"{SCAN_WITHOUT_QUORUM}: fewer than R={self._read_quorum()} replicas of range "
+                f"read quorum not met: fewer than R={self._read_quorum()} replicas of range "
                 f"{short} responded",
                 hint=self._hint,
+                cause=FailureCause.SCAN_WITHOUT_QUORUM,
             )
             return
         if self._request.complete and (unseen := self._unseen_write_quorum(horizon)):
             self.fail(
                 FailureKind.UNAVAILABLE,
-                f"{SCAN_INCOMPLETE}: {', '.join(unseen)} did not respond, and "
+                f"cannot read every acknowledged write: {', '.join(unseen)} did not respond, and "
                 "may hold writes that no other node has",
                 hint=self._hint,
+                cause=FailureCause.SCAN_INCOMPLETE,
             )
             return
         if may_retry and 2 * len(entries) < self._limit and (nodes := self._nodes_to_retry()):

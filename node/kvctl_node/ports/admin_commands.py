@@ -13,7 +13,13 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from kvctl_node.errors import FailureKind, InvalidRequestError, StoreError, UnavailableError
+from kvctl_node.errors import (
+    FailureCause,
+    FailureKind,
+    InvalidRequestError,
+    StoreError,
+    UnavailableError,
+)
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import AdminCommand
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed
@@ -56,6 +62,7 @@ class AdminCommands:
                 FailureKind.INVALID,
                 f"unknown admin command {request.command!r}",
                 f"use one of: {known}",
+                cause=FailureCause.UNKNOWN_COMMAND,
             )
         try:
             arguments = _parse_arguments(registered.command, request.arguments)

@@ -172,12 +172,6 @@ class ClientGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=2):
     bound the replies to pipelined reads."""
 
 
-SCAN_WITHOUT_QUORUM = "read quorum not met"
-"""The start of the message for a page that would succeed with `ClientScan.partial`."""
-SCAN_INCOMPLETE = "cannot read every acknowledged write"
-"""The start of the message for a page that would succeed without `ClientScan.complete`."""
-
-
 @final
 class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
     """Read one page of keys in (token range, key) order, starting at `partition` and `key`.
@@ -390,6 +384,35 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     """True if the node is stopping. It rejects every further request on this connection."""
     sufficient_w: int = 0
     """The put's write quorum if it lacked only the read quorum of an overwrite, otherwise 0."""
+    cause: int = 0
+    """A `FailureCause`. Use `cause_of`, because releases before 0.14.0 do not send this field."""
+
+
+class FailureCause(IntEnum):
+    """A specific cause within a `FailureKind`, for the callers that treat it specially."""
+
+    OTHER = 0
+    SCAN_WITHOUT_QUORUM = 1
+    """The page would succeed with `ClientScan.partial`."""
+    SCAN_INCOMPLETE = 2
+    """The page would succeed without `ClientScan.complete`."""
+    UNKNOWN_COMMAND = 3
+    """The node's release does not have the admin command."""
+
+
+_OLD_CAUSES = {
+    "read quorum not met: fewer than R=": FailureCause.SCAN_WITHOUT_QUORUM,
+    "cannot read every acknowledged write": FailureCause.SCAN_INCOMPLETE,
+    "unknown admin command": FailureCause.UNKNOWN_COMMAND,
+    "knows no command": FailureCause.UNKNOWN_COMMAND,
+}
+"""The causes by the wording of releases before 0.14.0."""
+
+
+def cause_of(failed: Failed) -> int:
+    """Return the `FailureCause` of a reply from a node of any release."""
+    old = (cause for text, cause in _OLD_CAUSES.items() if text in failed.message)
+    return failed.cause or next(old, FailureCause.OTHER)
 
 
 class AdminDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=40):

@@ -8,12 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client import scans
+from kvctl.client.outcome import has_cause
 from kvctl.client.scans import ScanGaps, pages_of
 from kvctl.sim.cluster import SimulatedCluster, expect_reply
 from kvctl.sim.driver import Driver
 from kvctl_node.coordinator import scan as scan_coordinator
 from kvctl_node.errors import StoreError, UnavailableError
-from kvctl_node.protocol.client_messages import ClientScan, ScanDone
+from kvctl_node.protocol.client_messages import ClientScan, FailureCause, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaScanReply
 from kvctl_node.replication.replica import peer_request_handlers, range_scan
 from tests.scenarios.linearizable.helpers import PaxosCluster
@@ -217,8 +218,9 @@ def test_outage_during_a_scan_fails_it_or_leaves_gaps(connect):
     first = [next(strict).key, next(partial).key]
     cluster.kill("n2")
     cluster.kill("n3")
-    with pytest.raises(UnavailableError, match="read quorum not met"):
+    with pytest.raises(UnavailableError, match="read quorum not met") as raised:
         keys_of(pages_of(strict))
+    assert has_cause(raised.value, FailureCause.SCAN_WITHOUT_QUORUM)
     assert [first[1], *keys_of(pages_of(partial))] == keys
     assert gaps.ranges == set(range(position_of(cluster, keys[PAGE_KEYS])[0], 64))
 
