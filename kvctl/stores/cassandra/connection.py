@@ -127,7 +127,7 @@ def _build_cluster(
     try:
         return DriverCluster(
             [DirectEndPoint(*address, direct) for address in addresses] if direct else addresses,
-            endpoint_factory=DirectEndPointFactory(direct) if direct else None,
+            endpoint_factory=DirectEndPointFactory(direct, addresses[0][1]) if direct else None,
             port=addresses[0][1],
             auth_provider=PlainTextAuthProvider(*credentials) if credentials else None,
             ssl_context=None if is_local else load_tls_context(url),

@@ -30,8 +30,8 @@ class DirectEndPoint(DefaultEndPoint):  # type: ignore[misc]  # the driver has n
 class DirectEndPointFactory(DefaultEndPointFactory):  # type: ignore[misc]  # the driver has no types
     """Creates a `DirectEndPoint` for each node that the driver discovers."""
 
-    def __init__(self, direct_host: str) -> None:
-        super().__init__()
+    def __init__(self, direct_host: str, default_port: int) -> None:
+        super().__init__(default_port)
         self._direct_host = direct_host
 
     def create(self, row: Any) -> DirectEndPoint:

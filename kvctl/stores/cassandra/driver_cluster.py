@@ -46,6 +46,8 @@ class DriverCluster(Cluster):  # type: ignore[misc]  # the driver has no types
         """The error for each endpoint whose last connection attempt failed."""
         self._backoffs: dict[Any, _Backoff] = {}
         super().__init__(*args, **options)
+        # scylla-driver does not select the port, so it would assume that all nodes have the same.
+        self.control_connection._SELECT_LOCAL = "SELECT * FROM system.local WHERE key='local'"
         _clusters.add(self)
 
     def connection_factory(self, endpoint: Any, *args: Any, **options: Any) -> Any:

@@ -41,6 +41,9 @@ class LocalDataCenterPolicy(DCAwareRoundRobinPolicy):  # type: ignore[misc]  # t
     points in random order.
     """
 
+    _contact_points: tuple[Any, ...] = ()
+    """Empty while scylla-driver first connects, which it does before it calls `populate`."""
+
     def populate(self, cluster: Any, hosts: Any) -> None:
         super().populate(cluster, hosts)
         self._contact_points = tuple(hosts)
