@@ -27,9 +27,14 @@ class FakeHost:
     is_up: bool = True
     is_connected: bool = True
     is_writable: bool = True
+    is_stale: bool = False
+    """Whether the connection has closed without the driver noticing."""
     endpoint: Any = None
     datacenter: str = "datacenter1"
     host_id: str = ""
+
+    def __post_init__(self) -> None:
+        self.endpoint = self.endpoint or self.name
 
     def pool(self) -> Any:
         connection = SimpleNamespace(_socket_writable=self.is_writable)
@@ -108,6 +113,12 @@ class FakeSession:
     def coordinators(self) -> str:
         return "".join(attempt.coordinator_host.name for attempt in self.attempts)
 
+    def fail_to_reconnect(self, names: str) -> None:
+        for name in names:
+            host = self.hosts[name]
+            host.is_up = host.is_connected = False
+            self.cluster.connect_errors[host.endpoint] = ConnectionRefusedError()
+
     def respond(self, attempt: FakeAttempt) -> None:
         """Leave the request in flight. A subclass can finish it at once."""
 
@@ -124,6 +135,8 @@ class FakeSession:
         self, statement: Any, *, host: FakeHost, timeout: float, paging_state: object, trace: bool
     ) -> FakeAttempt:
         attempt = FakeAttempt(statement, host, timeout, paging_state)
+        if host.is_stale:
+            host.is_stale = host.is_connected = host.is_up = False
         if host.is_connected and host.is_writable:
             attempt.attempted_hosts.append(host)
             self.attempts.append(attempt)

@@ -38,6 +38,10 @@ follow these rules. They keep only the last error of each host, and fail a reque
 run out, even if a speculative execution is still in flight. They also skip a host whose connection
 is still opening, as all but one may be in a new session, or whose send buffer is full. Here, a
 request tries such a host last, and waits for it.
+
+The driver notices that an idle connection has closed only when it tries to send on it, and then
+reconnects in the background. If no attempt could be sent for that reason, the request waits until a
+coordinator has reconnected, or until the driver has failed to reconnect to each of them.
 """
 
 from __future__ import annotations
@@ -147,6 +151,13 @@ def _relevance(failure: Failure) -> tuple[bool, ...]:
     return (*ranks, is_outage, failure.was_sent)
 
 
+def _found_no_connection(failure: Failure) -> bool:
+    """Return whether an attempt was not sent because its host had no open connection."""
+    if failure.was_sent or not isinstance(failure.error, NoHostAvailable):
+        return False
+    return all(isinstance(error, ConnectionException) for error in failure.error.errors.values())
+
+
 def _is_writable(pool: Any) -> bool:
     """Return False while the driver would reject a request, and leak its stream ID in doing so.
 
@@ -184,7 +195,7 @@ class Request:
         self._session = session
         self._statement = statement
         self._kind = kind
-        self._has_chosen_host = host is not None
+        self._chosen_host = host
         self._paging_state = paging_state
         self._unreachable = unreachable
         self._deadline = time.monotonic() + timeout_s
@@ -220,14 +231,30 @@ class Request:
                 self._set_timer(_CONNECTION_POLL_S, self._advance)
             else:
                 self._attempt(host, remaining_s)
+        elif can_send and (hosts := self._reconnecting_hosts()):
+            self._untried = [host for host in hosts if host.is_up is not False]
+            self._set_timer(_CONNECTION_POLL_S, self._advance)
         elif not self._in_flight and self._claim_outcome():
             self._outcome.set_exception(self._error())
+
+    def _reconnecting_hosts(self) -> list[Host]:
+        """Return the coordinators that are worth waiting for, if no attempt has been sent."""
+        if self._in_flight or not all(map(_found_no_connection, self._failures)):
+            return []
+        cluster = self._session.cluster
+        dc = cluster.profile_manager.default.load_balancing_policy.local_dc
+        return [
+            host
+            for host in cluster.metadata.all_hosts()  # A query plan omits those marked down.
+            if (host == self._chosen_host if self._chosen_host else host.datacenter == dc)
+            and host.endpoint not in cluster.connect_errors
+        ]
 
     def _error(self) -> StoreError:
         if any(failure.was_sent for failure in self._failures):
             return final_error(self._kind, self._failures)
         cause = self._failures[0].error if self._failures else None
-        if cause is not None and self._has_chosen_host:
+        if cause is not None and self._chosen_host is not None:
             error = self._unreachable(describe_error(cause))
         else:
             error = self._unreachable(describe_no_coordinator(self._session))

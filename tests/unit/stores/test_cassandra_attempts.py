@@ -183,8 +183,45 @@ def test_nodes_that_are_down_do_not_make_an_outcome_unknown(session: FakeSession
     outcome = send(session, Kind.TRANSACTION)
     session.attempts[0].finish(NO_SERIAL)
     assert error_of(outcome) is UnavailableError
-    session.hosts["b"].is_up = session.hosts["b"].is_connected = False
+    session.fail_to_reconnect("abc")
     assert error_of(send(session, Kind.WRITE)) is ClusterUnreachableError
+
+
+@pytest.mark.parametrize("kind", Kind)
+@pytest.mark.parametrize("chosen", [None, "b"])
+def test_requests_wait_for_a_connection_that_closed_while_it_was_idle(
+    session: FakeSession, kind: Kind, chosen: str | None
+) -> None:
+    for host in session.hosts.values():
+        host.is_stale = True
+    outcomes = [send(session, kind, host=session.hosts.get(chosen)) for _ in range(2)]
+    session.run_timers()
+    session.hosts["b"].is_up = session.hosts["b"].is_connected = True
+    for _ in range(2):
+        session.run_timers()
+    for attempt in session.attempts:
+        attempt.finish()
+    assert (session.coordinators, *map(error_of, outcomes)) == ("bb", type(None), type(None))
+
+
+@pytest.mark.parametrize("ends_with", ["refusal", "timeout"])
+def test_the_wait_for_a_closed_connection_ends_in_a_definite_failure(
+    session: FakeSession, monkeypatch: pytest.MonkeyPatch, ends_with: str
+) -> None:
+    clock = Mock(monotonic=Mock(return_value=0.0))
+    monkeypatch.setattr("kvctl.stores.cassandra.attempts.time", clock)
+    for host in session.hosts.values():
+        host.is_stale = True
+    outcome = send(session, Kind.TRANSACTION, timeout_s=5.0)
+    session.fail_to_reconnect("ab")
+    session.run_timers()
+    assert not outcome.done()
+    if ends_with == "refusal":
+        session.fail_to_reconnect("c")
+    else:
+        clock.monotonic.return_value = 5.0
+    session.run_timers()
+    assert (session.coordinators, error_of(outcome)) == ("", ClusterUnreachableError)
 
 
 def test_a_canceled_request_makes_no_further_attempt(session: FakeSession) -> None:
@@ -222,7 +259,7 @@ def test_the_hint_fits_the_cause(session: FakeSession, errors: list[Exception], 
 
 def test_a_data_center_that_is_down_is_named(session: FakeSession) -> None:
     session.hosts["c"].datacenter = "west"
-    for host in session.hosts.values():
-        host.is_up = host.is_connected = False
+    session.fail_to_reconnect("ab")
+    session.hosts["c"].is_up = session.hosts["c"].is_connected = False
     with pytest.raises(ClusterUnreachableError, match="'datacenter1'"):
         send(session, Kind.READ).result(timeout=0)

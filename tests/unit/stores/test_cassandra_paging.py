@@ -102,7 +102,7 @@ def test_a_scan_stays_with_the_coordinator_that_has_a_quorum() -> None:
 )
 def test_exit_code_of_a_scan_that_reaches_no_node(via: str | None, code: ExitCode) -> None:
     session = FakeSession("a")
-    session.hosts["a"].is_up = session.hosts["a"].is_connected = False
+    session.fail_to_reconnect("a")
     table = RecordTable(Mock(session=session, host=session.hosts.get), 600.0, None, print)
     table.open = Mock()
     pages = table.scan({"via": via}, keys_only=True)
