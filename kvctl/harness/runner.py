@@ -139,6 +139,7 @@ def _open_target(plan: Plan, cluster: str | None, home: Path | None) -> Iterator
         with closing(open_target(plan.target, options._replace(timeout_s=timeout_s))) as target:
             if target.connect_errors:  # The final reads need every server.
                 raise target.connect_errors[0]
+            target.require_monitoring()
             target.create_schema()
             yield target
         return

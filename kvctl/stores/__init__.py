@@ -7,7 +7,8 @@
   `native_convergence` waits for the replicas of a check's keys.
 * `etcd`, `redis`, `cassandra`: external stores. `process_faults` kills and pauses their servers if
   they run on this host. `redis_restart` finds the directory in which to restart a Redis server,
-  and `redis_clients` configures redis-py.
+  `redis_clients` configures redis-py, `redis_errors` interprets its errors, and `redis_discovery`
+  finds the servers behind an address.
 * `url`: parses and redacts store URLs. `registry` opens the target for a URL.
 * `tls`: the TLS settings of a Redis or etcd URL. `connect_errors` explains why connecting failed.
 * `client_adapter`: presents an external store as a client for `kvctl bench`, `load` and `dump`.

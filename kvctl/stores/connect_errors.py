@@ -1,4 +1,4 @@
-"""Diagnosis of a first connection to Redis or etcd that fails."""
+"""Diagnosis of a connection to Redis or etcd that fails."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from kvctl.stores.url import LOGIN_HINT, StoreUrl
 from kvctl_node.errors import UnavailableError
 
+PERMISSION_HINT = "grant the permissions that `kvctl help records permissions` lists"
 _CLOSED = "reset by peer|closed|broken pipe|EOF|BadStatusLine"
 _TIMED_OUT = "timeout|timed out"
 _TLS_HINTS = {

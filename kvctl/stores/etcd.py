@@ -25,10 +25,10 @@ import msgspec
 
 from kvctl.check.guarantees import Guarantee
 from kvctl.stores.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
-from kvctl.stores.connect_errors import diagnose
+from kvctl.stores.connect_errors import PERMISSION_HINT, diagnose
 from kvctl.stores.process_faults import ExternalTarget
 from kvctl.stores.tls import tls_context
-from kvctl.stores.url import LOGIN_HINT, StoreUrl, split_server
+from kvctl.stores.url import LOGIN_HINT, StoreUrl, split_server, without_secrets
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import IndeterminateError, UnavailableError
 
@@ -37,14 +37,33 @@ RECORDS_PER_PAGE = 100
 """The number of values that a dump reads in one round trip, and so holds in memory."""
 REJECTION_CODES: Final = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
 """The gRPC codes of rejections, such as an invalid request, no space or no permission."""
-REJECTION_MESSAGES: Final = frozenset(
-    {"etcdserver: no leader", "etcdserver: too many requests", "raft: stopped"}
+STALE_LOGIN_MESSAGES: Final = frozenset(
+    {
+        "etcdserver: invalid auth token",
+        # Any change to the users or roles invalidates every JWT. Releases word this differently.
+        "etcdserver: revision of auth store is old",
+        "auth: revision in header is old",
+        "etcdserver: user name is empty",  # Authentication was off at the time of the login.
+    }
 )
+"""Rejections after which a new login can succeed."""
+REJECTION_MESSAGES: Final = STALE_LOGIN_MESSAGES | {
+    "etcdserver: no leader",
+    "etcdserver: too many requests",
+    "raft: stopped",
+}
 """Rejections that some etcd releases report with the code for a timeout or an unknown error."""
+LOGINS_MAX = 100
+"""The number of times that one request may log in again within its timeout."""
+_AUTH_DISABLED = "etcdserver: authentication is not enabled"
+_PERMISSION_DENIED = "etcdserver: permission denied"
 
 
 class RefusedError(UnavailableError):
     """The server rejected the request without applying it."""
+
+    reason = ""
+    """The server's own message. It is not redacted, so it is only for comparisons."""
 
 
 class EtcdConnection:
@@ -59,14 +78,27 @@ class EtcdConnection:
             if url.uses_tls
             else HTTPConnection(host, port, timeout=url.timeout_s)
         )
-        self._headers: dict[str, str] = {}
+        self._password = url.password
+        self._token = ""
         with ExitStack() as on_error:
             on_error.callback(self.close)
             self._http.connect()
             if url.user:
-                self.send("auth/authenticate", {"name": url.user, "password": url.password})
-                self._headers["Authorization"] = self.receive()["token"]
+                self._log_in(url.user)
             on_error.pop_all()
+
+    def _log_in(self, user: str) -> None:
+        """Get a token. Like etcd's own client, continue without one if authentication is off."""
+        self.send("auth/authenticate", {"name": user, "password": self._password})
+        try:
+            token = self.receive().get("token")
+        except RefusedError as error:
+            if error.reason != _AUTH_DISABLED:
+                raise
+            return
+        if not isinstance(token, str):
+            raise _not_etcd_error(self._server)
+        self._token = token
 
     @property
     def is_closed(self) -> bool:
@@ -79,7 +111,8 @@ class EtcdConnection:
 
     def send(self, path: str, body: dict[str, Any]) -> None:
         """Send a request. Raise `OSError` or `HTTPException` if it was not sent in full."""
-        self._http.request("POST", f"/v3/{path}", msgspec.json.encode(body), self._headers)
+        headers = {"Authorization": self._token} if self._token else {}
+        self._http.request("POST", f"/v3/{path}", msgspec.json.encode(body), headers)
 
     def receive(self) -> dict[str, Any]:
         """Return the decoded response.
@@ -101,19 +134,28 @@ class EtcdConnection:
             message, code = failure.error or failure.message or message, failure.code
         except msgspec.DecodeError:
             pass  # The body may come from a proxy; report it verbatim.
-        raise (RefusedError if is_rejection(code, message) else UnavailableError)(
-            f"{self._server} returned HTTP {response.status}: {message}",
-            hint=_rejection_hint(message),
-        )
+        shown = without_secrets(message, self._password, self._token)
+        summary = f"{self._server} returned HTTP {response.status}: {shown}"
+        if not is_rejection(code, message):
+            raise UnavailableError(summary, hint=_rejection_hint(message))
+        refusal = RefusedError(summary, hint=_rejection_hint(message))
+        refusal.reason = message
+        raise refusal
 
     def close(self) -> None:
         self._http.close()
 
 
 def _rejection_hint(message: str) -> str:
+    if message == _PERMISSION_DENIED:
+        return PERMISSION_HINT
     if "CommonName" in message:
         return "use a password and a client certificate without a CN, as etcd's JSON API requires"
     return LOGIN_HINT if "auth" in message or "user name" in message else ""
+
+
+def _is_denial(error: UnavailableError) -> bool:
+    return isinstance(error, RefusedError) and error.reason == _PERMISSION_DENIED
 
 
 def _not_etcd_error(server: str) -> UnavailableError:
@@ -218,12 +260,18 @@ class EtcdStore(Store):
         Raise `IndeterminateError` if a write may have been applied, and `UnavailableError` for any
         other failure.
         """
-        try:
-            return self._request_once(path, body, writes=writes)
-        except RefusedError as error:
-            if "invalid auth token" not in error.message:
-                raise
-        return self._request_once(path, body, writes=writes)  # A new connection logs in again.
+        deadline_s = time.monotonic() + self._url.timeout_s
+        logins = 0
+        while True:
+            try:
+                return self._request_once(path, body, writes=writes)
+            except RefusedError as error:
+                if not self._url.user or error.reason not in STALE_LOGIN_MESSAGES:
+                    raise
+                self.close()  # A new connection logs in again.
+                if logins == LOGINS_MAX or (logins and time.monotonic() >= deadline_s):
+                    raise
+                logins += 1
 
     def _request_once(self, path: str, body: dict[str, Any], *, writes: bool) -> dict[str, Any]:
         failure = IndeterminateError if writes else UnavailableError
@@ -242,8 +290,7 @@ class EtcdStore(Store):
             try:
                 return self._connection.receive()
             except RefusedError:
-                self.close()  # The auth token may have expired.
-                raise
+                raise  # The connection is still usable.
             except UnavailableError as error:
                 self._fail_over()
                 raise failure(error.message, hint=error.hint) from error
@@ -274,7 +321,9 @@ class EtcdTarget(ExternalTarget):
             try:
                 self._applied_index(server)
             except UnavailableError as error:
-                errors[server] = error
+                # Since etcd 3.6, only root gets the status, but a denial also shows a live server.
+                if not _is_denial(error):
+                    errors[server] = error
         reachable = tuple(server for server in self.nodes if server not in errors)
         if not reachable:
             raise diagnose(url, list(errors.values()))
@@ -284,6 +333,17 @@ class EtcdTarget(ExternalTarget):
     def open_store(self) -> Store:
         self._opened += 1
         return EtcdStore(self._url, self._opened)
+
+    def require_monitoring(self) -> None:
+        try:
+            self._applied_index(self._url.servers[0])
+        except UnavailableError as error:
+            if not _is_denial(error):
+                raise
+            raise UnavailableError(
+                f"cannot read the status that a check needs: {error.message}",
+                hint="log in as a user with the root role",
+            ) from error
 
     def convergence_blocker(self) -> str:
         """Check that every server responds, and has applied what any had applied a moment ago.

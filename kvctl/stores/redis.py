@@ -9,43 +9,31 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
 from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import psutil
-from redis import Redis
-from redis.exceptions import (
-    AuthenticationError,
-    BusyLoadingError,
-    ConnectionError,
-    MaxConnectionsError,
-    MovedError,
-    RedisClusterException,
-    RedisError,
-    ResponseError,
-    TimeoutError,
-)
+from redis.exceptions import MovedError, ResponseError
 
 from kvctl.check.guarantees import Guarantee
 from kvctl.processes.polling import poll
 from kvctl.stores.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
 from kvctl.stores.connect_errors import diagnose
 from kvctl.stores.process_faults import CONVERGENCE_POLL_INTERVAL_S, ExternalTarget
-from kvctl.stores.redis_clients import open_client, server_client
+from kvctl.stores.redis_clients import connect, open_client
+from kvctl.stores.redis_discovery import discover, optional_info
+from kvctl.stores.redis_errors import DRIVER_ERRORS, is_indeterminate, redact, unavailable_error
 from kvctl.stores.redis_restart import find_start_directory
 from kvctl.stores.target import EVENTUAL_GUARANTEES
-from kvctl.stores.url import LOGIN_HINT, StoreUrl
+from kvctl.stores.url import StoreUrl
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 RECORDS_PER_PAGE = 100
 """The number of values that a dump reads in one round trip, and so holds in memory."""
 NO_TTL, NO_KEY = -1, -2
 """The special replies to PTTL and PEXPIRETIME."""
-DRIVER_ERRORS = (RedisError, RedisClusterException, OSError)
-"""The exceptions that redis-py raises. Its cluster client has a separate exception hierarchy."""
 WRITE_IF_UNCHANGED = """
 local there = redis.call('GET', KEYS[1])
 if (there or '') ~= ARGV[1] then return 0 end
@@ -66,38 +54,36 @@ class RedisTarget(ExternalTarget):
         errors: list[UnavailableError] = []
         for server in url.servers:
             try:
-                self._discover(server, url)
+                deployment = discover(server, url)
             except UnavailableError as error:
                 errors.append(error)
                 continue
-            if errors and not self._is_cluster:
+            if errors and not deployment.is_cluster:
                 break  # A replica may be stale, so it cannot replace its master.
+            self._url, self.nodes, self._is_cluster, self._replicas_at_start = deployment
             self.connect_errors = errors
             return
         raise diagnose(url, errors)
 
-    def _discover(self, first: str, url: StoreUrl) -> None:
-        with _connect(first, url) as client:
-            self._is_cluster = bool(client.info("cluster")["cluster_enabled"])
-            members = client.cluster("NODES") if self._is_cluster else {}
-            replicas = client.info("replication").get("connected_slaves", 0)
-        addresses = _member_addresses(members, first, by_name=url.uses_tls)
-        self.nodes = tuple(sorted(addresses)) or url.servers
-        self._url = url._replace(servers=tuple(dict.fromkeys([first, *self.nodes])))
-        self._replicas_at_start = replicas
-
     def open_store(self) -> Store:
         return RedisStore(self._url, is_cluster=self._is_cluster)
 
-    def other_databases(self) -> dict[str, int]:
+    def other_databases(self) -> dict[str, int] | None:
         if self._url.database or self._is_cluster:
             return {}
-        # kvctl's gateway would count all its keys before it answered `INFO keyspace`.
+        with connect(self._url.servers[0], self._url) as client:
+            # kvctl's gateway would count all its keys before it answered `INFO keyspace`.
+            info = optional_info(client, "default")
+        if info is None:
+            return None
         return {
             name.removeprefix("db"): counts["keys"]
-            for name, counts in self._info(self._url.servers[0], "default").items()
+            for name, counts in info.items()
             if re.fullmatch(r"db[1-9]\d*", name) and counts["keys"]
         }
+
+    def require_monitoring(self) -> None:
+        self._server_blocker(self._url.servers[0])
 
     def convergence_blocker(self) -> str:
         """Check that every server responds and that each replica is connected to its master."""
@@ -105,9 +91,9 @@ class RedisTarget(ExternalTarget):
 
     def _server_blocker(self, server: str) -> str:
         """Return why `server` has not converged, or "" if it has. Raise `UnavailableError`."""
-        with _connect(server, self._url) as client:
+        with connect(server, self._url) as client:
             role = client.info("replication")
-            state = client.info("cluster")["cluster_enabled"] and client.cluster("INFO")
+            state = self._is_cluster and client.cluster("INFO")
         if state and state["cluster_state"] != "ok":
             return f"{server} reports that the cluster is down"
         if role["role"] == "slave" and role["master_link_status"] != "up":
@@ -136,7 +122,7 @@ class RedisTarget(ExternalTarget):
 
     def _read_local_values(self, server: str, keys: Sequence[str]) -> dict[str, bytes | None]:
         """Return the values on `server`, omitting the keys that belong to another shard."""
-        with _connect(server, self._url) as client:
+        with connect(server, self._url) as client:
             pipeline = client.pipeline(transaction=False)
             if self._is_cluster:
                 pipeline.readonly()
@@ -150,7 +136,7 @@ class RedisTarget(ExternalTarget):
             if isinstance(reply, MovedError):
                 continue
             if isinstance(reply, Exception):
-                raise unavailable_error(f"{server} rejected a read", reply)
+                raise unavailable_error(f"{server} rejected a read", reply, self._url)
             values[key] = reply
         return values
 
@@ -163,39 +149,8 @@ class RedisTarget(ExternalTarget):
 
     def _info(self, server: str, section: str) -> dict[str, Any]:
         """Return a section of the server's `INFO` reply. Raise `UnavailableError`."""
-        with _connect(server, self._url) as client:
+        with connect(server, self._url) as client:
             return dict(client.info(section))
-
-
-@contextmanager
-def _connect(server: str, url: StoreUrl) -> Iterator[Redis]:
-    """Yield a client for one server, and translate driver errors into `UnavailableError`."""
-    try:
-        with server_client(server, url) as client:
-            yield client
-    except DRIVER_ERRORS as error:
-        is_denied = isinstance(error, AuthenticationError)
-        problem = "rejected the login" if is_denied else "is unavailable"
-        raise unavailable_error(f"{server} {problem}", error) from error
-
-
-def _member_addresses(
-    members: dict[str, dict[str, str]], queried: str, *, by_name: bool
-) -> list[str]:
-    """Return the HOST:PORT of each member in the `CLUSTER NODES` reply from `queried`.
-
-    A server that has never met another does not know its own address, and a server that has left
-    may still be listed without an address. With `by_name`, prefer the host name that a member
-    announces, because its certificate may not list its IP address.
-    """
-    addresses = []
-    for name, member in members.items():
-        host, _, port = name.partition("@")[0].rpartition(":")
-        if by_name:
-            host = member.get("hostname") or host
-        if "noaddr" not in member["flags"]:
-            addresses.append(f"{host or queried.rpartition(':')[0]}:{port}")
-    return addresses
 
 
 class NoValueError(StoreError):
@@ -243,7 +198,7 @@ class RedisStore(Store):
         except DRIVER_ERRORS as error:
             if not self._has_pexpiretime or "pexpiretime" not in str(error).lower():
                 self.close()
-                raise unavailable_error("request failed", error) from error
+                raise unavailable_error("request failed", error, self._url) from error
         self._has_pexpiretime = False  # Servers before Redis 7 lack that command.
         return self._read_page(keys)
 
@@ -276,7 +231,7 @@ class RedisStore(Store):
                 # SCAN can return a key twice while the server rehashes.
                 yield from dict.fromkeys(client.scan_iter(pattern, count=1000))
         except DRIVER_ERRORS as error:
-            raise unavailable_error("cannot list keys", error) from error
+            raise unavailable_error("cannot list keys", error, self._url) from error
 
     def close(self) -> None:
         if self._client is not None:
@@ -288,7 +243,7 @@ class RedisStore(Store):
             if self._client is None:
                 self._client = open_client(self._url, is_cluster=self._is_cluster)
         except DRIVER_ERRORS as error:
-            raise unavailable_error("cannot connect to any server", error) from error
+            raise unavailable_error("cannot connect to any server", error, self._url) from error
         return self._client
 
     def _execute(self, *arguments: Any, writes: bool) -> Any:
@@ -301,34 +256,5 @@ class RedisStore(Store):
             if str(error).startswith("WRONGTYPE"):
                 raise NoValueError(f"key {arguments[1]} does not hold a string value") from error
             if writes and is_indeterminate(error):
-                raise IndeterminateError(str(error)) from error
-            raise unavailable_error("request failed", error) from error
-
-
-def is_indeterminate(error: BaseException) -> bool:
-    """Return whether a command that failed with `error` may have been applied.
-
-    It was not applied if it was never sent in full or if the server rejected it. The cluster client
-    tries other servers after a failure, and their errors mask the original, so the exception chain
-    is searched.
-    """
-    if isinstance(error, RedisClusterException):
-        cause = error.__cause__ or error.__context__
-        while cause is not None and not is_indeterminate(cause):
-            cause = cause.__cause__ or cause.__context__
-        return cause is not None
-    if not isinstance(error, ConnectionError | TimeoutError):
-        return str(error).startswith("INDETERMINATE ")  # kvctl's Redis gateway uses this prefix.
-    if isinstance(error, AuthenticationError | BusyLoadingError | MaxConnectionsError):
-        return False
-    return not _UNSENT.search(str(error))
-
-
-_UNSENT = re.compile(r"connecting to|writing to socket|max number of clients reached")
-"""Matches the messages of failures that occur before a command has been sent in full."""
-
-
-def unavailable_error(summary: str, error: BaseException) -> UnavailableError:
-    """Return the error for a request that was definitely not applied."""
-    needs_login = isinstance(error, AuthenticationError) or "Authentication required" in str(error)
-    return UnavailableError(f"{summary}: {error}", hint=LOGIN_HINT if needs_login else "")
+                raise IndeterminateError(redact(error, self._url)) from error
+            raise unavailable_error("request failed", error, self._url) from error

@@ -90,9 +90,15 @@ class Target(ABC):
         """
         return ()
 
-    def other_databases(self) -> dict[str, int]:
-        """Return the number of keys in each other database, if the URL did not select one."""
+    def other_databases(self) -> dict[str, int] | None:
+        """Return the number of keys in each other database, if the URL did not select one.
+
+        Return None if the store does not reveal them to this user.
+        """
         return {}
+
+    def require_monitoring(self) -> None:  # noqa: B027 - most need no further permission
+        """Raise `StoreError` if this user cannot see whether the servers have converged."""
 
     def wait_for_keys(self, keys: Sequence[str], timeout_s: float) -> None:
         """Like `wait_for_convergence`, but only the replicas of `keys` have to agree.

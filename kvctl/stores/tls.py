@@ -44,6 +44,7 @@ def _load_context(authority: str, certificate: str, key: str, *, verifies: bool)
     try:
         if authority:
             context.load_verify_locations(authority)
+            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # It may be an intermediate CA.
         else:
             context.load_default_certs()
     except (OSError, ValueError) as error:

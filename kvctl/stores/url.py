@@ -13,10 +13,12 @@ from the store's environment variable, such as `REDISCLI_AUTH`. In an invalid UR
 be anywhere, so only the parts that are recognizable as a scheme and an address are printed.
 
 The login ends at the last `@`, so a password needs no escaping, but an `@` in the query does.
+Parsing and redaction share `_split`, so they cannot disagree about where the password is.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from ipaddress import IPv6Address
@@ -95,10 +97,39 @@ class StoreUrl(NamedTuple):
     uses_tls: bool = False
     timeout_s: float = EXTERNAL_TIMEOUT_S
     """The time to wait for a Redis or etcd server. It is not part of the URL's text."""
+    seeds: tuple[str, ...] = ()
+    """The servers in the URL's text, if `servers` lists the members of a Redis Cluster instead."""
+    announced_names: tuple[tuple[str, str], ...] = ()
+    """The HOST:PORT and the host name of each member of a Redis Cluster that announces a name."""
 
     def parameter(self, name: str) -> str | None:
         """Return the value of a query parameter, or None if the URL does not have it."""
         return dict(self.parameters).get(name)
+
+
+class _Parts(NamedTuple):
+    """The sections of a URL, as they were typed."""
+
+    prefix: str
+    """The scheme and `://`, or "" if there is no scheme."""
+    login: str
+    location: str
+    """The servers, the database and the query."""
+
+    @property
+    def user(self) -> str:
+        return self.login.partition(":")[0]
+
+    @property
+    def password(self) -> str:
+        return self.login.partition(":")[2]
+
+
+def _split(text: str) -> _Parts:
+    """Split any text as a URL, without validating it."""
+    prefix = match[0] if (match := re.match(r"[\w+]+://", text)) else ""
+    login, _, location = text.removeprefix(prefix).rpartition("@")
+    return _Parts(prefix, login, location)
 
 
 def parse_url(text: str) -> StoreUrl:
@@ -120,16 +151,15 @@ def parse_url(text: str) -> StoreUrl:
 
 def _parse(text: str) -> StoreUrl:
     """Check the syntax of a URL, and return its parts."""
-    name, _, rest = text.partition("://")
+    parts = _split(text)
+    name = parts.prefix.removesuffix("://")
     if name not in _SCHEMES:
         raise invalid_url(text, "unknown scheme")
     scheme = _SCHEMES[name]
-    login, _, location = rest.rpartition("@")
-    user, _, password = login.partition(":")
-    addresses, _, query = location.partition("?")
+    addresses, _, query = parts.location.partition("?")
     servers, database = _split_addresses(addresses, scheme.default_port)
     has_servers = bool(servers) and all(map(_is_valid_address, servers))
-    if re.search(r"\?\w+=", user if has_servers else login):
+    if re.search(r"\?\w+=", parts.user if has_servers else parts.login):
         raise invalid_url(text, "the query contains '@'", "write it as %40")
     if not has_servers:
         raise invalid_url(text, "a host or port is missing or invalid")
@@ -138,8 +168,8 @@ def _parse(text: str) -> StoreUrl:
     return StoreUrl(
         _TLS_SCHEMES.get(name, name),
         servers,
-        unquote(user),
-        unquote(password),
+        unquote(parts.user),
+        unquote(parts.password),
         database,
         parameters=_parse_query(text, query, scheme),
         uses_tls=name in _TLS_SCHEMES,
@@ -197,8 +227,7 @@ def invalid_url(text: str, reason: str, hint: str = _FORMAT_HINT) -> InvalidRequ
 
 def _address_only(text: str) -> str:
     """Return a possibly invalid URL with `...` for each part that could contain a password."""
-    scheme = match[0] if (match := re.match(r"[\w+]+://", text)) else ""
-    login, _, location = text.removeprefix(scheme).rpartition("@")
+    scheme, login, location = _split(text)
     address, _, query = location.partition("?")
     # After `?` or `=`, the `@` may be inside a password, whose end then looks like a host.
     if re.search("[?=]", login) or not re.fullmatch(_PRINTABLE_ADDRESS, address):
@@ -208,7 +237,21 @@ def _address_only(text: str) -> str:
 
 def without_password(text: str) -> str:
     """Return a valid URL without its password, in a form that still names the same store."""
-    return re.sub(r"(//[^:/]*):.*@", r"\1@", text, flags=re.DOTALL).replace("//@", "//")
+    parts = _split(text)
+    login = f"{parts.user}@" if parts.user else ""
+    return f"{parts.prefix}{login}{parts.location}"
+
+
+def without_secrets(message: str, *secrets: str) -> str:
+    """Return a server's message with `...` wherever it repeats a password or a token.
+
+    A match inside a longer word is a coincidence, which a replacement would only point out.
+    """
+    for secret in filter(None, secrets):
+        escaped = (json.dumps(secret, ensure_ascii=False), json.dumps(secret), repr(secret))
+        for spelling in (*(quoted[1:-1] for quoted in escaped), secret):
+            message = re.sub(rf"(?<!\w){re.escape(spelling)}(?!\w)", "...", message)
+    return message
 
 
 def is_store_url(text: str) -> bool:

@@ -137,6 +137,8 @@ class ExternalLoader(Loader):
         super().submit(batch, number, LoadedRecord(record.key, (value,), pack_expiry([expires_ms])))
 
     def reject(self, number: int, key: str, error: StoreError) -> None:
+        if error.hint and isinstance(error, self.outage_errors):
+            self.outage_hint = error.hint  # It names the cause, such as a missing permission.
         if key and not isinstance(error, IndeterminateError):
             self._verifier.discard(encode_key(key))
         super().reject(number, key, error)

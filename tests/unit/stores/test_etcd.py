@@ -62,14 +62,22 @@ def test_requests_carry_the_token_of_a_login_and_a_wrong_password_is_not_printed
     assert (raised.value.hint, "s3cret" in raised.value.message) == (LOGIN_HINT, False)
 
 
-def test_a_write_with_an_expired_token_is_sent_again_after_a_new_login():
-    tokens, writes = iter([b"expired", b"fresh"]), []
+@pytest.mark.parametrize(
+    "rejection",
+    [
+        b'{"code": 16, "message": "etcdserver: invalid auth token"}',
+        b'{"code": 3, "message": "etcdserver: revision of auth store is old"}',
+        b'{"code": 2, "message": "auth: revision in header is old"}',
+    ],
+)
+def test_a_write_with_an_expired_token_is_sent_again_after_a_new_login(rejection):
+    tokens, writes = iter([b"expired", b"expired", b"fresh"]), []
 
     def respond(path, body, token):
         if path == "/v3/auth/authenticate":
             return 200, b'{"token": "%s"}' % next(tokens)
         if token == "expired":
-            return 401, b'{"code": 16, "message": "etcdserver: invalid auth token"}'
+            return 401, rejection
         writes.append(body)
         return 200, b'{"succeeded": true}'
 
@@ -79,6 +87,21 @@ def test_a_write_with_an_expired_token_is_sent_again_after_a_new_login():
     ):
         store.write("key", b"v")
     assert len(writes) == 1
+
+
+def test_a_write_is_rejected_if_no_login_helps(monkeypatch):
+    def respond(path, body, token):
+        if path == "/v3/auth/authenticate":
+            return 200, b'{"token": "expired"}'
+        return 401, b'{"code": 16, "message": "etcdserver: invalid auth token"}'
+
+    monkeypatch.setattr(etcd, "LOGINS_MAX", 3)
+    with (
+        serving(respond) as address,
+        closing(etcd.EtcdStore(parse_url(f"etcd://ann:pw@{address}"))) as store,
+        pytest.raises(etcd.RefusedError),
+    ):
+        store.write("key", b"v")
 
 
 @pytest.mark.parametrize(
