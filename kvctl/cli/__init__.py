@@ -29,6 +29,7 @@ Other modules:
 * `help_text`: `--help` output, generated from the same signatures.
 * `suggestions`: hints for typos and for commands from other tools.
 * `equivalents`: the tables of those commands, and of common mistakes.
+* `forgotten_target`: the hint for a store URL that lacks its `--target`.
 * `log_reader`: the merged log files behind `logs` and `events`.
 * `render`: human-readable output that several commands share.
 * `request_explanation`: the `--explain` output of reads and writes.

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 
 from kvctl.cli.error_handler import report_exception
 from kvctl.cli.execution import run_command
+from kvctl.cli.forgotten_target import suggesting_target
 from kvctl.cli.global_options import GlobalOptions
 from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command, extract_options, group_parameters
@@ -70,7 +71,8 @@ def _run(words: list[str], given: RawValues, engine: Engine | None) -> ExitCode 
     elif "help" in given:
         Output(None).content(_help(command).encode())
     elif isinstance(command, Command):
-        return run_command(command, rest, given, engine)
+        with suggesting_target(command, rest, given):
+            return run_command(command, rest, given, engine)
     else:
         print_error_lines(_help(command) if command else _first_screen())
         return ExitCode.USAGE

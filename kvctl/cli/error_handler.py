@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Sequence
+from pathlib import PurePath
 from typing import Any
 
 import msgspec
@@ -19,7 +20,7 @@ from kvctl.errors import exit_code_of
 from kvctl.terminal.output import VALUE_PREVIEW_CHARS, escape_line
 from kvctl.terminal.streams import print_error, print_error_lines
 from kvctl.text.command_hints import add_cluster_option
-from kvctl.text.escaping import escape_unprintable, escape_unprintable_json
+from kvctl.text.escaping import escape_unprintable, escape_unprintable_json, shell_quote
 from kvctl_node.errors import ConditionFailedError, StoreError
 
 _DISK_FULL_HINT = "free some disk space and try again; acknowledged writes are not lost"
@@ -46,7 +47,7 @@ def report_exception(
     if debug:
         import traceback  # noqa: PLC0415 - keeps startup fast
 
-        print_error_lines("".join(traceback.format_exception(error)))
+        print_error_lines(_redact_arguments("".join(traceback.format_exception(error)), arguments))
     if isinstance(error, MemoryError):
         error.__traceback__ = error.__context__ = None  # This frees the data in their frames.
     kind, message, hint = _describe_error(error, debug=debug)
@@ -121,8 +122,11 @@ def _redact_arguments(text: str, arguments: Sequence[str]) -> str:
 
         url = word.partition("=")[2] if word.startswith("--") else word
         if is_store_url(url):
-            for spelling in (url, repr(url)[1:-1], url.replace("'", "'\"'\"'")):
-                text = text.replace(spelling, redact_url(url))
+            shown = redact_url(url)
+            for typed in (url, str(PurePath(url))):  # A path loses its repeated slashes.
+                text = text.replace(shell_quote(typed), shell_quote(shown))
+                for spelling in (typed, repr(typed)[1:-1], typed.replace("'", "'\"'\"'")):
+                    text = text.replace(spelling, shown)
     return text
 
 

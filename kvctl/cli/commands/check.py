@@ -218,6 +218,8 @@ def _build_plan(
         )
     if not (target or is_per_request) and new.level is not None:
         raise InvalidRequestError("--level requires --target")
+    if workload:
+        get_workload(workload)  # Never announce an unknown name. It may be a URL with a password.
     default_faults = tuple(FaultKind) if new.linearizable else DEFAULT_FAULTS
     resolved = {
         "workload": workload or default_workload(linearizable=new.linearizable),

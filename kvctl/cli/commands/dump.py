@@ -10,6 +10,7 @@ from typing import Annotated, Literal
 
 from kvctl.cli.commands.load_external_store import connect
 from kvctl.cli.context import Invocation
+from kvctl.cli.forgotten_target import TARGET_HINT
 from kvctl.cli.options import DcOptions, Prefix, ReadQuorum, Target
 from kvctl.cli.registration import command
 from kvctl.client.batch_protocols import KeyRecord
@@ -17,6 +18,7 @@ from kvctl.client.scans import pages_of
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.stores.client_adapter import StoreClient
+from kvctl.stores.url import is_store_url, printable_url
 from kvctl.terminal.progress import Progress
 from kvctl.text.escaping import shell_join
 from kvctl.text.plural import pluralize
@@ -96,8 +98,12 @@ def dump(
     return ExitCode.NO if skipped else ExitCode.DONE
 
 
-def _mention_other_databases(run: Invocation, key_counts: dict[str, int]) -> None:
-    if key_counts:
+def _mention_other_databases(run: Invocation, key_counts: dict[str, int] | None) -> None:
+    if key_counts is None:
+        run.out.note(
+            "exporting only database 0; without INFO, kvctl cannot tell if others have keys"
+        )
+    elif key_counts:
         others = (f"{name} ({pluralize(count, 'key')})" for name, count in key_counts.items())
         run.out.warn(
             f"exporting only database 0; other databases with keys: {', '.join(others)}",
@@ -113,8 +119,12 @@ def _sorted_by_key(pages: Iterable[Sequence[KeyRecord]]) -> Iterator[Sequence[Ke
 
 
 def _explain_empty_dump(run: Invocation, prefix: bytes) -> None:
-    """Report that no key has the prefix, which may have been meant as a pattern or a file name."""
+    """Report that no key has the prefix, which may have been meant as a pattern, file or URL."""
     text = os.fsdecode(prefix)
+    if is_store_url(text):
+        run.out.note(f"exported 0 records: no key has the prefix '{printable_url(text)}'")
+        run.out.warn("the URL was used as a key prefix", hint=TARGET_HINT)
+        return
     run.out.note(f"exported 0 records: no key has the prefix '{text}'")
     run.warn_if_pattern("dump", prefix)
     if re.fullmatch(_FILE_NAME, text, re.IGNORECASE):
