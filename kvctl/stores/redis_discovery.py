@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from redis import Redis
 from redis.exceptions import AuthenticationError, ResponseError
 
+from kvctl.stores.connect_errors import PERMISSION_HINT
 from kvctl.stores.redis_clients import connect, open_client
 from kvctl.stores.redis_errors import DRIVER_ERRORS, is_bad_certificate, unavailable_error
 from kvctl.stores.url import StoreUrl, split_server
@@ -116,12 +117,7 @@ def _discover_cluster(
     }
     names = {at: member["hostname"] for at, member in by_address.items() if member.get("hostname")}
     url = url._replace(seeds=url.servers, announced_names=tuple(names.items()))
-    try:
-        client: Any = open_client(url._replace(servers=(first,)), is_cluster=True)
-        with client:
-            routed = {node.name for node in client.get_nodes()}
-    except DRIVER_ERRORS as error:
-        raise unavailable_error(f"cannot use the cluster of {first}", error, url) from error
+    routed = _routed_addresses(first, url)
     nodes = []
     for address, member in by_address.items():
         # If the slot map has a member's host name, its IP address may be a private one.
@@ -130,6 +126,19 @@ def _discover_cluster(
         if url.uses_tls and member["slots"] and "fail" not in member["flags"]:
             _verify_certificate(nodes[-1], url)
     return url, tuple(sorted(nodes))
+
+
+def _routed_addresses(first: str, url: StoreUrl) -> set[str]:
+    """Return the addresses in the slot map. Raise `UnavailableError` if a permission is missing."""
+    try:
+        client: Any = open_client(url._replace(servers=(first,)), is_cluster=True)
+        with client:
+            return {node.name for node in client.get_nodes()}
+    except DRIVER_ERRORS as error:
+        failure = unavailable_error(f"{first} denied a command", error, url)
+        if failure.hint == PERMISSION_HINT:
+            raise failure from error
+        return set()  # The cluster may recover. Until then, each request reports the failure.
 
 
 def _address(member: str, queried: str) -> str:

@@ -87,6 +87,8 @@ def test_a_missing_redis_permission_is_named(redis_user, command):
     reader = redis_user("reader", DUMP)
     assert_denied(command("load", "--in-flight=4", "--target", reader, stdin=INPUT))
     assert_denied(command("dump", "--target", redis_user("writer", LOAD)))
+    unrouted = command("dump", "--target", redis_user("unrouted", "-cluster|slots"))
+    assert_denied(unrouted)
     checked = command("check", "--target", redis_user("app", "+@all -@dangerous"))
     assert_denied(checked)
     assert (checked.code, checked.stdout) == (ExitCode.UNAVAILABLE, b"")
