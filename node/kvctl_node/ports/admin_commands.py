@@ -13,16 +13,10 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from kvctl_node.errors import (
-    FailureCause,
-    FailureKind,
-    InvalidRequestError,
-    StoreError,
-    UnavailableError,
-)
+from kvctl_node.errors import FailureKind, InvalidRequestError, StoreError, UnavailableError
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import AdminCommand
-from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed
+from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed, FailureCause
 
 Arguments = TypeVar("Arguments")
 Result = TypeVar("Result")
