@@ -41,6 +41,7 @@ def find_broken(packages):
 if __name__ == "__main__":
     sys.path[:0] = [str(package.parent) for package in PACKAGES]
     failures = find_broken(PACKAGES)
-    for module, details in failures.items():
-        print(f"cannot import {module}\n{details}", file=sys.stderr)
+    if failures:  # One broken import usually breaks many modules.
+        module, details = next(iter(failures.items()))
+        print(f"{details}\ncannot import {module}, of {len(failures)} in all", file=sys.stderr)
     sys.exit(bool(failures))
