@@ -13,6 +13,7 @@ from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl.errors import ExitCode
 from kvctl_node.protocol.admin_messages import FAULTS
+from kvctl_node.protocol.client_messages import HEALTH_CHECK_PREFIX
 from tests.cli.cli_run import Command
 
 pytestmark = pytest.mark.slow
@@ -83,6 +84,13 @@ def test_a_client_fails_over_from_the_one_node_that_it_cannot_reach(cluster):
         with pytest.raises(UnavailableError):
             client.get("absent", via="n1")
         assert [client.get(f"absent{number}").value for number in range(10)] == [None] * 10
+
+
+@pytest.mark.parametrize("link", ["*>client", "client>*"])
+def test_a_counted_fault_spares_health_checks(cluster, link):
+    cluster.link(link, reset=True, first=1)
+    assert not cluster.client().get(HEALTH_CHECK_PREFIX + b"1", via="n1").found
+    assert hits(cluster) == 0
 
 
 def test_management_is_exempt(cluster):
