@@ -275,8 +275,8 @@ def hint_is_deleted_when_sent(patch: pytest.MonkeyPatch) -> None:
     """Delete a hint without waiting for the acknowledgment."""
     send = HintedHandoff._send_batch
 
-    def send_and_forget(self: HintedHandoff, target: str, queue: Any, now: Any) -> dict[int, Any]:
-        for sent in send(self, target, queue, now).values():
+    def send_and_forget(self: HintedHandoff, *arguments: Any) -> dict[int, Any]:
+        for sent in send(self, *arguments).values():
             self.remove_hint(sent.entry)
         return {}
 
@@ -287,13 +287,13 @@ def unreadable_record_loses_its_hint(patch: pytest.MonkeyPatch) -> None:
     """Drop a hint at the first read error, although its record may be intact."""
     next_hints = HintedHandoff._next_hints
 
-    def drop_unreadable(self: HintedHandoff, target: str, queue: Any, now: Any) -> Any:
-        for entry in self._storage.hints.page(target, queue.cursor, self._window(target)):
+    def drop_unreadable(self: HintedHandoff, target: str, queue: Any, size: int, now: Any) -> Any:
+        for entry in self._storage.hints.page(target, queue.cursor, size):
             try:
                 self._storage.get(entry.partition, entry.key)
             except CorruptRecordError:
                 self._restore_hint(target, entry, None, now)
-        return next_hints(self, target, queue, now)
+        return next_hints(self, target, queue, size, now)
 
     patch.setattr(HintedHandoff, "_next_hints", drop_unreadable)
     patch.setattr(HintedHandoff, "requeue_orphans", lambda *_: True)  # It would undo the damage.

@@ -348,3 +348,16 @@ def test_keys_that_a_concurrent_exchange_repairs_first_do_not_count_as_differing
     for row in rows:
         assert row["leaves_differing"] <= row["keys_differing"] == row["keys_repaired"]
         assert row["state"] == ("repaired" if row["keys_repaired"] else "equal")
+
+
+def test_keys_count_as_repaired_if_only_the_first_reply_was_lost():
+    cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)
+    for number in range(5):
+        store(cluster, "n1", b"key%d" % number, version(b"v"))
+    drops = [False]
+    cluster.tap = lambda _, __, message: (
+        drops.pop() if drops and isinstance(message, RepairKeysReply) else True
+    )
+    row = repair(cluster, "n1", "n2")
+    assert not drops
+    assert (row["keys_differing"], row["keys_repaired"], row["state"]) == (5, 5, "repaired")

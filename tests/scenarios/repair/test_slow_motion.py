@@ -185,7 +185,7 @@ def test_background_exchanges_leave_the_keys_to_hints_and_streaming(recovery):
     cluster.run_for(15)
     rounds = [row for row in events(cluster, "merkle_round") if row["trigger"] == "background"]
     assert rounds
-    assert not any(row["keys_differing"] for row in rounds)
+    assert not any(row["leaves_differing"] for row in rounds)
 
 
 def test_hints_that_never_arrive_postpone_the_exchange_by_at_most_20_seconds():

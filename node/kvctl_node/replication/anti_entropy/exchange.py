@@ -105,7 +105,7 @@ class Exchange:
         self._level = MerkleLevel.ROOT.name.lower()
         self._leaves: Counter[int] = Counter()
         """The number of differing keys in each leaf that has any."""
-        self._differing = self._repaired = self._bytes = 0
+        self._differing = self._repaired = self._bytes = self._timeouts = 0
         self._skipped: set[int] = set()
         """The partitions that the peer left out as corrupt, even if it has repaired them since."""
         self._unwritable = ""
@@ -374,6 +374,7 @@ class Exchange:
                 if not batch.try_add(key, record or NO_RECORD):
                     break
             message = RepairKeys(self._context.outbox.next_id(), tuple(batch.copies), 0)
+            timeouts = self._timeouts
             [reply] = yield from self._request([message], RepairKeysReply)
             if reply.is_read_only:
                 self._unwritable = self.plan.peer
@@ -386,7 +387,9 @@ class Exchange:
             waiting.extend(key for key in reply.deferred if key in sent)
             changed.update(key for index, key in enumerate(batch_keys) if index in reply.changed)
             changed |= self._merge([copy for copy in reply.copies if copy[0] in sent and copy[1]])
-            equal.update(self._equal_keys([key for key in batch_keys if key not in changed], reply))
+            found = self._equal_keys([key for key in batch_keys if key not in changed], reply)
+            # After a retry, it may be this exchange that repaired them, with only its reply lost.
+            (equal if timeouts == self._timeouts else changed).update(found)
         self._discount(equal - changed)
         if changed:
             self.state = ExchangeState.REPAIRING
@@ -512,6 +515,7 @@ class Exchange:
                 raise _EndedEarlyError(f"{peer} responded too late")
             if len(responses) == len(requests):
                 return [responses[message.id] for message in requests]
+            self._timeouts += 1
             # Discard the received records, because their keys could be deleted and reaped before
             # the last response arrives. Only key listings are requested several at a time.
             responses = {
