@@ -86,15 +86,24 @@ class Backpressure:
         self,
         failures: Mapping[Key, StoreError],
         write: Callable[[Sequence[Key]], Mapping[Key, StoreError]],
+        *,
         should_stop: Callable[[], bool] = lambda: False,
+        is_idempotent: Callable[[Key], bool] = lambda key: True,
     ) -> dict[Key, StoreError]:
         """Repeat failed writes while a backlog explains them, and return the errors that remain.
 
         `write` writes some of the keys again, and returns the error of each one that failed. An
-        indeterminate outcome remains so until an attempt succeeds.
+        indeterminate outcome remains so until an attempt succeeds, and is final for a key whose
+        write is not idempotent.
         """
+
+        def may_repeat(key: Key, error: StoreError) -> bool:
+            if isinstance(error, IndeterminateError):
+                return is_idempotent(key)
+            return isinstance(error, BACKPRESSURE_ERRORS)
+
         errors = dict(failures)
-        queue = deque(key for key in errors if isinstance(errors[key], BACKPRESSURE_ERRORS))
+        queue = deque(key for key in errors if may_repeat(key, errors[key]))
         deadline_s = time.monotonic() + WAIT_MAX_S
         while queue and self._wait_out_backlog(deadline_s, should_stop):
             failed_again: list[Key] = []
@@ -107,7 +116,7 @@ class Backpressure:
                         continue
                     if not isinstance(errors[key], IndeterminateError):
                         errors[key] = failed[key]
-                    if isinstance(failed[key], BACKPRESSURE_ERRORS):
+                    if may_repeat(key, failed[key]):
                         failed_again.append(key)
                 self._adjust_window(len(keys), has_failed=bool(failed_again))
             queue.extend(failed_again)

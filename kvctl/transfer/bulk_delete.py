@@ -27,6 +27,8 @@ def delete_keys(
     """Delete each key with its causal context, and return the errors of those that failed.
 
     A repeated delete has the same context, so it removes nothing that was written since the scan.
+    One without a context is repeated only if it was rejected, because it could otherwise also
+    delete a lock that was taken after its first attempt.
     """
 
     def delete(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
@@ -38,7 +40,9 @@ def delete_keys(
         return {request.key: request.error for request in requests if request.error is not None}
 
     errors = delete(list(contexts))
-    return errors if backpressure is None else backpressure.repeat(errors, delete)
+    if backpressure is None:
+        return errors
+    return backpressure.repeat(errors, delete, is_idempotent=lambda key: contexts[key] is not None)
 
 
 def delete_scanned(

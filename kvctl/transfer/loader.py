@@ -39,6 +39,7 @@ REPORTED_REJECTIONS_MAX = 20
 """The maximum number of `on_rejection` calls. `Loader.problems` still counts every failure."""
 ROOM_POLL_S = 0.001
 """How often a sibling checks for room. It is sent only if the one before it has not failed."""
+_NOT_SENT = "the load was interrupted before the record was sent"
 _DETAILS = re.compile(r"""(?<!\w)['"].*['"]|0x[0-9a-f]+|\d+""")
 """The parts of a message that vary between failures with the same cause."""
 
@@ -216,8 +217,13 @@ class Loader:
         while self._typed or self._unfinished or self._held:
             self._submit_typed(batch)
             self._resolve_failures(batch)
+            is_ending = self._is_interrupted or self.unreachable is not None
             for key, records in list(self._held.items()):
-                self._send(batch, *records.popleft())
+                number, record = records.popleft()
+                if is_ending and self._consecutive_failures:  # Each would time out in turn.
+                    self.reject(number, key, self.unreachable or UnavailableError(_NOT_SENT))
+                else:
+                    self._send(batch, number, record)
                 if not records:
                     del self._held[key]
         self._held_records = self._held_bytes = 0

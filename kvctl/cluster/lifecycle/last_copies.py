@@ -44,7 +44,10 @@ def has_last_copies(state: LockedState, names: Collection[str]) -> bool:
     """Return True if these nodes may hold an acknowledged write that no other node has."""
     stores = _Stores(state)
     erased = [name for name in names if stores.has_data(name)]
-    remaining = [name for name in state.config.names if name not in names and stores.can_open(name)]
+    leaving = {*names, *state.removals}  # A force-removed disk is about to be discarded.
+    remaining = [
+        name for name in state.config.names if name not in leaving and stores.can_open(name)
+    ]
     if not erased:
         return False
     if not _would_lose_write_quorum(state, stores, remaining):

@@ -2,11 +2,13 @@
 
 import math
 import random
+from contextlib import suppress
 from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
+from kvctl.client import Batch
 from kvctl.sim.driver import Driver
 from kvctl.transfer import backpressure
 from kvctl.transfer.backpressure import WAIT_MAX_S, Backpressure
@@ -149,11 +151,36 @@ def test_a_restore_reproduces_the_values_and_clocks(disks, seed, tmp_path, monke
 
 
 def test_a_bulk_delete_waits(disks):
-    disks.load([*plain_records(20), LoadedRecord("lock", (b"v",))])
+    disks.load(plain_records(20))
     results = disks.settled_results()
     disks.add_backlog(["n1", "n2"], 0, 1)
-    assert delete_scanned(disks.client, results, backpressure=disks.backpressure()) == 21
+    assert delete_scanned(disks.client, results, backpressure=disks.backpressure()) == 20
     assert disks.settled_results() == []
+
+
+@pytest.mark.parametrize("error_class", [OverloadedError, IndeterminateError])
+def test_a_lock_is_deleted_again_only_after_a_rejection(disks, error_class, monkeypatch):
+    disks.load([LoadedRecord("lock", (b"v",))])
+    results, delete = disks.settled_results(), Batch.delete
+
+    def fail_once(batch, key, **options):
+        monkeypatch.setattr(Batch, "delete", delete)
+        return SimpleNamespace(key=key, error=error_class("failed"))
+
+    monkeypatch.setattr(Batch, "delete", fail_once)
+    disks.add_backlog(["n1"], 0, 1)
+    with suppress(IndeterminateError):
+        delete_scanned(disks.client, results, backpressure=disks.backpressure())
+    assert len(disks.settled_results()) == (error_class is IndeterminateError)
+
+
+def test_an_interrupted_load_does_not_try_each_record_of_a_failing_key(disks):
+    for name in ("n2", "n3"):
+        disks.cluster.hosts[name].storage.full = True
+    loader = Loader(lambda *_: loader.interrupt(), in_flight=8, backpressure=disks.backpressure())
+    with pytest.raises(KeyboardInterrupt):
+        disks.load(plain_records(1) * 6, loader)
+    assert (loader.indeterminate, loader.rejected) == (1, 5)
 
 
 def test_a_load_waits_although_one_node_is_down(disks):
