@@ -32,7 +32,7 @@ def page_output(out: Output, render: Renderer) -> None:
         text = render(styled=out.color and bool(_LESS_ALONE.fullmatch(pager)))
         if _run_pager(pager, text) not in _NOT_STARTED:
             return
-    out.content(render(styled=out.color).encode())
+    out.write(render(styled=out.color).encode())
     if pager:
         out.warn(f"cannot run the pager {pager!r}", hint="set MANPAGER or PAGER to another program")
 

@@ -47,6 +47,7 @@ def test_the_page_is_printed_if_the_pager_is_missing(
     monkeypatch.setenv("MANPAGER", pager)
     outcome = kvctl("help", "exit-codes", terminal=True)
     assert outcome.code == 0 and "124" in outcome.text and pager in outcome.stderr
+    assert "\\x1b" not in outcome.text, "styles must not be printed as text"
 
 
 @pytest.mark.parametrize(
