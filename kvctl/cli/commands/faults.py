@@ -29,17 +29,22 @@ from kvctl.cli.registration import command
 from kvctl.cli.render.faults import format_effect, format_expiry, format_links
 from kvctl.client.client import fetch_description
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
+from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Injected, disk_effect
 from kvctl.engine.link_selectors import LinkSelector, partition_links
 from kvctl.engine.node_selectors import expand_selectors, node_groups
+from kvctl.engine.reports import DEAD, PAUSED, STOPPED
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
+from kvctl.text.command_hints import kvctl_command
 from kvctl.text.node_names import split_list, summarize_list
 from kvctl.text.write_waits import describe_waits
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link
 
+_PROCESS_STATE_TIMEOUT_S = 0.1
+"""The timeout of a health check whose purpose is the state of the processes, not their replies."""
 NO_DELAY = Milliseconds(0)
 DryRun = Annotated[
     bool,
@@ -300,13 +305,20 @@ def heal(
     """Remove one or all injected faults.
 
     Returns once every node has removed the faults. The nodes then reconnect automatically; run
-    `kvctl wait converged` to wait for the cluster to recover.
+    `kvctl wait converged` to wait for the cluster to recover. A killed, stopped or paused node
+    stays that way until you run `kvctl start NODE`, `kvctl resume NODE` or `kvctl reset`.
 
     Examples:
       kvctl heal          remove all faults
       kvctl heal f2       remove one fault
     """
-    healed = run.engine.heal(fault)
+    try:
+        healed = run.engine.heal(fault)
+    except InvalidRequestError as error:
+        if fault in ("all", *run.engine.config.names):
+            hint = "run `kvctl heal` to remove all faults, or `kvctl faults` to list their IDs"
+            error.hint = _revival_hint(run.engine, fault) or hint
+        raise
     document = HealedDocument(healed.faults, healed.later)
     columns: Columns = {"HEALED": "id", "KIND": "kind", ">HITS": "hits"}
     run.out.action_result(document, Table.from_items(healed, columns), document.healed)
@@ -318,6 +330,22 @@ def heal(
             "the heal will take effect when the node resumes",
             hint="run `kvctl status` to check the state of each node",
         )
+    if not (fault or run.out.quiet) and (hint := _revival_hint(run.engine)):
+        run.out.note(f"hint: {hint}")
+
+
+def _revival_hint(engine: Engine, node: str = "") -> str:
+    """Name the commands that bring back the nodes that are down or paused, or only `node`."""
+    if Capability.STATUS not in engine.capabilities:
+        return ""
+    nodes = engine.status(timeout_s=_PROCESS_STATE_TIMEOUT_S).nodes
+    if all(row.state in (DEAD, STOPPED) for row in nodes):
+        return "no node is running; run `kvctl up` to start the cluster"
+    commands = []
+    for name, states in (("start", (DEAD, STOPPED)), ("resume", (PAUSED,))):
+        if selected := [row.id for row in nodes if row.state in states and node in ("", row.id)]:
+            commands.append(f"`{kvctl_command(name, *selected)}`")
+    return f"`heal` does not bring nodes back; run {' and '.join(commands)}" if commands else ""
 
 
 # ------------------------------------------------------------------ dry run
