@@ -600,7 +600,7 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl.cli.suggestions": {
         "habit": "equivalent_hint",
         "help_of": "usage_hint",
-        "hint_for_more_words": "hint_for_extra_argument",
+        "hint_for_more_words": "kvctl.cli.guesses.arguments:hint_for_extra_argument",
     },
     "kvctl.cli.typer_adapter": {"ListedCommand": "SectionedCommand", "written_help": "render_help"},
     "kvctl.client.batch": {

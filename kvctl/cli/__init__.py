@@ -27,9 +27,9 @@ Other modules:
 * `confirm`: the prompts of commands that erase data.
 * `merge_command`: runs the user's `--merge` command.
 * `help_text`: `--help` output, generated from the same signatures.
-* `suggestions`: hints for typos and for commands from other tools.
-* `equivalents`: the tables of those commands, and of common mistakes.
 * `forgotten_target`: the hint for a store URL that lacks its `--target`.
+* `guesses`: derives the hints for unknown commands, options and arguments.
+* `suggestions` and `equivalents`: the fixed hints for other tools' commands and common mistakes.
 * `log_reader`: the merged log files behind `logs` and `events`.
 * `render`: human-readable output that several commands share.
 * `request_explanation`: the `--explain` output of reads and writes.

@@ -18,7 +18,6 @@ from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command, extract_options, group_parameters
 from kvctl.cli.registration import load_commands
 from kvctl.cli.registry import ALIASES, COMMANDS, IMPLIED_SUBCOMMANDS
-from kvctl.cli.suggestions import hint_for_command, hint_for_subcommand
 from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode, Terminated
 from kvctl.terminal.output import Output
@@ -104,9 +103,7 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
         return "", []
     name, *rest = [*ALIASES.get(rest[0], (rest[0],)), *rest[1:]]
     if name not in COMMANDS:
-        _reject_dash(name)
-        hint = hint_for_command(name, *rest)
-        raise InvalidRequestError(f"unknown command {name!r}", hint=hint)
+        raise _unknown_command("", name, rest)
     entry = COMMANDS[name]
     commands = load_commands(entry.module)
     if not entry.is_group:
@@ -119,19 +116,22 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
     if implied := IMPLIED_SUBCOMMANDS.get((name, rest[0])):
         return commands[implied], rest
     if rest[0] not in commands:
-        _reject_dash(rest[0])
-        raise InvalidRequestError(
-            f"unknown command {f'{name} {rest[0]}'!r}",
-            hint=hint_for_subcommand(name, rest[0], commands),
-        )
+        raise _unknown_command(name, rest[0], rest[1:])
     return commands[rest[0]], rest[1:]
 
 
-def _reject_dash(word: str) -> None:
-    """Raise `InvalidRequestError` if an unknown command is a global option with the wrong dash."""
+def _unknown_command(group: str, word: str, following: Sequence[str]) -> InvalidRequestError:
+    """Return the error for a word that is not a command of `group`, or of kvctl if that is ""."""
+    from kvctl.cli.guesses import commands  # noqa: PLC0415 - only after a usage error
+
     flags = [flag for option in group_parameters(GlobalOptions) for flag in option.flags]
     if dash := find_substituted_dash([word], flags):
-        raise InvalidRequestError(dash.message, hint=dash.hint)
+        return InvalidRequestError(dash.message, hint=dash.hint)
+    if group:
+        hint = commands.hint_for_subcommand(group, word, *following)
+        return InvalidRequestError(f"unknown command {f'{group} {word}'!r}", hint=hint)
+    hint = commands.hint_for_command(word, *following)
+    return InvalidRequestError(f"unknown command {word!r}", hint=hint)
 
 
 def check_options(words: Sequence[str]) -> None:

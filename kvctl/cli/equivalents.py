@@ -1,4 +1,4 @@
-"""What to suggest for the commands of other tools, and for common mistakes.
+"""What to suggest for the commands of other tools, and for mistakes that `guesses` cannot explain.
 
 The `coming-from` manual page is generated from `TOOLS`. (`registry.ALIASES` has the few foreign
 names that kvctl does accept.)
@@ -58,7 +58,7 @@ _CCM = (
     Equivalent(["create", "populate"], "`up`", "`kvctl up -n 3` creates and starts three nodes."),
     Equivalent(["add"], "`node add`", "Also starts the node and streams data to it."),
     Equivalent(
-        ["switch"],
+        ["switch", "use"],
         "select a cluster with `-c NAME`, or set KVCTL_CLUSTER",
         "Not needed if you have only one cluster.",
     ),
@@ -81,6 +81,10 @@ _ETCDCTL = (
     ),
     Equivalent(
         ["lock", "lease"], "on a linearizable key, run `kvctl put KEY OWNER --if-absent --ttl 30s`"
+    ),
+    Equivalent(
+        ["auth", "user", "role"],
+        "there are no users or roles: only the account that owns a cluster can connect to it",
     ),
     Equivalent(["get --prefix"], "run `kvctl scan PREFIX` to list matching keys and their values"),
     Equivalent(["get --keys-only"], "run `kvctl scan PREFIX --keys-only` to list keys"),
@@ -134,15 +138,19 @@ _REDIS_CLI = (
         "`kvctl flush` writes memtables to disk, and deletes nothing.",
     ),
     Equivalent(
-        ["hset", "hget", "hdel", "hscan"],
+        ["hset", "hget", "hgetall", "hmset", "hdel", "hscan"],
         "hashes are not supported; store a JSON value with `kvctl put KEY VALUE`",
     ),
     Equivalent(
-        ["lpush", "rpush", "lset", "zadd", "zscan"],
+        ["lpush", "rpush", "lpop", "rpop", "lrange", "lset", "zadd", "zrange", "zscan"],
         "lists and sorted sets are not supported; for an unordered set, run "
         "`kvctl set add KEY ELEMENT`",
     ),
     Equivalent(["keys"], "`scan --keys-only`", "Matches a prefix, not a glob pattern."),
+    Equivalent(["dbsize"], "run `kvctl scan --keys-only`, and count the lines with `wc -l`"),
+    Equivalent(
+        ["multi"], "there are no multi-key transactions; see `kvctl help redis` for the gateway"
+    ),
     Equivalent(["ping"], "`status --check`", "Reports the cluster's health in the exit code."),
     Equivalent(
         ["monitor"],
@@ -152,12 +160,17 @@ _REDIS_CLI = (
 )
 _CONTAINER_TOOLS = (
     Equivalent(["describe"], "`status`"),
+    Equivalent(["get nodes", "get pods"], "run `kvctl status` to list the nodes"),
+    Equivalent(["get all", "get keys"], "run `kvctl scan` to list the keys"),
+    Equivalent(["apply"], "`up --config FILE`"),
+    Equivalent(["port-forward"], "run `kvctl gateway http` or `kvctl gateway redis`"),
     Equivalent(["top"], "`status --watch`"),
     Equivalent(["scale"], "`node add --count`"),
     Equivalent(["unpause"], "`resume`"),
     Equivalent(["config view"], "`config show`"),
+    Equivalent(["config use-context"], "pass `-c NAME` to each command, or set KVCTL_CLUSTER"),
     Equivalent(
-        ["up --detach", "up -d"],
+        ["up --detach", "up -d", "up --daemon", "up --background"],
         "omit the option: the cluster runs in the background unless you pass `--fg`",
     ),
     Equivalent(["up --scale"], "`--nodes`"),
@@ -168,59 +181,56 @@ _CONTAINER_TOOLS = (
     ),
 )
 _COMMAND_NAMES = (
-    Equivalent(["write", "insert", "store"], "`put`"),
-    Equivalent(["read", "fetch"], "`get`"),
-    Equivalent(["increment", "counter"], "`incr`"),
-    Equivalent(["set remove", "set del", "set delete"], "`set rm`"),
     Equivalent(["set get", "set ls", "set list", "set members"], "`get`"),
     Equivalent(["cas"], "`put --if-value V`"),
-    Equivalent(["siblings"], "`conflicts`"),
-    Equivalent(["history", "blame"], "`why`"),
     Equivalent(["clusters"], "`ls`"),
     Equivalent(["nodes", "members"], "`status`"),
-    Equivalent(["node list", "node ls", "node status", "node info"], "`status`"),
-    Equivalent(["node remove", "node delete", "node del", "node decommission"], "`node rm`"),
-    Equivalent(["join", "node join"], "`node add`"),
-    Equivalent(["leave", "node leave"], "`node rm`"),
+    Equivalent(
+        ["show", "view", "print", "display"],
+        "run `kvctl status` to see the nodes, or `kvctl get KEY` to see a value",
+    ),
+    Equivalent(["otel", "opentelemetry"], "`help traces`"),
     Equivalent(["node resize"], "`node set`"),
-    Equivalent(["node start"], "`start`"),
-    Equivalent(["node stop"], "`stop`"),
-    Equivalent(["node restart"], "`restart`"),
-    Equivalent(["node kill"], "`kill`"),
-    Equivalent(["node pause"], "`pause`"),
-    Equivalent(["node resume"], "`resume`"),
     Equivalent(["node wait"], "`node changes --watch`"),
-    Equivalent(["locate"], "`where`"),
-    Equivalent(["partitions", "tokens"], "`ring`"),
-    Equivalent(["stats"], "`metrics`"),
-    Equivalent(["compaction"], "`compact`"),
-    Equivalent(["import"], "`load`"),
-    Equivalent(["export"], "`dump`"),
-    Equivalent(["reload"], "`restart`"),
-    Equivalent(["autoscale enable", "autoscale start"], "`autoscale on`"),
-    Equivalent(["autoscale disable", "autoscale stop"], "`autoscale off`"),
+    Equivalent(["partitions"], "`ring`"),
+    Equivalent(["consistency"], "`config explain`"),
+    Equivalent(["scale up", "scale out"], "`node add`"),
+    Equivalent(["scale down", "scale in"], "`node rm`"),
+    Equivalent(["start cluster"], "run `kvctl up` to start the cluster"),
+    Equivalent(["stop cluster"], "run `kvctl down` to stop the cluster"),
+    Equivalent(["cqlsh", "cql"], "run `kvctl help cassandra` to see how to connect with cqlsh"),
     Equivalent(["gateway start", "gateway on", "gateway up"], "`gateway redis`"),
-    Equivalent(["gateway stop", "gateway down", "gateway disable"], "`gateway off`"),
-    Equivalent(["config list", "config ls"], "`config show`"),
-    Equivalent(["config validate", "config verify", "config lint"], "`config check`"),
-    Equivalent(["unpartition", "unisolate", "unfault", "reconnect"], "`heal`"),
-    Equivalent(["unkill", "unstop", "revive"], "`start`"),
-    Equivalent(["tui", "ui", "gui"], "`dashboard`"),
-    Equivalent(["man", "manual", "docs"], "`help`"),
+    Equivalent(
+        ["leader", "elect", "primary", "master", "failover", "move-leader"],
+        "there is no leader; run `kvctl where KEY` to see the replicas of a key",
+    ),
 )
 _OPTION_NAMES = (
-    Equivalent(["--json"], "`-o json`"),
     Equivalent(
-        ["--consistency", "--consistency-level"],
+        ["--consistency", "--consistency-level", "--cl"],
         "use `-r` to set the read quorum and `-w` to set the write quorum",
     ),
-    Equivalent(["--weight"], "`--capacity`"),
-    Equivalent(["--latency"], "`--delay`"),
-    Equivalent(["disk --slow", "link --slow"], "`--delay`"),
-    Equivalent(["link --cut"], "`--drop`"),
     Equivalent(["link --drop="], "use `--loss` to drop a percentage of the messages"),
-    Equivalent(["events --last", "events --lines", "events --limit"], "`--tail`"),
-    Equivalent(["logs --last", "logs --lines", "logs --limit"], "`--tail`"),
+    Equivalent(
+        ["dump --file", "dump --out", "dump -f"], "redirect the output: `kvctl dump > FILE`"
+    ),
+    Equivalent(
+        ["put --file", "put -f", "put --stdin"],
+        "read the value from standard input: `kvctl put KEY - < FILE`",
+    ),
+    Equivalent(
+        ["get --context", "get --clock", "get --versions", "get --ttl", "get --metadata"],
+        "add `-o json` to see each version with its vector clock, its expiry and the context",
+    ),
+    Equivalent(
+        ["get --linearizable", "put --linearizable"],
+        "declare linearizable keys when you create the cluster: `kvctl up --linearizable PREFIX`",
+    ),
+    Equivalent(["get --all"], "run `kvctl scan` to list all keys"),
+    Equivalent(
+        ["kill -9", "kill -s", "kill --signal"],
+        "omit the option: `kill` always sends SIGKILL; see also `stop` and `pause`",
+    ),
 )
 _SETTING_NAMES = (
     Equivalent(
@@ -263,11 +273,9 @@ _ARGUMENT_MISTAKES = (
     Equivalent(["up ..."], "use `-c` to select a cluster: `kvctl -c NAME up`"),
     Equivalent(["down NODE"], "run `kvctl stop NODE` to stop a single node"),
     Equivalent(["down ..."], "use `-c` to select a cluster: `kvctl -c NAME down`"),
-    Equivalent(
-        ["status NODE"],
-        "run `kvctl status` to see all nodes, or `kvctl logs NODE` to read this node's log",
-    ),
-    Equivalent(["status ..."], "use `-c` to select a cluster: `kvctl -c NAME status`"),
+    Equivalent(["reset NODE"], "run `kvctl restart NODE`, or `kvctl wipe NODE` to erase its data"),
+    Equivalent(["config show ..."], "run `kvctl config get NAME` to print one setting"),
+    Equivalent(["ls ..."], "`ls` lists clusters; run `kvctl scan PREFIX` to list keys"),
 )
 
 TOOLS = {

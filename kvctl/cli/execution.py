@@ -12,6 +12,7 @@ from kvctl.cli.parsing import Command
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ClusterUnreachableError, ExitCode
+from kvctl_node.errors import ConfigError, InvalidRequestError
 
 
 def run_command(
@@ -21,6 +22,22 @@ def run_command(
 
     Raises `InvalidRequestError` if the arguments are invalid or the engine cannot run them.
     """
+    try:
+        return _run(command, words, given, engine)
+    except (InvalidRequestError, ConfigError) as error:
+        if rejected := [word for word in words if repr(word) in error.message]:
+            from kvctl.cli.guesses import arguments  # noqa: PLC0415 - only after a usage error
+
+            better = arguments.hint_for_wrong_argument(
+                command.path, command.parameters, given, rejected[0]
+            )
+            error.hint = better or error.hint
+        raise
+
+
+def _run(
+    command: Command, words: list[str], given: RawValues, engine: Engine | None
+) -> ExitCode | None:
     values = command.parse_arguments(words, given)
     options = values.pop("global_options")
     invocation = Invocation(

@@ -101,13 +101,13 @@ RequestMode = Annotated[
 ]
 ReadQuorum = Annotated[
     Quorum | None,
-    *("-r", "N"),
+    *("-r", "-R", "N"),
     "Read quorum: the number of replicas that must respond, or `one`, `quorum` or `all`.",
     lambda _: QUORUM_NAMES,
 ]
 WriteQuorum = Annotated[
     Quorum | None,
-    *("-w", "N"),
+    *("-w", "-W", "N"),
     "Write quorum: the number of replicas that must acknowledge, or `one`, `quorum` or `all`.",
     lambda _: QUORUM_NAMES,
 ]

@@ -42,6 +42,7 @@ import sys
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from enum import EnumType
+from inspect import Signature
 from math import inf, nan
 from pathlib import Path
 from types import NoneType
@@ -186,6 +187,10 @@ class Parameter:
 
     def __str__(self) -> str:
         return max(self.flags, key=len, default=self.metavar.strip("[].,"))
+
+    @property
+    def is_required(self) -> bool:
+        return self.default is Signature.empty
 
     @property
     def is_variadic(self) -> bool:

@@ -10,10 +10,9 @@ from typing import Any, get_type_hints
 from msgspec import Struct
 
 from kvctl.cli.global_options import GlobalOptions, output_option
-from kvctl.cli.options import known_nodes
 from kvctl.cli.parameters import Parameter, RawValues
 from kvctl.cli.registry import COMMANDS
-from kvctl.cli.suggestions import hint_for_extra_argument, usage_hint
+from kvctl.cli.suggestions import usage_hint
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
@@ -47,8 +46,7 @@ def extract_options(
         return words
     from kvctl.cli.typer_adapter import read_options  # noqa: PLC0415 - Typer is a third of a `get`'s run time
 
-    flagged = [option for option in options if option.flags]
-    return read_options(command, list(words), flagged, given, interspersed=interspersed)
+    return read_options(command, list(words), list(options), given, interspersed=interspersed)
 
 
 OptionParser = Callable[[str, list[str], Iterable[Parameter], RawValues], list[str]]
@@ -118,25 +116,36 @@ class Command:
 
         Raises `InvalidRequestError` if an argument is missing, unexpected or invalid.
         """
+        remaining = words
         for param in self.parameters:
-            if not param.flags and words:
-                given[param.name], words = (
-                    (words, []) if param.is_variadic else (words[:1], words[1:])
-                )
-        if words:
-            nodes = known_nodes(given.get("cluster", [None])[-1])
+            if not param.flags and remaining:
+                count = len(remaining) if param.is_variadic else 1
+                given[param.name], remaining = remaining[:count], remaining[count:]
+        if remaining:
+            from kvctl.cli.guesses import arguments  # noqa: PLC0415 - only after a usage error
+
+            typed, cluster = words[: len(words) - len(remaining) + 1], given.get("cluster", [None])
             raise InvalidRequestError(
-                f"unexpected argument {words[0]!r}",
-                hint=hint_for_extra_argument(self.path, words[0], nodes),
+                f"unexpected argument {remaining[0]!r}",
+                hint=arguments.hint_for_extra_argument(
+                    self.path, self.parameters, typed, cluster[-1]
+                ),
             )
         for param in self.parameters:
-            if param.default is inspect.Parameter.empty and param.name not in given:
+            if param.is_required and param.name not in given:
                 missing = f"missing {'option' if param.flags else 'argument'} {param}"
-                raise InvalidRequestError(missing, hint=usage_hint(self.path))
+                raise InvalidRequestError(missing, hint=self._example_hint())
         return {
             param.name: param.parse(given[param.name]) if param.name in given else param.default
             for param in self.parameters
         }
+
+    def _example_hint(self) -> str:
+        """Return a hint with the first example in the command's help."""
+        lines = (line.strip().partition("  ")[0] for line in self.examples.splitlines())
+        example = next((line for line in lines if line.startswith(f"kvctl {self.path} ")), "")
+        usage = usage_hint(self.path)
+        return f"follow the example `{example}`, or {usage}" if example else usage
 
     def parse_arguments(self, words: list[str], given: RawValues) -> dict[str, Any]:
         """Like `parse_values`, but collect the options of each group into its Struct."""

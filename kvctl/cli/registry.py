@@ -10,6 +10,7 @@ launches it.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 
@@ -18,12 +19,17 @@ class CommandEntry(NamedTuple):
 
     module: str
     summary: str
-    is_group: bool = False
-    """Whether the module's commands are subcommands of this entry."""
+    subcommands: Mapping[str, str] = {}
+    """The summary of each subcommand, if this entry is a group."""
     default_command: str = ""
     """The subcommand to run if none is named, or "" if a subcommand is required."""
     is_read_only: bool = False
     """Whether the command is read-only with any options."""
+
+    @property
+    def is_group(self) -> bool:
+        """Whether the module's commands are subcommands of this entry."""
+        return bool(self.subcommands)
 
 
 SECTIONS: dict[str, dict[str, CommandEntry]] = {
@@ -34,67 +40,34 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "down": CommandEntry(
             "kvctl.cli.commands.down", "Stop a cluster; add --purge to delete its data."
         ),
-        "ls": CommandEntry(
-            "kvctl.cli.commands.ls", "List the clusters on this machine.", is_read_only=True
-        ),
-        "doctor": CommandEntry(
-            "kvctl.cli.commands.doctor",
-            "Diagnose problems with clusters; add --fix to repair them.",
-        ),
-        "gateway": CommandEntry(
-            "kvctl.cli.commands.gateway",
-            "Serve the cluster to Redis or HTTP clients.",
-            is_group=True,
-        ),
-        "exec": CommandEntry(
-            "kvctl.cli.commands.exec", "Run a command with the cluster's environment variables set."
-        ),
-        "config": CommandEntry(
-            "kvctl.cli.commands.config",
-            "Validate, show, change and explain settings.",
-            is_group=True,
-        ),
-    },
-    "Nodes": {
         "status": CommandEntry(
             "kvctl.cli.commands.status",
             "Show the state and health of each node.",
             is_read_only=True,
         ),
-        "start": CommandEntry(
-            "kvctl.cli.commands.lifecycle", "Start nodes and wait until they are ready."
+        "dashboard": CommandEntry(
+            "kvctl.dashboard.cli",
+            "Monitor the cluster and inject faults in a terminal UI.",
+            is_read_only=True,
         ),
-        "stop": CommandEntry("kvctl.cli.commands.lifecycle", "Stop nodes gracefully."),
-        "restart": CommandEntry(
-            "kvctl.cli.commands.lifecycle", "Stop nodes gracefully and start them again."
+        "ls": CommandEntry(
+            "kvctl.cli.commands.ls", "List the clusters on this machine.", is_read_only=True
         ),
-        "kill": CommandEntry("kvctl.cli.commands.lifecycle", "Kill nodes immediately (SIGKILL)."),
-        "pause": CommandEntry(
-            "kvctl.cli.commands.lifecycle", "Suspend nodes so that they stop responding (SIGSTOP)."
+        "config": CommandEntry(
+            "kvctl.cli.commands.config",
+            "Validate, show, change and explain settings.",
+            subcommands={
+                "check": "Validate a configuration file without starting a cluster.",
+                "show": "Show the cluster's configuration, including ports.",
+                "get": "Print the values of individual settings, one per line.",
+                "set": "Change cluster settings.",
+                "edit": "Edit cluster settings in $EDITOR and apply the changes.",
+                "explain": "Explain what a combination of settings does and does not guarantee.",
+            },
         ),
-        "resume": CommandEntry("kvctl.cli.commands.lifecycle", "Resume paused nodes (SIGCONT)."),
-        "wipe": CommandEntry(
-            "kvctl.cli.commands.lifecycle", "Erase all data on the selected nodes and restart them."
-        ),
-        "flush": CommandEntry(
-            "kvctl.cli.commands.storage", "Write each node's memtable to a new SSTable."
-        ),
-        "compact": CommandEntry(
-            "kvctl.cli.commands.storage", "Merge each node's SSTables into one."
-        ),
-        "salvage": CommandEntry(
-            "kvctl.cli.commands.storage", "Keep a node's readable records, and set the rest aside."
-        ),
-        "autoscale": CommandEntry(
-            "kvctl.cli.commands.autoscale",
-            "Scale the cluster automatically with load.",
-            is_group=True,
-        ),
-        "node": CommandEntry(
-            "kvctl.cli.commands.node", "Add, remove, replace and resize nodes.", is_group=True
-        ),
-        "nodetool": CommandEntry(
-            "kvctl.cli.commands.nodetool", "Run nodetool on a node of a local Cassandra cluster."
+        "doctor": CommandEntry(
+            "kvctl.cli.commands.doctor",
+            "Diagnose problems with clusters; add --fix to repair them.",
         ),
     },
     "Data": {
@@ -105,16 +78,21 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "del": CommandEntry(
             "kvctl.cli.commands.delete", "Delete a key, or all keys with a prefix."
         ),
-        "incr": CommandEntry(
-            "kvctl.cli.commands.incr", "Add to a counter, and print the new total."
-        ),
-        "set": CommandEntry(
-            "kvctl.cli.commands.sets", "Add elements to a set, or remove them.", is_group=True
-        ),
         "scan": CommandEntry(
             "kvctl.cli.commands.scan",
             "List keys and values, optionally by prefix.",
             is_read_only=True,
+        ),
+        "incr": CommandEntry(
+            "kvctl.cli.commands.incr", "Add to a counter, and print the new total."
+        ),
+        "set": CommandEntry(
+            "kvctl.cli.commands.sets",
+            "Add elements to a set, or remove them.",
+            subcommands={
+                "add": "Add elements to a set, creating it if it does not exist.",
+                "rm": "Remove elements from a set.",
+            },
         ),
         "conflicts": CommandEntry(
             "kvctl.cli.commands.conflicts",
@@ -124,21 +102,45 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "resolve": CommandEntry(
             "kvctl.cli.commands.resolve", "Replace a key's siblings with a single value."
         ),
-        "load": CommandEntry(
-            "kvctl.cli.commands.load", "Import records from JSON, JSON Lines, CSV or TSV."
+    },
+    "Nodes": {
+        "kill": CommandEntry("kvctl.cli.commands.lifecycle", "Kill nodes immediately (SIGKILL)."),
+        "start": CommandEntry(
+            "kvctl.cli.commands.lifecycle", "Start nodes and wait until they are ready."
         ),
-        "dump": CommandEntry(
-            "kvctl.cli.commands.dump",
-            "Export all records as JSON Lines or CSV.",
-            is_read_only=True,
+        "stop": CommandEntry("kvctl.cli.commands.lifecycle", "Stop nodes gracefully."),
+        "restart": CommandEntry(
+            "kvctl.cli.commands.lifecycle", "Stop nodes gracefully and start them again."
         ),
-        "backup": CommandEntry(
-            "kvctl.cli.commands.backup", "Back up all records, including siblings, to a directory."
+        "pause": CommandEntry(
+            "kvctl.cli.commands.lifecycle", "Suspend nodes so that they stop responding (SIGSTOP)."
         ),
-        "restore": CommandEntry("kvctl.cli.commands.restore", "Restore a backup into a cluster."),
-        "recover": CommandEntry(
-            "kvctl.cli.commands.recover",
-            "Restore the records in lost+found that the cluster lacks.",
+        "resume": CommandEntry("kvctl.cli.commands.lifecycle", "Resume paused nodes (SIGCONT)."),
+        "wipe": CommandEntry(
+            "kvctl.cli.commands.lifecycle", "Erase all data on the selected nodes and restart them."
+        ),
+        "node": CommandEntry(
+            "kvctl.cli.commands.node",
+            "Add, remove, replace and resize nodes.",
+            subcommands={
+                "changes": "Show the membership change in progress and which nodes it is "
+                "waiting for.",
+                "add": "Add nodes to the cluster and stream their share of the data to them.",
+                "rm": "Decommission nodes: stream their data to the remaining nodes, then "
+                "remove them.",
+                "replace": "Replace a node with a new one that has the same capacity and zone.",
+                "set": "Change a node's capacity and rebalance the ring.",
+                "cancel": "Roll back the membership change in progress.",
+            },
+        ),
+        "autoscale": CommandEntry(
+            "kvctl.cli.commands.autoscale",
+            "Scale the cluster automatically with load.",
+            subcommands={
+                "on": "Enable autoscaling, which adds or removes one node at a time based on load.",
+                "off": "Disable autoscaling and keep the current nodes.",
+                "status": "Show the current load, the next step and anything that blocks scaling.",
+            },
         ),
     },
     "Faults": {
@@ -168,33 +170,26 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             "Heal all faults and start all nodes; --purge erases the data.",
         ),
     },
-    "Replication": {
-        "hints": CommandEntry(
-            "kvctl.cli.commands.hints", "Show the hints stored for unreachable nodes."
+    "Learning": {
+        "demo": CommandEntry("kvctl.demos.cli", "Run a guided failure demo, or list the demos."),
+        "lab": CommandEntry(
+            "kvctl.lab.cli",
+            "Step through a simulated cluster one message at a time.",
+            subcommands={
+                "open": "Step through a simulated cluster one message at a time.",
+                "find": "Search for a short sequence of steps that satisfies an assertion.",
+                "puzzles": "Solve puzzles by reproducing the anomalies of a replicated store.",
+                "check": "Check that a puzzle is ready to hand out.",
+                "grade": "Grade solutions to a puzzle, and explain each failure.",
+            },
+            default_command="open",
         ),
-        "handoff": CommandEntry(
-            "kvctl.cli.commands.handoff", "Deliver pending hints now and wait until none remain."
-        ),
-        "merkle": CommandEntry(
-            "kvctl.cli.commands.merkle",
-            "Compare two nodes' Merkle trees without repairing them.",
-            is_read_only=True,
-        ),
-        "repair": CommandEntry(
-            "kvctl.cli.commands.repair", "Run anti-entropy repair to synchronize replicas."
+        "run": CommandEntry("kvctl.demos.cli", "Run a scenario file."),
+        "help": CommandEntry(
+            "kvctl.cli.commands.help", "Read a manual page, or list all pages.", is_read_only=True
         ),
     },
-    "Inspection and testing": {
-        "dashboard": CommandEntry(
-            "kvctl.dashboard.cli",
-            "Monitor the cluster and inject faults in a terminal UI.",
-            is_read_only=True,
-        ),
-        "ring": CommandEntry(
-            "kvctl.cli.commands.ring",
-            "Show each node's share of the token ring.",
-            is_read_only=True,
-        ),
+    "Inspection": {
         "where": CommandEntry(
             "kvctl.cli.commands.where",
             "Show the replicas and fallback nodes for a key.",
@@ -208,14 +203,14 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "why": CommandEntry(
             "kvctl.cli.commands.why", "Explain the write history of a key.", is_read_only=True
         ),
+        "ring": CommandEntry(
+            "kvctl.cli.commands.ring",
+            "Show each node's share of the token ring.",
+            is_read_only=True,
+        ),
         "gossip": CommandEntry(
             "kvctl.cli.commands.gossip",
             "Show which peers each node considers up, suspect or down.",
-            is_read_only=True,
-        ),
-        "wait": CommandEntry(
-            "kvctl.cli.commands.wait",
-            "Wait until the cluster meets a condition.",
             is_read_only=True,
         ),
         "logs": CommandEntry(
@@ -234,6 +229,42 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             "Print node metrics in OpenMetrics format.",
             is_read_only=True,
         ),
+    },
+    "Replication": {
+        "hints": CommandEntry(
+            "kvctl.cli.commands.hints", "Show the hints stored for unreachable nodes."
+        ),
+        "handoff": CommandEntry(
+            "kvctl.cli.commands.handoff", "Deliver pending hints now and wait until none remain."
+        ),
+        "merkle": CommandEntry(
+            "kvctl.cli.commands.merkle",
+            "Compare two nodes' Merkle trees without repairing them.",
+            is_read_only=True,
+        ),
+        "repair": CommandEntry(
+            "kvctl.cli.commands.repair", "Run anti-entropy repair to synchronize replicas."
+        ),
+    },
+    "Applications and testing": {
+        "gateway": CommandEntry(
+            "kvctl.cli.commands.gateway",
+            "Serve the cluster to Redis or HTTP clients.",
+            subcommands={
+                "redis": "Start a gateway for Redis clients such as redis-cli and redis-py.",
+                "http": "Start a gateway for HTTP clients such as curl.",
+                "off": "Stop the gateways and leave the cluster running.",
+                "status": "Show the state and port of the gateways.",
+            },
+        ),
+        "exec": CommandEntry(
+            "kvctl.cli.commands.exec", "Run a command with the cluster's environment variables set."
+        ),
+        "wait": CommandEntry(
+            "kvctl.cli.commands.wait",
+            "Wait until the cluster meets a condition.",
+            is_read_only=True,
+        ),
         "check": CommandEntry(
             "kvctl.cli.commands.check",
             "Test a store's consistency guarantees under injected faults.",
@@ -242,19 +273,28 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             "kvctl.cli.commands.bench", "Measure throughput and latency, verifying every read."
         ),
     },
-    "Demos": {
-        "demo": CommandEntry("kvctl.demos.cli", "Run a guided failure demo, or list the demos."),
-        "lab": CommandEntry(
-            "kvctl.lab.cli",
-            "Step through a simulated cluster one message at a time.",
-            is_group=True,
-            default_command="open",
+    "Import and backup": {
+        "load": CommandEntry(
+            "kvctl.cli.commands.load", "Import records from JSON, JSON Lines, CSV or TSV."
         ),
-        "run": CommandEntry("kvctl.demos.cli", "Run a scenario file."),
+        "dump": CommandEntry(
+            "kvctl.cli.commands.dump", "Export all records as JSON Lines or CSV.", is_read_only=True
+        ),
+        "backup": CommandEntry(
+            "kvctl.cli.commands.backup", "Back up all records, including siblings, to a directory."
+        ),
+        "restore": CommandEntry("kvctl.cli.commands.restore", "Restore a backup into a cluster."),
     },
-    "Help": {
-        "help": CommandEntry(
-            "kvctl.cli.commands.help", "Read a manual page, or list all pages.", is_read_only=True
+    "Shell and scripts": {
+        "completion": CommandEntry(
+            "kvctl.cli.commands.completion",
+            "Set up shell completion for bash, zsh or fish.",
+            subcommands={
+                "show": "Print the completion script for a shell.",
+                "install": "Install shell completion for the current user.",
+                "offer": "Print completion candidates for the shell's completion script.",
+            },
+            is_read_only=True,
         ),
         "schema": CommandEntry(
             "kvctl.cli.commands.schema",
@@ -267,16 +307,26 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             is_read_only=True,
         ),
     },
-    "Shell": {
-        "completion": CommandEntry(
-            "kvctl.cli.commands.completion",
-            "Set up shell completion for bash, zsh or fish.",
-            is_group=True,
-            is_read_only=True,
+    "Maintenance": {
+        "flush": CommandEntry(
+            "kvctl.cli.commands.storage", "Write each node's memtable to a new SSTable."
+        ),
+        "compact": CommandEntry(
+            "kvctl.cli.commands.storage", "Merge each node's SSTables into one."
+        ),
+        "salvage": CommandEntry(
+            "kvctl.cli.commands.storage", "Keep a node's readable records, and set the rest aside."
+        ),
+        "recover": CommandEntry(
+            "kvctl.cli.commands.recover",
+            "Restore the records in lost+found that the cluster lacks.",
+        ),
+        "nodetool": CommandEntry(
+            "kvctl.cli.commands.nodetool", "Run nodetool on a node of a local Cassandra cluster."
         ),
     },
 }
-"""The command entries, grouped by their heading in `kvctl --help`."""
+"""The command entries, grouped by their heading in `kvctl --help`, everyday ones first."""
 COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 ALIASES: dict[str, tuple[str, ...]] = {
     "delete": ("del",),

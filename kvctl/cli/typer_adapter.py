@@ -17,7 +17,7 @@ from typer.core import TyperCommand
 from typer.main import get_command
 
 from kvctl.cli.parameters import Parameter, RawValues, Seconds
-from kvctl.cli.suggestions import equivalent_hint, hint_for_option, hint_for_prefix_flag, usage_hint
+from kvctl.cli.suggestions import equivalent_hint, hint_for_prefix_flag, usage_hint
 from kvctl.text.dashes import find_substituted_dash
 from kvctl.text.durations import format_duration
 from kvctl_node.errors import InvalidRequestError
@@ -35,15 +35,15 @@ class SectionedCommand(TyperCommand):
     options_title = "Options"
     lists: Mapping[str, Rows] = {}
     texts: Mapping[str, str] = {}
-    """Sections after the lists, by title. Their lines are printed without wrapping."""
+    """Sections after the options, by title. Their lines are printed without wrapping."""
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
         _write_texts(formatter, self.opening_texts)
         _write_section(formatter, "Arguments", self.arguments)
-        records = (parameter.get_help_record(ctx) for parameter in self.get_params(ctx))
-        _write_section(formatter, self.options_title, [record for record in records if record])
         for title, rows in self.lists.items():
             _write_section(formatter, title, rows)
+        records = (parameter.get_help_record(ctx) for parameter in self.get_params(ctx))
+        _write_section(formatter, self.options_title, [record for record in records if record])
         _write_texts(formatter, self.texts)
 
 
@@ -152,7 +152,9 @@ def _usage_error(
             [word for word in words if word.startswith(name)], by_flag
         ):
             return InvalidRequestError(dash.message, hint=dash.hint)
-        hint = hint_for_option(command, name, by_flag, words)
+        from kvctl.cli.guesses.options import hint_for_option  # noqa: PLC0415 - only after a usage error
+
+        hint = hint_for_option(command, name, options, words)
         return InvalidRequestError(f"unknown option {name}", hint=hint)
     if by_flag[name].kind is bool:
         return InvalidRequestError(

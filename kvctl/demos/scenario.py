@@ -36,8 +36,8 @@ from pathlib import Path
 import msgspec
 
 from kvctl.cli.app import check_options
+from kvctl.cli.guesses.commands import hint_for_command
 from kvctl.cli.registry import COMMANDS
-from kvctl.cli.suggestions import hint_for_command
 from kvctl.demos.assertions import Check
 from kvctl.demos.dashboard_views import parse_view
 from kvctl.demos.output_selectors import validate_pattern, validate_selector

@@ -15,6 +15,8 @@ class Mechanism(NamedTuple):
     """A row of the table."""
 
     names: list[str]
+    command: str
+    """A command line that shows the mechanism."""
     demo: str
     """The demo that shows the mechanism, or "" if there is none."""
     topic: str
@@ -25,12 +27,12 @@ def mechanisms() -> Iterator[Mechanism]:
     _, _, after_heading = page_source("learn").partition(_TABLE_HEADING)
     table, _, _ = after_heading.partition("\n\n")
     for row in table.splitlines()[1:]:  # The first line separates the heading from the rows.
-        names, _, demo, manual = (cell.strip() for cell in row.strip("|").split("|"))
+        names, commands, demo, manual = (cell.strip() for cell in row.strip("|").split("|"))
         link = CROSS_REFERENCE.fullmatch(manual)
         assert link is not None, f"the row for {names} must end with one link to the manual"
         title = section_titles(link["page"])[link["anchor"]] if link["anchor"] else ""
         topic = f"{link['page']} {title.lower()}".strip()
-        yield Mechanism(names.split(", "), demo.strip("`"), topic)
+        yield Mechanism(names.split(", "), commands.split("`")[1], demo.strip("`"), topic)
 
 
 def find_mechanism(name: str) -> Mechanism | None:

@@ -8,7 +8,7 @@ _STOP_WORD = re.compile(
     "a|an|and|any|are|as|at|be|by|does|each|for|from|has|have|how|if|in|into|is|it|its|may|of|on|"
     "one|or|so|such|than|that|the|their|them|they|this|to|until|what|when|which|with"
 )
-_SUFFIXES = ("ations", "ation", "ions", "ion", "ing", "ies", "ed", "es", "s", "e", "y")
+_SUFFIXES = ("ations", "ation", "ions", "ion", "ing", "ed", "es", "s", "e")
 _STEM_CHARS_MIN = 3
 
 
@@ -19,6 +19,7 @@ def split_words(text: str) -> list[str]:
 
 def stem(word: str) -> str:
     """Return what the inflections of a lowercase word have in common. It need not be a word."""
+    word = re.sub(r"(?<=..)ie[sd]$", "y", word)
     for suffix in _SUFFIXES:
         rest = word.removesuffix(suffix)
         if rest != word and len(rest) >= _STEM_CHARS_MIN and not word.endswith(("ss", "us")):
@@ -30,4 +31,4 @@ def stem(word: str) -> str:
 
 def word_stems(text: str) -> list[str]:
     """Return the stems of the words in `text`, except for words such as `the` and `of`."""
-    return [stem(word) for word in split_words(text) if not _STOP_WORD.fullmatch(word)]
+    return [stem(word) for word in split_words(text.lower()) if not _STOP_WORD.fullmatch(word)]

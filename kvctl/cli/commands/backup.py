@@ -25,7 +25,7 @@ def backup(
     *,
     r: Annotated[
         Quorum | None,
-        *("-r", "N"),
+        *("-r", "-R", "N"),
         "Read quorum: a number of replicas, or `one`, `quorum` or `all` (default: large enough to "
         "see every acknowledged write).",
         complete_from(QUORUM_NAMES),

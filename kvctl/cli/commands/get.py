@@ -16,7 +16,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, ReadQuorum, RequestMode, Trace, Via
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import KeyNotFoundError, conflict_hint, maybe_trace, show_siblings
-from kvctl.cli.suggestions import hint_for_pattern
+from kvctl.cli.suggestions import equivalent_hint, hint_for_pattern
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
 from kvctl.terminal.output import VALUE_PREVIEW_CHARS, OutputFormat, escape_line
@@ -112,7 +112,7 @@ def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool) -> ExitC
     if run.out.is_json:
         run.out.json_line(result.to_json())
     if not result.found:
-        hint = hint_for_pattern(result.text)
+        hint = hint_for_pattern(result.text) or equivalent_hint("get", result.text)
         # Skip the hint for scripts, which often just probe for a key.
         if not hint and is_table and Capability.KEY_HISTORY in run.engine.capabilities:
             why_command = kvctl_command("why", result.text)

@@ -71,19 +71,19 @@ class ClusterOptions(Struct, frozen=True):
     ] = {}
     replicas: Annotated[
         str,
-        "N",
+        *("-N", "--replicas", "N"),
         "Replication factor (default: 3). With --dc, you can set one for each data center, "
         "such as a=3,b=2.",
     ] = ""
     r: Annotated[
         Quorum | None,
-        *("-r", "N"),
+        *("-r", "-R", "N"),
         "Read quorum: a number of replicas, or `one`, `quorum` (default) or `all`.",
         lambda _: QUORUM_NAMES,
     ] = None
     w: Annotated[
         Quorum | None,
-        *("-w", "N"),
+        *("-w", "-W", "N"),
         "Write quorum: a number of replicas, or `one`, `quorum` (default) or `all`.",
         lambda _: QUORUM_NAMES,
     ] = None

@@ -45,7 +45,7 @@ def test_completion_errors_print_nothing(
 @pytest.mark.parametrize(
     ("line", "offered"),
     [
-        ("kvctl re", ["restart", "resume", "resolve", "restore", "recover", "reset", "repair"]),
+        ("kvctl re", ["resolve", "restart", "resume", "reset", "repair", "restore", "recover"]),
         ("kvctl -c shop config s", ["show", "set"]),
         ("kvctl get --expl", ["--explain"]),
         ("kvctl get -o js", ["json", "jsonl"]),

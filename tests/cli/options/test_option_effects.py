@@ -22,8 +22,9 @@ from tests.cli.options.table import ROWS, Row
 from tests.support.simulated_store import CONFIG, SimulatedStore
 from tests.unit.analysis.cluster_view.scripted_cluster import cluster_observation, view_after
 
-TESTED_SECTIONS = ("Data", "Faults", "Nodes", "Replication")
-TESTED_COMMANDS = {name for section in TESTED_SECTIONS for name in SECTIONS[section]} - {"status"}
+DATA_COMMANDS = {*SECTIONS["Data"], *SECTIONS["Import and backup"], "recover"}
+TESTED_SECTIONS = ("Faults", "Nodes", "Replication", "Maintenance")
+TESTED_COMMANDS = DATA_COMMANDS.union(*(SECTIONS[section] for section in TESTED_SECTIONS))
 PROMPT_SYNTAXES = {
     syntax.path: syntax
     for command in COMMANDS.values()
@@ -66,7 +67,7 @@ PROMPT_ROWS = list(filter(is_accepted_at_the_prompt, ROWS))
 def prepare(row: Row, store: SimulatedStore) -> list[str]:
     """Write the keys that a data command's row starts with, and return the row's arguments."""
     words = shlex.split(row.line)
-    if words[0] not in SECTIONS["Data"]:
+    if words[0] not in DATA_COMMANDS:
         return words
     client = store.client
     if words[0] == "restore":

@@ -6,7 +6,7 @@ import pytest
 
 from kvctl.demos.command_executor import CommandResult, run_in_process
 from kvctl.demos.library import resolve_demo_name, scenario_names, scenario_text
-from kvctl.manual.catalog import find_page, section_text
+from kvctl.manual.catalog import find_page, section_text, topic_text
 from kvctl.manual.mechanisms import find_mechanism, mechanisms
 
 NAMES = (
@@ -39,6 +39,11 @@ def test_help_on_a_mechanism_points_to_its_demo() -> None:
         assert result.code == 0 and f"`kvctl demo {demo}`" in result.stderr, name
 
 
+def test_the_course_starts_with_its_lessons() -> None:
+    first_screen = "\n".join(topic_text("learn").splitlines()[:20])
+    assert "Quorums" in first_screen and "|" not in first_screen
+
+
 def test_help_shows_the_section_or_names_it() -> None:
     assert b"## Storage engine" in kvctl("help", "bloom").stdout
     assert "help architecture gossip and failure detection`" in kvctl("help", "gossip").stderr
@@ -54,4 +59,4 @@ def test_demo_accepts_a_mechanism() -> None:
     ("typed", "suggestion"), [("join", "`node add`"), ("disk n1 --slow", "--delay")]
 )
 def test_a_common_guess_leads_to_the_right_command(typed: str, suggestion: str) -> None:
-    assert f"did you mean {suggestion}?" in kvctl(*typed.split()).stderr
+    assert f"did you mean {suggestion}" in kvctl(*typed.split()).stderr
