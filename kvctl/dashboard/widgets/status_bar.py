@@ -33,7 +33,7 @@ _TIP = "tip:"
 class StatusBar(WrappedText):
     """The message area above the key hints."""
 
-    DEFAULT_CSS = "StatusBar { min-height: 1; max-height: 33vh; }"
+    DEFAULT_CSS = "StatusBar { min-height: 1; }"
 
     def __init__(self, *, hides_if_empty: bool = False) -> None:
         """Create the bar. It normally keeps its line, so that a message does not move the page."""
@@ -102,6 +102,8 @@ class StatusBar(WrappedText):
             lines = status_lines(message, style, hint, "", width=width)
         if self._tip:
             lines += status_lines(_TIP, OK, self._tip, "", width=width)
+        # With a limit in `vh`, Textual would give the parent the height of the entire message.
+        self.styles.max_height = max(1, height // 3)
         self.show(*lines)
 
 
