@@ -21,7 +21,7 @@ from kvctl.errors import ExitCode
 from kvctl.paths import choose_cluster, cluster_names
 from kvctl.terminal.output import DIAGRAM_FORMATS, Output
 from kvctl.terminal.progress import delayed_progress
-from kvctl.text.command_hints import kvctl_command
+from kvctl.text.command_hints import NO_WILDCARDS, kvctl_command
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -222,7 +222,7 @@ class Invocation:
             hint = f"run `{self.suggest(name, options=[flag, literal])}` instead"
         else:
             hint = f"run `{self.suggest(name, *filter(None, [literal]))}` instead"
-        self.out.warn("wildcards are not supported: `*` in a prefix matches only itself", hint)
+        self.out.warn(NO_WILDCARDS, hint)
 
     def note_if_stopped(self) -> None:
         """Print a note if no nodes are running, so that a waiting command does not seem to hang."""

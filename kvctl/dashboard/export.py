@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 from textual.app import App
 
@@ -77,6 +79,11 @@ def copy_rows(table: FixedTable, status: StatusReporter) -> None:
     if not rows:
         status.show("nothing is selected", DIM)
         return
-    table.app.copy_to_clipboard("\n".join(row.to_line() for row in rows))
     table.mark_rows(())
-    status.show(f"sent {pluralize(len(rows), 'row')} to the terminal's clipboard")
+    status.show(send_to_clipboard(table.app, [row.to_line() for row in rows]))
+
+
+def send_to_clipboard(app: App[Any], rows: Sequence[str]) -> str:
+    """Copy the text of table rows, and return a message that says so."""
+    app.copy_to_clipboard("\n".join(rows))
+    return f"sent {pluralize(len(rows), 'row')} to the terminal's clipboard"

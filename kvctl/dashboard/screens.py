@@ -68,6 +68,10 @@ class Dialog(ModalScreen[DialogResult]):
     async def wait_until_ready(self) -> None:
         """Wait for any work that decides which screen receives the next key."""
 
+    def copy_marked_rows(self) -> bool:
+        """Copy the rows that the user has dragged over. Return False to leave that to the app."""
+        return False
+
     def action_scroll(self, by: int) -> None:
         """Scroll the dialog's text, as the arrow keys do."""
         for pane in self.query(VerticalScroll):

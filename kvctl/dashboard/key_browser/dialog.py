@@ -6,7 +6,7 @@ Requests run one at a time in a worker thread, in the order of the key presses.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import ClassVar, TypeVar
@@ -21,6 +21,7 @@ from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.client import GetResult, Version
 from kvctl.dashboard.actions.action import abbreviate
 from kvctl.dashboard.dialogs.common import ConfirmDialog
+from kvctl.dashboard.export import send_to_clipboard
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.key_browser import typed_edits
 from kvctl.dashboard.key_browser.details import describe_key, format_time_left
@@ -41,7 +42,7 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
-from kvctl.text.command_hints import command_arguments
+from kvctl.text.command_hints import NO_WILDCARDS, command_arguments
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -81,7 +82,7 @@ class KeyBrowser(Dialog[None]):
         Binding("right,greater_than_sign", "turn(1)", "next page", priority=True),
         Binding("e", "edit", "edit"),
         Binding("D", "delete", "delete"),
-        Binding("I", "inspect", "copies"),
+        Binding("I", "inspect", "inspect"),
         Binding("r", "reload", "reload"),
     ]
 
@@ -109,7 +110,7 @@ class KeyBrowser(Dialog[None]):
         self._table = FixedTable(id="key-list")
         self._text = WrappedText(id="key-text")
         self._details_pane = VerticalScroll(self._text, id="key-details")
-        self._title_line, self._hints = TextPane(id="key-title"), TextPane(id="key-hints")
+        self._title_line, self._hints = TextPane(id="key-title"), WrappedText(id="key-hints")
         self._status = WrappedText(id="key-status")
         self._label = WrappedText()
         self._field = TextField(compact=True)
@@ -149,9 +150,9 @@ class KeyBrowser(Dialog[None]):
         self._table.display, self._details_pane.display = is_list, not is_list
         self._title_line.show(self._title())
         self.update_content()
-        keys = [("enter", "open"), ("/", "prefix"), ("< >", "page")]
-        if not is_list:
-            keys = [("I", "copies")]
+        keys = [("I", "inspect")]
+        if is_list:
+            keys = [("enter", "open"), *keys, ("/", "prefix"), ("< >", "page")]
         if not self._read_only:
             keys += [("p", "put"), ("e", "edit"), ("D", "delete")]
         keys += [("esc", "back"), ("r", "reload")]
@@ -175,7 +176,9 @@ class KeyBrowser(Dialog[None]):
     def _title(self) -> Text:
         if self._details is not None:
             return Text(self._details.key, "bold")
-        title = Text.assemble((f"{abbreviate(self._prefix)}*", "bold"))
+        title = Text.assemble(
+            (f"prefix '{abbreviate(self._prefix)}'" if self._prefix else "all keys", "bold")
+        )
         if (page := self._page) is not None:
             position = f"page {page.number + 1}{' (last)' if page.is_last else ''}"
             title.append(f"  {position}, {pluralize(len(page.entries), 'key')} in token order", DIM)
@@ -232,6 +235,10 @@ class KeyBrowser(Dialog[None]):
         before = self._page
         self._page = await self._call(self._listing.page, before.number + by if before else 0)
         self._report(self._page.warning or "", WARN)
+        if "*" in self._prefix and not self._page.entries:
+            literal = abbreviate(self._prefix.partition("*")[0])
+            hint = f"press / and enter '{literal}'" if literal else "press / and clear the prefix"
+            self._report("; ".join(filter(None, (NO_WILDCARDS, self._page.warning))), WARN, hint)
         if self._page.entries and (before is None or before.number != self._page.number):
             self._redraw()
             self._table.move_to(self._page.entries[0].key)
@@ -316,7 +323,27 @@ class KeyBrowser(Dialog[None]):
         else:
             self._report(message, OK)
 
+    async def _copy(self, rows: Sequence[Row]) -> None:
+        """Copy `rows`, after reading the values of which the list has only the beginning."""
+        entries = self._page.entries if self._page else ()
+        cut = {entry.key for entry in entries if entry.is_preview_cut}
+        lines = []
+        for row in rows:
+            whole = row
+            if row.key in cut:
+                result = await self._call(self._store.read, row.key)
+                entry = KeyEntry.from_result(result, preview_bytes=None)
+                has_types = len(row.cells) == len(TYPED_COLUMNS)
+                whole = _row(entry, self._monitor.now_ms, has_types=has_types)
+            lines.append(whole.to_line())
+        self._report(send_to_clipboard(self.app, lines))
+
     # ------------------------------------------------------------ keys
+
+    def copy_marked_rows(self) -> bool:
+        self._start(partial(self._copy, list(self._table.marked_rows.values())))
+        self._table.mark_rows(())
+        return True
 
     async def _on_selection(self, task: Callable[[str], Awaitable[None]]) -> None:
         key = self._table.cursor_key if self._details is None else self._details.key
@@ -340,7 +367,7 @@ class KeyBrowser(Dialog[None]):
         self._start_dialog(partial(self._on_selection, self._inspect))
 
     async def _inspect(self, key: str) -> None:
-        """Close the browser, which covers the pane that shows the copies."""
+        """Close the browser, which would cover the key's page."""
         self.app.call_next(self.app.run_action, f"inspect({key!r})")
         self.dismiss()
 
@@ -395,7 +422,7 @@ class KeyBrowser(Dialog[None]):
 
 def _row(entry: KeyEntry, now_ms: int, *, has_types: bool) -> Row:
     if entry.versions == 1:
-        value = Cell(entry.preview)
+        value = Cell(entry.preview, full_text=entry.preview)
     else:
         value = Cell(f"{entry.versions} siblings", WARN) if entry.versions else Cell("deleted", DIM)
     ttl = "-" if entry.expires_ms is None else format_time_left(entry.expires_ms, now_ms)

@@ -72,17 +72,22 @@ class KeyEntry(NamedTuple):
     expires_ms: int | None
     kind: str = ""
     """`counter`, `set`, `mixed`, or a linearizable key's revision. Empty for any other key."""
+    is_preview_cut: bool = False
 
     @classmethod
-    def from_result(cls, result: GetResult) -> KeyEntry:
+    def from_result(cls, result: GetResult, preview_bytes: int | None = PREVIEW_BYTES) -> KeyEntry:
+        """Describe a key. If `preview_bytes` is None, the preview is the entire value."""
         siblings = result.siblings
         values = [value for value in map(content_of, siblings) if value is not None]
-        preview = values[0][:PREVIEW_BYTES].decode("utf-8", "backslashreplace") if values else ""
+        value = values[0] if values else b""
+        shown = value[:preview_bytes]
+        preview = shown.decode("utf-8", "backslashreplace")
         kind: str = "" if result.type == "value" else result.type or "mixed"
         if result.revision:
             kind = f"rev {result.revision}"
         size = sum(map(size_of, siblings))
-        return cls(result.text, len(siblings), size, preview, expiry_of(result), kind)
+        is_cut = len(shown) < len(value)
+        return cls(result.text, len(siblings), size, preview, expiry_of(result), kind, is_cut)
 
 
 class KeyPage(NamedTuple):

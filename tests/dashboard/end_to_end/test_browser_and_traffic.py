@@ -17,6 +17,7 @@ from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.key_browser import requests
 from kvctl.dashboard.key_browser.requests import PAGE_KEYS, KeyListing
 from kvctl.dashboard.traffic import generator
+from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl_node.errors import StoreError, UnavailableError
@@ -89,7 +90,7 @@ def test_keys_are_listed_by_prefix_and_paged(cluster: Cluster, client: Client) -
         batch.put("other", "value")
 
     async def scenario(dashboard: Dashboard) -> None:
-        await press_until(dashboard, "b slash u slash enter", "u/*  page 1, 100 keys")
+        await press_until(dashboard, "b slash u slash enter", "'u/'  page 1, 100 keys")
         assert r"[b]\x1b" in dashboard.text
         await press_until(dashboard, "right right", "page 2 (last), 7 keys")
         await press_until(dashboard, "left", "page 1, 100 keys")
@@ -155,6 +156,25 @@ def test_text_typed_ahead_of_the_editor_becomes_the_value(cluster: Cluster, clie
         await dashboard.burst(*"bpfast", "enter", *"Dyex", "backspace", *"d", "ctrl+s")
         await dashboard.until(lambda: "wrote fast" in dashboard.text)
         assert client.get("fast").value == b"Dyed"
+
+    run_on(cluster, scenario)
+
+
+@pytest.mark.ci
+def test_a_wildcard_is_explained_and_a_long_value_is_copied_whole(
+    cluster: Cluster, client: Client
+) -> None:
+    value = "x" * 500 + "end"
+    client.put("long:1", value)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await press_until(dashboard, "b", "in token order")
+        await press_until(dashboard, "slash l o n g asterisk enter", "wildcards are not supported")
+        await press_until(dashboard, "slash l o n g enter", "long:1")
+        table = dashboard.app.screen.query_one(FixedTable)
+        table.mark_rows(table.rows)
+        await press_until(dashboard, "ctrl+c", "sent 1 row")
+        assert dashboard.app.clipboard.split("\t")[-1] == value
 
     run_on(cluster, scenario)
 
