@@ -12,6 +12,7 @@ from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.dialogs.common import HelpDialog, MenuDialog
 from kvctl.dashboard.dialogs.help_text import collect_explanations, help_text
+from kvctl.dashboard.dialogs.symbols import symbol_lines
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.status_messages import StatusReporter
@@ -78,6 +79,11 @@ class Menus:
         text = help_text(
             self._navigator.page,
             explanations,
+            symbols=symbol_lines(
+                self._navigator.page.NAME,
+                is_survey=context is not None and context.view.is_last_write_wins,
+                use_symbols=context is not None and context.use_symbols,
+            ),
             can_act=can_act,
             pages=pages,
             commands=self._interpreter.usages(),

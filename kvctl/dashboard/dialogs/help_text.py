@@ -1,4 +1,4 @@
-"""The contents of the help dialog: the keys, explanations, the legend and the commands."""
+"""The contents of the help dialog: the symbols, the keys, explanations and the commands."""
 
 from __future__ import annotations
 
@@ -8,20 +8,12 @@ from itertools import islice
 
 from rich.text import Text
 
-from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.dashboard.actions.commands import USAGES
 from kvctl.dashboard.keymap import GLOBAL_KEYS, REPLAY_KEYS
 from kvctl.dashboard.model.explanations import Explanation
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.glyphs import (
-    COUNTED,
-    DIM,
-    NOT_COUNTED,
-    OK,
-    UNREACHABLE,
-    condition_label,
-)
+from kvctl.dashboard.widgets.glyphs import DIM, OK
 from kvctl.dashboard.widgets.key_hints import Key, key_hints, link_advice
 
 OTHER_KEYS = (
@@ -32,6 +24,7 @@ OTHER_KEYS = (
 )
 KEY_WIDTH = 10
 GRID_COLUMNS, GRID_CELL_WIDTH = 4, 17
+_HEADING_STYLE = f"bold {OK}"
 _CLOSE_WITH = "screen.dismiss"
 EXPLAINED_MAX = 3
 """The maximum number of explanations, since a partitioned cluster would produce many."""
@@ -46,8 +39,9 @@ def collect_explanations(page: Page, context: RenderContext) -> Sequence[Explana
 
 def help_text(
     page: Page,
-    explanations: Iterable[Explanation] = (),
+    explanations: Sequence[Explanation] = (),
     *,
+    symbols: Sequence[Text] = (),
     can_act: bool = True,
     pages: Iterable[Key] = (),
     commands: Iterable[tuple[str, str]] = USAGES,
@@ -56,7 +50,7 @@ def help_text(
 
     Clicking a key or a command in the text runs it. Keys that change the cluster are listed only if
     `can_act` is true. `pages` lists the keys that switch pages, and `commands` the (usage, summary)
-    pairs.
+    pairs. The text starts with `symbols`, and with the explanations that say how to end an outage.
     """
     page_keys = [key for key in page.KEYS if can_act or not key.modifies_cluster]
     overridden = {key.name for key in page.KEYS}
@@ -67,11 +61,13 @@ def help_text(
     ]
     cluster_keys = [key for key in global_keys if key.modifies_cluster]
     view_keys = [key for key in global_keys if not key.modifies_cluster]
-    text = _key_grid([*page_keys, *cluster_keys, *view_keys])
-    for question, sentences, has_advice in explanations:
-        _add_heading(text, question)
-        answer = "\n".join(sentences) + "\n"
-        text.append_text(link_advice(answer, action=_CLOSE_WITH) if has_advice else Text(answer))
+    text = Text.assemble(("Symbols\n", _HEADING_STYLE))
+    for line in symbols:
+        text.append_text(line).append("\n")
+    _add_explanations(text, [item for item in explanations if item.has_advice])
+    _add_heading(text, "Keys")
+    text.append_text(_key_grid([*page_keys, *cluster_keys, *view_keys]))
+    _add_explanations(text, [item for item in explanations if not item.has_advice])
     _add_keys(text, "Keys on this page", page_keys)
     _add_keys(text, "Change the cluster", cluster_keys)
     _add_keys(text, "Navigate", [*view_keys, *OTHER_KEYS])
@@ -82,12 +78,9 @@ def help_text(
     page_help = Text("\n".join(_SENTENCES.split(page.HELP)) + "\n")
     page_help.highlight_regex(r"\b[A-Z]{3,}\b", "bold")
     text.append_text(page_help)
-    _add_heading(text, "Legend")
-    text.append("  " + "  ".join(map(condition_label, Condition)) + "\n")
-    text.append(f"  {COUNTED} counted toward quorum  {NOT_COUNTED} contacted, not counted")
-    text.append(f"  {UNREACHABLE} unreachable\n")
-    text.append("  replay bar (click to seek):  + topology change  ! new conflict\n")
     _add_keys(text, "Replay", REPLAY_KEYS)
+    text.append("  The marks on the replay bar, which you can click to seek:\n")
+    text.append("  ╳ fault  ○ outage  ● recovery  + topology change  ! new conflict\n")
     _add_heading(text, "Commands (press : to enter one)")
     for usage, summary in commands:
         text.append(f"  {usage:<34} ").append(f"{summary}\n", DIM)
@@ -95,10 +88,16 @@ def help_text(
     return text
 
 
+def _add_explanations(text: Text, explanations: Iterable[Explanation]) -> None:
+    for question, sentences, has_advice in explanations:
+        _add_heading(text, question)
+        answer = "\n".join(sentences) + "\n"
+        text.append_text(link_advice(answer, action=_CLOSE_WITH) if has_advice else Text(answer))
+
+
 def _key_grid(keys: Sequence[Key]) -> Text:
-    """List the keys by their short labels, so that they all fit on the first screen."""
-    text = Text.assemble(("Keys\n", f"bold {OK}"))
-    row = Text()
+    """List the keys by their short labels, so that they take only a few lines."""
+    text, row = Text(), Text()
     for key in keys:
         hint = key_hints((key.name, key.label), action=_CLOSE_WITH)
         if row.cell_len + hint.cell_len > GRID_COLUMNS * GRID_CELL_WIDTH:
@@ -120,4 +119,4 @@ def _add_keys(text: Text, heading: str, keys: Sequence[Key]) -> None:
 
 
 def _add_heading(text: Text, heading: str) -> None:
-    text.append(f"\n{heading}\n", f"bold {OK}")
+    text.append(f"\n{heading}\n", _HEADING_STYLE)
