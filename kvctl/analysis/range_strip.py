@@ -21,7 +21,7 @@ from kvctl.text.width import cell_width, fit_to_width
 from kvctl_node.topology.active_ring import ActiveRing
 
 FALLBACK_MARK = "*"
-FALLBACK_LEGEND = f"{FALLBACK_MARK} fallback nodes, in the order met"
+FALLBACK_LEGEND = f"{FALLBACK_MARK} fallbacks, in the order met"
 _LABEL_WIDTH = 10
 _GAP = 1
 

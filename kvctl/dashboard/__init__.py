@@ -16,7 +16,8 @@ Suggested reading order:
   use UTF-8.
 * `themes`: the dark and light themes, and their variants for 16 colors.
 * `platform`: detects the browser, which lacks threads and signals.
-* `navigator`: page switching and filters. `menus` opens the context menu and the help.
+* `navigator`: page switching and filters. `menus` opens the context menu and the help, and
+  `key_opener` opens a key's page.
 * `actions`: changes to the cluster. `actions.controller` runs them on the engine and undoes them.
 * `render_context`: the input to a page, which is the view plus values derived from it.
 * `pages`: one class per page, built from `widgets`. `model` and `charts` hold the logic that can be
@@ -28,6 +29,7 @@ Suggested reading order:
 * `slow_motion`: the dashboard's lease on slow motion, and the tip that offers it.
 * `node_queries`: on-demand queries for data that only one page needs. `lookup_runner` schedules
   them, and `sibling_events` reads the events that give each sibling's vector clock.
+  `key_reports` has the key page's data.
 * `web`, `export` and `asciicast`: the browser version, exported files and asciinema output.
 
 The engine's capabilities select the feed (`cli`), the pages (`pages`) and the allowed actions.

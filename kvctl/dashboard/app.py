@@ -7,11 +7,10 @@ application only through Textual's `App` interface.
 
 from __future__ import annotations
 
-import asyncio
 import os
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -32,7 +31,6 @@ from kvctl.dashboard import keymap
 from kvctl.dashboard.actions.action import Action
 from kvctl.dashboard.actions.controller import ActionRunner, EngineActionRunner, ReplayActionRunner
 from kvctl.dashboard.actions.example_conflict import create_conflict
-from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S
 from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
 from kvctl.dashboard.export import copy_rows, save_screenshot
@@ -40,6 +38,7 @@ from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.base import Clock, Feed
 from kvctl.dashboard.feeds.recorder import FeedRecorder
 from kvctl.dashboard.key_browser.launch import open_browser
+from kvctl.dashboard.key_opener import KeyOpener
 from kvctl.dashboard.key_queue import KeyQueue
 from kvctl.dashboard.lookup_runner import LookupRunner, ThreadedLookupRunner, look_up_forever
 from kvctl.dashboard.menus import Menus
@@ -71,12 +70,16 @@ from kvctl.dashboard.widgets.replay_control import ReplayBar
 from kvctl.dashboard.widgets.status_bar import StatusBar
 from kvctl.dashboard.widgets.terminal_compat import AsciiFilter
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
-from kvctl.engine.capabilities import Capability, UnsupportedError
+from kvctl.engine.capabilities import Capability
 
 if TYPE_CHECKING:
     from kvctl.dashboard.node_queries import Lookups
     from kvctl.engine.base import Engine
-    from kvctl.engine.key_copies import KeyCopies
+
+_PRIORITY_ACTIONS = (
+    *("command", "filter", "walk", "inspect_selected", "quorum"),
+    *("seek", "tell_of_k", "browse", "link"),
+)
 
 
 class KvctlApp(App[None]):
@@ -148,7 +151,7 @@ class KvctlApp(App[None]):
         self._keys = KeyQueue(self, super().on_event)
         self._open_engine = open_engine
         self._engine = None if open_engine is None else open_engine()
-        """An engine for its capabilities and for `read_copies`. It keeps no connection open."""
+        """An engine that is only asked for its capabilities, and so never connects."""
 
         self.status = StatusReporter(self, cluster_option)
         self.monitor = FeedMonitor(feed, clock, self.status, recorder)
@@ -157,12 +160,13 @@ class KvctlApp(App[None]):
             self.PAGES,
             self.create_first_page(),
             repaint=self.paint,
-            page_class=partial(page_class, engine=self._engine),
+            page_class=self.page_class,
         )
         self.monitor.on_cluster_erased(self.navigator.reset_lookups)
         self.lookups = self.create_lookup_runner(open_lookups)
         self.actions = self.create_action_runner(read_only, usage_marker)
         self.shortcuts = Shortcuts(self, self.monitor, self.navigator, self.status, self.actions)
+        self.key_opener = KeyOpener(self, self.navigator, self.status)
         self.interpreter = self.create_interpreter()
         read_only = self.actions.is_read_only
         self.traffic = TrafficControl(
@@ -212,7 +216,7 @@ class KvctlApp(App[None]):
 
     def create_first_page(self) -> Page:
         """Return the page to show at startup."""
-        return page_class("overview", self._engine)()
+        return self.page_class("overview")()
 
     def create_lookup_runner(self, open_lookups: Callable[[], Lookups] | None) -> LookupRunner:
         """Return the collaborator that fetches page-specific data."""
@@ -236,11 +240,9 @@ class KvctlApp(App[None]):
         """Return the collaborator that runs typed commands."""
         return DashboardInterpreter(self, self.monitor, self.navigator, self.status, self.actions)
 
-    async def read_copies(self, key: bytes) -> KeyCopies:
-        """Return each node's copy of a key. Raises `StoreError`."""
-        if self._engine is None:
-            raise UnsupportedError("a recording does not contain the nodes' records")
-        return await asyncio.to_thread(self._engine.inspect, key, timeout_s=REQUEST_TIMEOUT_S)
+    def page_class(self, name: str) -> type[Page]:
+        """Return the class of the page called `name`."""
+        return page_class(name, self._engine)
 
     # ------------------------------------------------------------ Textual hooks
 
@@ -358,7 +360,11 @@ class KvctlApp(App[None]):
         pasted right after the key that opens the prompt therefore goes to the prompt, not to a
         table or dialog.
         """
-        if action in ("command", "filter", "walk", "quorum", "seek", "tell_of_k", "browse", "link"):
+        if action == "seek" and self.page.uses_arrow_keys:
+            return False
+        if action == "inspect_selected" and self.key_opener.defers_to_page:
+            return False
+        if action in _PRIORITY_ACTIONS:
             if is_typing(self) or (action == "seek" and self.monitor.replay is None):
                 return False
             screen = self.screen
@@ -429,22 +435,13 @@ class KvctlApp(App[None]):
             self.navigator.show_subject(self.narration.subject)
 
     def action_walk_key(self, key: str) -> None:
-        self.navigator.locate_key(key)
+        self.key_opener.locate(key)
 
-    async def action_inspect(self, key: str) -> None:
-        """Show each node's copy of a key below the page, in place of any other key's."""
-        from kvctl.dashboard.widgets.copies_pane import CopiesPane  # noqa: PLC0415 - fast startup
+    def action_inspect(self, key: str) -> None:
+        self.key_opener.inspect(key)
 
-        await self.query("#copies").remove()
-        pane = CopiesPane(key, self.read_copies, self.monitor)
-        await self.query_one("#bottom").mount(pane, before=0)
-
-    async def action_step_back(self) -> None:
-        if copies := self.query("#copies"):
-            await copies.remove()
-            self.page.focus_main_widget()
-        else:
-            self.navigator.step_back()
+    def action_step_back(self) -> None:
+        self.key_opener.step_back()
 
     def action_freeze(self) -> None:
         self.monitor.toggle_freeze()
@@ -504,7 +501,10 @@ class KvctlApp(App[None]):
         self.actions.undo()
 
     def action_open(self) -> None:
-        self.menus.open_context_menu(self.painter.render_context)
+        if key := self.navigator.unmatched_filter:
+            self.key_opener.inspect(key)
+        else:
+            self.menus.open_context_menu(self.painter.render_context)
 
     def action_help(self) -> None:
         self.menus.open_help(self.painter.render_context)
@@ -534,7 +534,9 @@ class KvctlApp(App[None]):
 
     def action_copy_rows(self) -> None:
         marked = (table for table in self.screen.query(FixedTable) if table.marked_rows)
-        copy_rows(next(marked, None) or self.page.table, self.status)
+        table = next(marked, None) or self.page.table
+        if not (isinstance(self.screen, Dialog) and self.screen.copy_marked_rows()):
+            copy_rows(table, self.status)
 
     def action_suggest_key(self, key: str, purpose: str) -> None:
         """Name the key that the user probably meant."""
@@ -555,13 +557,20 @@ class KvctlApp(App[None]):
         """Prompt for a filter, and apply it to the current page as the user types."""
         self._close_dialog()
         self.query_one(PromptLine).open(
-            "/", self.navigator.set_filter, restore=self.navigator.text_filter
+            "/", self.key_opener.set_filter, restore=self.navigator.text_filter
         )
 
     def action_walk(self) -> None:
-        """Prompt for a key and show its replicas on the ring."""
+        """Prompt for a key to open and to mark on the ring."""
         self._close_dialog()
-        self.query_one(PromptLine).open("locate key: ", self.navigator.locate_key)
+        self.query_one(PromptLine).open("locate key: ", self.key_opener.locate)
+
+    def action_inspect_selected(self) -> None:
+        """Open the page of the selected key, or prompt for a key."""
+        if key := self.navigator.unmatched_filter or self.page.selected_key:
+            self.key_opener.inspect(key)
+        else:
+            self.query_one(PromptLine).open("inspect key: ", self.key_opener.inspect)
 
     def action_quorum(self) -> None:
         """Open the prompt with a command that changes R, W or the quorum mode."""

@@ -21,7 +21,7 @@ SHELL_ONLY_COMMANDS = frozenset(
         *("autoscale", "backup", "bench", "check", "completion", "dashboard", "demo"),
         *("down", "dump", "exec", "gateway", "lab", "ls", "resolve", "restore", "run", "scan"),
         *("compact", "flush", "nodetool", "reset", "salvage", "schema", "up", "version"),
-        *("recover", "wait", "why"),
+        *("recover", "wait"),
     )
 )
 """The `kvctl` commands that have no dashboard equivalent."""
@@ -39,6 +39,8 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Resolve
     if not words:
         raise InvalidRequestError("missing command", hint=_SEE_HELP)
     name, *arguments = words
+    if name == "key" and arguments:
+        name = "inspect"
     if name in pages and not (name in COMMANDS and arguments):
         return f"app.show_page('{name}')"
     if name in SHELL_ONLY_COMMANDS:

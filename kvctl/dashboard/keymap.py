@@ -21,6 +21,13 @@ GLOBAL_KEYS = (
     Key("/", "filter", "filter", priority=True, about="Filter the rows by the text that you type."),
     Key("esc", "back", "step_back", about="Clear the filter, or return to the previous page."),
     Key("b", "keys", "browse", priority=True, about="Browse, inspect and edit the stored keys."),
+    Key(
+        "I",
+        "inspect",
+        "inspect_selected",
+        priority=True,
+        about="Show a key's place on the ring, its copies and its history.",
+    ),
     Key("d", "details", "show_selected_node('nodes')", about="Show the selected node's details."),
     Key("l", "log", "show_selected_node('logs')", about="Show the selected node's log."),
     Key("j/k", "down/up", about="Move the cursor down or up, like the arrow keys."),

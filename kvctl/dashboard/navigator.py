@@ -104,13 +104,18 @@ class Navigator:
         if subject.pair:
             self.page.show_pair(*subject.pair)
 
-    def locate_key(self, key: str) -> None:
-        """Show the replicas of `key` on the overview page, unless the current page can."""
-        if not self.page.SHOWS_LOCATED_KEY:
-            self.show_page(OverviewPage.NAME)
-        self.page.revision += 1
+    def show_key(self, key: str) -> None:
+        """Open the page of `key`."""
+        from kvctl.dashboard.pages.key import KeyPage  # noqa: PLC0415 - fast startup
+
+        self._app.query_one(KeyPage).show_key(key)
+        self._filters.pop(KeyPage.NAME, None)
+        self.show_page(KeyPage.NAME)
+
+    def mark_key(self, key: str) -> None:
+        """Mark `key` on the ring of the overview and vnodes pages. Pass "" to remove the mark."""
         self._app.query_one(OverviewPage).locate(key)
-        self._repaint()
+        self.page.revision += 1
 
     def step_back(self) -> None:
         """Clear the filter, go back within the page, or return to the previous page."""
@@ -123,6 +128,11 @@ class Navigator:
     def text_filter(self) -> str:
         """The filter text of the current page."""
         return self._filters.get(self.page.NAME, "")
+
+    @property
+    def unmatched_filter(self) -> str:
+        """The current page's filter if it hides all rows, in which case it may be a key."""
+        return self.text_filter if self.text_filter and not self.page.has_rows else ""
 
     def set_filter(self, text: str) -> None:
         """Filter the current page. The cursor stays with the selected node if that has a row.

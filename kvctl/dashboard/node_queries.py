@@ -25,11 +25,13 @@ from kvctl.client import ScanGaps
 from kvctl.client.client import ExemptClient
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S, connect
+from kvctl.dashboard.key_reports import HistoryFollower, KeyReport
 from kvctl.dashboard.sibling_events import CoordinatorEvents
 from kvctl.processes.logs import with_timestamps
 from kvctl_node.causality.causal_context import highest_by_actor
 from kvctl_node.causality.context_token import decode_token, token_from_text
 from kvctl_node.config.node_layout import EVENT_FILE
+from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
     from kvctl.client import GetResult, KeyValueClient
@@ -63,6 +65,7 @@ class Lookups:
         self._lines_read: dict[str, int] = {}
         self._stamps: dict[str, str] = {}
         self._events: dict[str, CoordinatorEvents] = {}
+        self._follower: HistoryFollower | None = None
 
     @cached_property
     def _logs(self) -> NodeLogs:
@@ -110,6 +113,21 @@ class Lookups:
             for key, logged in self._events[name].writes(keys_by_node[name]).items():
                 writes[key] += logged
         return [to_key_conflict(item, writes[item.text], config.cluster_id) for item in results]
+
+    def key_report(self, key: str, *, with_history: bool) -> KeyReport:
+        """Read each node's copy of a key, and the events that the nodes have logged for it."""
+        history = None
+        if with_history:
+            if self._follower is not None and self._follower.key != key:
+                self._follower.close()
+                self._follower = None
+            self._follower = self._follower or HistoryFollower(key, self._engine.events())
+            history = self._follower.read()
+        try:
+            copies = self._engine.inspect(key.encode(), timeout_s=REQUEST_TIMEOUT_S)
+        except StoreError as error:
+            return KeyReport(key, problem=error.message, history=history)
+        return KeyReport(key, copies, history=history)
 
     def autoscale(self) -> AutoscaleReport | None:
         """Return the autoscaler's state, or None if the engine has no autoscaler."""

@@ -66,6 +66,7 @@ RENAMED_SECTIONS = {
     ("cassandra", "differences from the built-in store"): "What does not carry over",
     ("cassandra", "migrating data"): "Moving to Cassandra",
     ("cassandra", "monitoring"): "Dashboard",
+    ("dashboard", "copies of a key"): "Following a key",
     ("index", "getting started"): FIRST_GROUP,
     ("index", "integration"): "Applications",
     ("index", "learning and teaching"): "Teaching",

@@ -32,11 +32,13 @@ from kvctl.dashboard.actions.key_requests import Dot
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.feeds.base import Feed
 from kvctl.dashboard.feeds.recorder import FeedRecorder
+from kvctl.dashboard.key_reports import KeyHistory, KeyReport
 from kvctl.dashboard.node_queries import LogLine, Lookups
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.faults import FaultOptions
+from kvctl.engine.key_copies import KeyCopies
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
@@ -168,6 +170,12 @@ class FakeLookups:
         self.levels: dict[TreePosition, LevelDiff] = {}
         self.lines: list[LogLine] = []
         self.autoscaler: AutoscaleDocument | None = None
+        self.copies: KeyCopies | None = None
+        """The copies of any key."""
+        self.history = KeyHistory()
+
+    def key_report(self, key: str, *, with_history: bool) -> KeyReport:
+        return KeyReport(key, self.copies, history=self.history if with_history else None)
 
     def conflicts(self) -> ConflictScan:
         self.queries.append("conflicts")

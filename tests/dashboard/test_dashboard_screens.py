@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kvctl.analysis.cluster_view.observation import Observation, ProcessStatus
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.dashboard.feeds.base import FeedKind
+from kvctl.dashboard.key_reports import KeyHistory
 from kvctl.dashboard.model.short_keys import new_traffic_prefix, shorten_key
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.header import header_text
@@ -43,6 +44,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     put_observation,
     view_after,
 )
+from tests.unit.analysis.test_copy_table import compare, holds, write
 
 
 def degraded_cluster() -> list[Observation]:
@@ -87,9 +89,14 @@ def test_every_page_fits_every_size(size: tuple[int, int], monkeypatch: pytest.M
         age_ms=2000,
         next_step="add a node, but not while n2 is dead",
     )
+    reader.copies = compare(holds(write("n1", b"bread")), holds(write("n2", b"milk")))
+    reader.history = KeyHistory([(BEGAN_MS, "n1 coordinated write n1:1.")])
 
     async def scenario(dashboard: Dashboard) -> None:
         for name in dashboard.app.navigator.names:
+            if name == "key":
+                dashboard.app.action_inspect("cart")
+                await dashboard.look_up()
             dashboard.app.action_show_page(name)
             await dashboard.look_up()
             await dashboard.settle()  # A pane that has just appeared is filled by the next paint.

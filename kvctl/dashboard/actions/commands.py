@@ -346,13 +346,19 @@ def _where(_: ClusterView, line: CommandLine) -> str:
     return f"app.walk_key({fsdecode(_one(line.values['keys'], line, 'key'))!r})"
 
 
-def _inspect(_: ClusterView, words: Sequence[str]) -> str:
-    match words:
-        case [key] | ["--", key]:
-            return f"app.inspect({key!r})"
-    raise InvalidRequestError(
-        "`inspect` takes exactly one key here", hint="for --node, run `kvctl inspect` in a shell"
-    )
+def _key_command(name: str, summary: str, shell_option: str) -> ViewCommand:
+    """Return a command that opens a key's page in place of the `kvctl` command `name`."""
+
+    def build(_: ClusterView, words: Sequence[str]) -> str:
+        match words:
+            case [key] | ["--", key] if key:
+                return f"app.inspect({key!r})"
+        raise InvalidRequestError(
+            f"`{name}` takes exactly one key here",
+            hint=f"for {shell_option}, run `kvctl {name}` in a shell",
+        )
+
+    return ViewCommand(f"{name} KEY", summary, build)
 
 
 def _logs(view: ClusterView, nodes: Sequence[str]) -> str:
@@ -414,7 +420,8 @@ COMMANDS: dict[str, DashboardCommand] = {
     ),
     "doctor": _runs("doctor", "", lambda *_: doctor()),
     "where": _runs("where", "keys", _where),
-    "inspect": ViewCommand("inspect KEY", "watch each node's copy of a key", _inspect),
+    "inspect": _key_command("inspect", "watch each node's copy of a key", "--node"),
+    "why": _key_command("why", "watch the history of a key", "--diagram"),
     "status": _page_command("status", "nodes"),
     "ring": _page_command("ring", "overview"),
     "gossip": _page_command("gossip", "overview"),

@@ -123,7 +123,7 @@ def operation_menu(operation: OperationObservation, context: RenderContext) -> M
 def key_menu_items(key: str) -> list[MenuItem]:
     """Return the menu items that locate, read and inspect a key."""
     return [
-        MenuItem("w", "locate the key on the ring", f"app.walk_key({key!r})"),
+        MenuItem("w", "open and mark it on the ring", f"app.walk_key({key!r})"),
         MenuItem("r", "read the key", ("get", key)),
-        MenuItem("I", "inspect each node's copy", f"app.inspect({key!r})"),
+        MenuItem("I", "show its copies and history", f"app.inspect({key!r})"),
     ]

@@ -4,6 +4,7 @@
 * `explanations`: the sentences in the help that explain the current state.
 * `fault_summary`: the sides of a partition, and the nodes behind faulty links.
 * `hint_queues`: the depth of each hint queue, and why it is or is not draining.
+* `key_facts`: a key's place on the ring, and what the view has observed of the key.
 * `log_repeats`: runs of log entries that differ only in their numbers.
 * `narration_screens`: the screens of a narrated step that is too long for one.
 * `outages`: why a node does not respond, and how to bring it back.
@@ -17,4 +18,5 @@
 * `sibling_clocks`: why the versions of a key are concurrent.
 * `surveyed_view`: the view of a series of surveys, and the rates derived from them.
 * `throughput_history`: recent throughput and latency.
+* `value_excerpts`: the parts of long values that tell them apart.
 """

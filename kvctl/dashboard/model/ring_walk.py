@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.connectivity import broken_links, reachability, serving_nodes
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.range_strip import RangeStrip
 from kvctl_node.ring.preference_list import Slot, assign_slots
 
 
@@ -43,3 +44,16 @@ def walk_key(view: ClusterView, key: str) -> KeyWalk | None:
         tuple(name for name in preference.fallbacks if name not in active_fallbacks),
         tuple(slots),
     )
+
+
+def strip_around(view: ClusterView, index: int) -> RangeStrip:
+    """Return the strip for a range of the view's ring, which must be known."""
+    ring = view.ring
+    assert ring is not None
+    incoming: dict[int, list[str]] = {}
+    for name, changes in view.changes.items():
+        for moving in {*changes.lacking, *changes.streamed}:
+            if name not in ring.owners[moving]:
+                incoming.setdefault(moving, []).append(name)
+    fallbacks = ring.preference_list(index).without_fallbacks(view.transitional).fallbacks
+    return RangeStrip(ring.owners, index, fallbacks, incoming)

@@ -30,7 +30,7 @@ PAGES = {
     "8": "load",
 }
 """Page names by key binding. The page `nodes` is the class `NodesPage` in the module `nodes`."""
-UNNUMBERED_PAGES = ("vnodes",)
+UNNUMBERED_PAGES = ("vnodes", "key")
 """The pages that a key on another page opens. The footer does not list them."""
 _NEEDS = {
     "vnodes": Capability.EVENTS,

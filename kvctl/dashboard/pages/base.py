@@ -88,8 +88,6 @@ class Page(Container):
     """The key bindings that are active only on this page."""
     LISTS_NODES: ClassVar[bool] = False
     """Whether the main table has one row per node, so that its cursor is the selection."""
-    SHOWS_LOCATED_KEY: ClassVar[bool] = False
-    """Whether the page shows the key that the user has located with `w`."""
 
     def __init_subclass__(cls, **options: Any) -> None:
         cls.BINDINGS = to_bindings(cls.KEYS)
@@ -239,6 +237,21 @@ class Page(Container):
         if keys:
             table.move_to(table.cursor_key if table.cursor_key in keys else keys[0])
         self.revision += 1
+
+    @property
+    def has_rows(self) -> bool:
+        """Whether any row has passed the filter."""
+        return bool(self.table.rows)
+
+    @property
+    def selected_key(self) -> str:
+        """The stored key that the row under the cursor is about, or ""."""
+        return ""
+
+    @property
+    def uses_arrow_keys(self) -> bool:
+        """Whether left and right go to the page even in a replay or the lab."""
+        return False
 
     def menu(self, context: RenderContext) -> Menu | None:
         """Return the context menu for the item under the cursor, or None if there is no item."""

@@ -45,6 +45,7 @@ from kvctl.dashboard.widgets.summary_panes import (
 from kvctl.dashboard.widgets.wrapped_text import last_size
 
 if TYPE_CHECKING:
+    from kvctl.analysis.cluster_view.observation import OperationObservation
     from kvctl.dashboard.actions.context_menu import Menu
     from kvctl.dashboard.model.explanations import Explanation
     from kvctl_node.errors import StoreError
@@ -53,6 +54,7 @@ OUTAGES_EXPLAINED_MAX = 2
 """The maximum number of node outages that this page's help explains."""
 NO_REQUESTS = "no requests since the dashboard started"
 NO_REQUESTS_SINCE_RESET = "no requests since the reset"
+RING_TITLE = "each node's share (ranges grouped)"
 STATES_TITLE = "gossip state (h: heartbeat counters)"
 COUNTERS_TITLE = "newest heartbeat counter that each observer has received"
 EXPAND_HINT = " (press Tab to expand)"
@@ -68,7 +70,7 @@ class OverviewPage(Page):
     SUMMARY = "ring, gossip, conflicts, hints and repair"
     KEYS = (
         # `keymap` binds `w` and `c` for all pages.
-        Key("w", "locate", about="Enter a key to see which nodes store it."),
+        Key("w", "locate", about="Open a key's page, and mark the key on the ring."),
         Key("v", "vnodes", "app.show_page('vnodes')", about="Show each node's virtual nodes."),
         Key(
             "h",
@@ -79,10 +81,10 @@ class OverviewPage(Page):
         cluster_key("c", "quorum", "", "Change R, W or the quorum mode without a restart."),
     )
     LISTS_NODES = True
-    SHOWS_LOCATED_KEY = True
     SCOPED_CSS = False
     DEFAULT_CSS = """
     OverviewPage #overview-top, OverviewPage #overview-tables { height: 1fr; }
+    OverviewPage #ring { border-subtitle-color: $text-muted; }
     OverviewPage #summaries.-boxes { layout: horizontal; }
     OverviewPage .-collapsed { overflow: hidden hidden; }
     OverviewPage .-title-only {
@@ -101,7 +103,9 @@ class OverviewPage(Page):
 
     def compose(self) -> ComposeResult:
         with Container(id="overview-top"):
-            yield panel("ring ownership (v: virtual nodes)", RingPane(id="ring"))
+            ring = panel(RING_TITLE, RingPane(id="ring"))
+            ring.border_subtitle = "v: ranges in token order"
+            yield ring
             with Container(id="overview-tables"):
                 yield panel("nodes", SortedTable(id="nodes"))
                 yield panel(STATES_TITLE, FixedTable(id="gossip"))
@@ -126,12 +130,27 @@ class OverviewPage(Page):
 
     def menu(self, context: RenderContext) -> Menu | None:
         """Return the menu for the selected request or node, depending on the focus."""
-        operations = self.query_one("#operations", FixedTable)
-        if not operations.has_focus:
+        if not self.query_one("#operations").has_focus:
             return super().menu(context)
-        by_key = {operation_key(item): item for item in context.view.operations}
-        operation = by_key.get(operations.cursor_key)
+        operation = self._selected_request(context.view)
         return None if operation is None else operation_menu(operation, context)
+
+    @property
+    def has_rows(self) -> bool:
+        """Whether any node or request has passed the filter."""
+        return any(table.rows for table in self.query(f"#nodes, #{REQUESTS}").results(FixedTable))
+
+    @property
+    def selected_key(self) -> str:
+        """The key of the selected request, or else the key that is marked on the ring."""
+        operation = self._selected_request(self.host.view)
+        return self.located_key if operation is None else operation.key
+
+    def _selected_request(self, view: ClusterView) -> OperationObservation | None:
+        table = self.screen.focused
+        if not (isinstance(table, FixedTable) and table.id == REQUESTS):
+            return None
+        return {operation_key(item): item for item in view.operations}.get(table.cursor_key)
 
     def action_toggle_counters(self) -> None:
         self.show_counters(not self.shows_counters)

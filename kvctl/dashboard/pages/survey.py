@@ -19,7 +19,7 @@ from kvctl.dashboard.model.explanations import Explanation
 from kvctl.dashboard.model.overview_layout import SUMMARIES, SUMMARY_LINES
 from kvctl.dashboard.model.surveyed_view import SurveyedView
 from kvctl.dashboard.pages.base import Page, panel
-from kvctl.dashboard.pages.overview import OverviewPage
+from kvctl.dashboard.pages.overview import RING_TITLE, OverviewPage
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets import survey_rows as rows
 from kvctl.dashboard.widgets.fault_pane import FaultPane
@@ -60,7 +60,7 @@ class SurveyOverviewPage(_ManualHelp, OverviewPage):
 
     def compose(self) -> ComposeResult:
         with Container(id="overview-top"):
-            yield panel("ring ownership", RingPane(id="ring"))
+            yield panel(RING_TITLE, RingPane(id="ring"))
             with Container(id="overview-tables"):
                 yield panel("nodes", FixedTable(id="nodes"))
                 yield panel("gossip state", FixedTable(id="gossip"))

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import math
 from collections import Counter
-from collections.abc import Sequence
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -12,11 +10,11 @@ from textual.containers import Horizontal, Vertical
 
 from kvctl.dashboard.model.range_map import (
     RangeRole,
-    fit_grid,
     range_roles,
     ring_before_rebalance,
     vnode_counts,
 )
+from kvctl.dashboard.model.ring_walk import strip_around
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.render_context import RenderContext
@@ -24,16 +22,10 @@ from kvctl.dashboard.widgets.fixed_table import Cell, Column, FixedTable, Row, c
 from kvctl.dashboard.widgets.glyphs import DIM, THICK_LINE
 from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.node_rows import full_name, is_listed, name_color
-from kvctl.dashboard.widgets.range_grid import (
-    KEY_MARK,
-    LABEL_WIDTH,
-    MARKS,
-    Mark,
-    grid_lines,
-    legend_line,
-)
+from kvctl.dashboard.widgets.range_grid import CURSOR_MARK, KEY_MARK, MARKS, RangeGrid, legend_line
 from kvctl.dashboard.widgets.ring_picture import clip
-from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText, last_size
+from kvctl.dashboard.widgets.strip_pane import StripPane
+from kvctl.dashboard.widgets.wrapped_text import WrappedText, last_size
 from kvctl.text.plural import pluralize
 from kvctl_node.ring.partition_map import PartitionMap
 
@@ -44,6 +36,8 @@ COLUMNS = (
     Column("CHANGE", 6, right=True),
     Column("", 8, max_width=32, optional=True),
 )
+STRIP_HEIGHT_MIN, STRIP_BELOW_HEIGHT_MIN = 20, 30
+"""The screen heights from which the strip is shown, and from which the grid can spare its lines."""
 _DEFINITIONS = (
     "Each cell is a range of key hashes, stored on {}. "
     "One node's replica of one range is a virtual node (vnode).",
@@ -95,49 +89,54 @@ def role_legend(context: RenderContext, node: str, roles: Counter[RangeRole]) ->
 
 
 class VnodesPage(Page):
-    """The page with a grid of all token ranges, next to a list of the nodes."""
+    """The page with a grid of all token ranges, a list of the nodes, and the cursor's strip."""
 
     NAME = "vnodes"
     SUMMARY = "the token ranges that each node replicates"
     LISTS_NODES = True
-    SHOWS_LOCATED_KEY = True
     KEYS = (
         Key("v", "overview", "app.show_page('overview')", about="Return to the overview."),
-        Key("w", "locate", about="Enter a key to mark its token range."),
-        Key("left/right", "more ranges", "turn({})", about="Page through a large ring."),
+        Key("left/right", "range", "move({})", about="Move the cursor along the ring."),
+        Key("tab", "grid", about="Focus the grid, where up and down also move the cursor."),
+        Key("w", "locate", about="Open a key's page, and mark its token range here."),
     )
     SCOPED_CSS = False
     DEFAULT_CSS = """
+    VnodesPage Horizontal { height: 1fr; }
     VnodesPage #range-grid { width: 1fr; height: 100%; }
     VnodesPage #vnode-notes { width: 40; }
     .-wide VnodesPage #vnode-notes, .-vast VnodesPage #vnode-notes { width: 44; }
     .-tiny VnodesPage #vnode-notes { width: 31; }
     VnodesPage #vnode-counts { max-height: 70%; }
+    VnodesPage.-side-strip #vnode-counts { max-height: 40%; }
     VnodesPage #range-legend { height: 1fr; }
     .-wide VnodesPage #range-legend, .-vast VnodesPage #range-legend { padding: 0 1; }
     """
 
     def __init__(self) -> None:
         super().__init__()
-        self._first_range = 0
-        """A range on the grid's current page."""
-        self._page_size = 1
         self._shown_key = ""
-        """The located key at the last paint. The grid turns to a key's range only once."""
+        """The located key at the last paint. The cursor jumps to a key's range only once."""
 
     def compose(self) -> ComposeResult:
         with Horizontal():
-            yield panel("token ranges", TextPane(id="range-grid"))
+            yield panel("token ranges", RangeGrid(id="range-grid"))
             with Vertical(id="vnode-notes"):
                 yield panel("virtual nodes per node", FixedTable(id="vnode-counts"))
                 yield WrappedText(id="range-legend")
+                yield panel("ring", StripPane(id="side-strip"))
+        yield panel("ring", StripPane(id="strip"))
 
-    def action_turn(self, by: int) -> None:
-        """Show the previous or next page of ranges, wrapping around as the ring does."""
-        if (ring := self.host.view.ring) is not None:
-            pages = math.ceil(ring.partitions / self._page_size)
-            page = (self._first_range // self._page_size + by) % pages
-            self._first_range = page * self._page_size
+    @property
+    def uses_arrow_keys(self) -> bool:
+        return self.query_one(RangeGrid).has_focus
+
+    def action_move(self, by: int) -> None:
+        self.query_one(RangeGrid).move(by)
+
+    def on_range_grid_clicked(self) -> None:
+        self.revision += 1
+        self.host.paint()
 
     def step_back(self) -> bool:
         """Stop showing the located key."""
@@ -147,7 +146,8 @@ class VnodesPage(Page):
         view, table = context.view, self.table
         if view.ring is None or view.is_ring_placeholder:
             table.show(COLUMNS, [], "no node has reported the ring yet")
-            self.query_one("#range-grid", TextPane).show()
+            self.query_one(RangeGrid).show()
+            self.query(StripPane).set(display=False)
             self.query_one("#range-legend", WrappedText).show()
             return
         bar_width = column_widths(COLUMNS, last_size(table).width)[-1]
@@ -160,19 +160,35 @@ class VnodesPage(Page):
         roles = range_roles(context.view, node, context.now_ms)
         marks = [MARKS[role] for role in roles]
         legend = role_legend(context, node, Counter(roles))
-        key = self.app.query_one(OverviewPage).located_key
-        if key:
-            located = ring.partition_of(key.encode("utf-8"))
-            marks[located] = KEY_MARK
-            place = f"{clip(key)} is in range {located}, on {', '.join(ring.owners[located])}"
-            legend.append(legend_line(KEY_MARK, place, use_symbols=use_symbols))
-            if key != self._shown_key:
-                self._first_range = located
+        grid, key = self.query_one(RangeGrid), self.app.query_one(OverviewPage).located_key
+        located = ring.partition_of(key.encode("utf-8")) if key else None
+        if located is not None and key != self._shown_key:
+            grid.cursor = located
         self._shown_key = key
-        pages = self._paint_grid(marks, use_symbols=use_symbols)
-        if pages > 1:
-            legend.append(Text("Press left or right for more ranges."))
+        grid.cursor %= ring.partitions
+        marks[grid.cursor] = CURSOR_MARK
+        if located is not None:
+            marks[located] = KEY_MARK
+            place = f"{clip(key)} is in range {located}"
+            legend.append(legend_line(KEY_MARK, place, use_symbols=use_symbols))
+        if located != grid.cursor:
+            place = "the cursor (left/right to move)"
+            legend.append(legend_line(CURSOR_MARK, place, use_symbols=use_symbols))
+        grid.paint(marks, use_symbols=use_symbols)
+        if grid.pages > 1:
+            legend.append(Text("For more ranges: Tab, then Page Down"))
         self._paint_legend(legend, ring.n)
+        self._paint_strip(context, grid.cursor)
+
+    def _paint_strip(self, context: RenderContext, index: int) -> None:
+        """Show the range under the cursor: below the grid, or beside it on a shorter screen."""
+        height, strip = self.app.size.height, strip_around(context.view, index)
+        below, beside = (self.query_one(name, StripPane) for name in ("#strip", "#side-strip"))
+        below.display = height >= STRIP_BELOW_HEIGHT_MIN
+        beside.display = not below.display and height >= STRIP_HEIGHT_MIN
+        self.set_class(beside.display, "-side-strip")
+        pane = below if below.display else beside
+        pane.paint(context, strip, f"around range {index}", lines_max=height // 4)
 
     def _paint_legend(self, legend: list[Text], replicas: int) -> None:
         """Show the legend, followed by the longest definition that fits."""
@@ -186,20 +202,3 @@ class VnodesPage(Page):
                 legend += lines
                 break
         notes.show(*legend)
-
-    def _paint_grid(self, marks: Sequence[Mark], *, use_symbols: bool) -> int:
-        """Draw the current page of ranges, and return the number of pages."""
-        ranges = len(marks)
-        pane = self.query_one("#range-grid", TextPane)
-        width, height = last_size(pane)
-        grid = fit_grid(ranges, width - LABEL_WIDTH, height, has_colors=not use_symbols)
-        self._page_size = grid.page_size
-        page = min(self._first_range, ranges - 1) // grid.page_size
-        pages = math.ceil(ranges / grid.page_size)
-        pane.show(*grid_lines(marks, grid, page, use_symbols=use_symbols))
-        title = f"{pluralize(ranges, 'range')} in token order"
-        if pages > 1:
-            title += f", {page + 1}/{pages}"
-        if title != pane.border_title:
-            pane.border_title = title
-        return pages

@@ -11,7 +11,8 @@ Building blocks:
 Page content:
 
 * `ring_pane`: the token ring. `ring_picture` chooses its content, and `ring_legend` has its legend.
-* `range_grid`: the token ranges in token order.
+* `range_grid`: the token ranges in token order. `strip_pane` shows the replicas of a few.
+* `copy_rows`: each node's copy of one key. `history_pane` shows the key's history.
 * `summary_panes`: the overview's conflicts, hint queues and repairs.
 * `convergence_text`: whether the replicas agree, and what repairs them.
 * `request_rows`: rows for the recent requests.
@@ -33,6 +34,5 @@ Above and below the page:
 * `status_bar`: the latest message.
 * `replay_control`: the playback position of a replay.
 * `prompt`: the input line for commands, filters and keys.
-* `copies_pane`: each node's copy of one key.
 * `narration_pane`: the narration of a demo or puzzle.
 """

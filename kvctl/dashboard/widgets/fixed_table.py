@@ -101,6 +101,8 @@ class Cell(NamedTuple):
     """
     separator: str = " "
     """The single character drawn between this cell and the next."""
+    full_text: str = ""
+    """The text to copy, if the cell shows only part of it."""
 
 
 UNKNOWN = Cell("-", DIM)
@@ -116,8 +118,8 @@ class Row(NamedTuple):
 
     def to_line(self) -> str:
         """Return the row as one line that is safe to paste, with tabs between the cells."""
-        texts = [self.full_text] if self.full_text else [cell.text.strip() for cell in self.cells]
-        return "\t".join(map(escape_unprintable, texts))
+        texts = [cell.full_text or cell.text.strip() for cell in self.cells]
+        return "\t".join(map(escape_unprintable, [self.full_text] if self.full_text else texts))
 
 
 class FixedTable(ScrollView, can_focus=True):

@@ -169,7 +169,7 @@ class PromptLine(Horizontal):
     def open(
         self,
         label: str,
-        callback: Callable[[str], None],
+        callback: Callable[[str], object],
         *,
         value: str = "",
         complete: Completer = _no_completion,

@@ -1,17 +1,22 @@
-"""A grid with one cell per token range, in token order, and its legend."""
+"""A grid with one cell per token range, in token order, and its cursor and its legend."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from itertools import groupby
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 from rich.text import Text
+from textual.binding import Binding, BindingType
+from textual.events import Click
+from textual.message import Message
 
-from kvctl.dashboard.model.range_map import Grid, RangeRole
+from kvctl.dashboard.model.range_map import Grid, RangeRole, fit_grid
 from kvctl.dashboard.widgets.glyphs import (
     DIM,
     MARK,
+    OK,
     PARTITIONED,
     RANGE_SHADES,
     RIM_DEGRADED,
@@ -19,6 +24,8 @@ from kvctl.dashboard.widgets.glyphs import (
     RIM_OK,
     SQUARE,
 )
+from kvctl.dashboard.widgets.wrapped_text import TextPane, last_size
+from kvctl.text.plural import pluralize
 
 LABEL_WIDTH = 6
 """The width of the number of the first range in each line, with a space after it."""
@@ -43,6 +50,68 @@ MARKS = {
 }
 KEY_MARK = Mark(MARK, "@")
 """The mark of the located key's range."""
+CURSOR_MARK = Mark(OK, "O")
+"""The mark of the range under the cursor, unless that is the key's range."""
+
+
+class RangeGrid(TextPane, can_focus=True):
+    """A pane that shows the page of ranges that contains the cursor."""
+
+    ALLOW_SELECT = False
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("up,k", "move_rows(-1)", "up", show=False),
+        Binding("down,j", "move_rows(1)", "down", show=False),
+        Binding("pageup", "turn(-1)", "previous page", show=False),
+        Binding("pagedown", "turn(1)", "next page", show=False),
+    ]
+
+    class Clicked(Message):
+        """A message posted when a click has moved the cursor."""
+
+    def __init__(self, *, id: str) -> None:
+        super().__init__(id=id)
+        self.cursor = 0
+        """The index of the selected range."""
+        self._ranges = 1
+        self._grid = Grid(1, 1, 1, 1)
+
+    @property
+    def pages(self) -> int:
+        """The number of pages that the ring needs."""
+        return math.ceil(self._ranges / self._grid.page_size)
+
+    def move(self, by: int) -> None:
+        """Move the cursor by a number of ranges, wrapping around as the ring does."""
+        self.cursor = (self.cursor + by) % self._ranges
+
+    def action_move_rows(self, by: int) -> None:
+        self.move(by * self._grid.columns)
+
+    def action_turn(self, by: int) -> None:
+        self.move(by * self._grid.page_size)
+
+    def on_click(self, event: Click) -> None:
+        """Move the cursor to the clicked range, or to the upper one if a cell shows two."""
+        grid = self._grid
+        x, y = event.get_content_offset_capture(self)
+        column = (x - LABEL_WIDTH) // grid.cell_width
+        offset = y * grid.columns * grid.rows_per_line + column
+        if 0 <= column < grid.columns and 0 <= offset < grid.page_size:
+            self.move(offset - self.cursor % grid.page_size)
+            self.post_message(self.Clicked())
+
+    def paint(self, marks: Sequence[Mark], *, use_symbols: bool) -> None:
+        """Draw the cursor's page of `marks`, which has an entry for every range."""
+        width, height = last_size(self)
+        self._ranges = len(marks)
+        self._grid = fit_grid(len(marks), width - LABEL_WIDTH, height, has_colors=not use_symbols)
+        page = self.cursor // self._grid.page_size
+        self.show(*grid_lines(marks, self._grid, page, use_symbols=use_symbols))
+        title = f"{pluralize(len(marks), 'range')} in token order"
+        if self.pages > 1:
+            title += f", {page + 1}/{self.pages}"
+        if title != self.border_title:
+            self.border_title = title
 
 
 def grid_lines(marks: Sequence[Mark], grid: Grid, page: int, *, use_symbols: bool) -> list[Text]:

@@ -117,7 +117,7 @@ class RingPicture(NamedTuple):
     """Each node's side of a network partition, if there is one."""
     rim_side: str = ""
     """The side of the network partition that `health` describes."""
-    title: str = "ring ownership by node"
+    title: str = "each node's share, its ranges grouped together"
     """The text below a strip that has no caption."""
 
 

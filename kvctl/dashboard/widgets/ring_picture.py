@@ -88,7 +88,7 @@ def ring_picture(context: RenderContext, selected: str, located_key: str) -> Rin
         context.offline,
         context.side_names,
         context.side_name(selected),
-        "ring ownership by node (v: virtual nodes)",
+        "each node's share, its ranges grouped (v: in order)",
     )
 
 

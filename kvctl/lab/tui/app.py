@@ -22,13 +22,12 @@ from kvctl.dashboard.screens import is_typing
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.dashboard.widgets.prompt import PromptLine
-from kvctl.engine.key_copies import KeyCopies
 from kvctl.lab.puzzles.puzzle import Puzzle
-from kvctl.lab.steps.admin_client import read_copies
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.cluster_view import LabFeed
 from kvctl.lab.tui.guide import GuidePane
 from kvctl.lab.tui.interpreter import LabInterpreter
+from kvctl.lab.tui.key_page import LabKeyPage
 from kvctl.lab.tui.lookup_runner import InlineLookupRunner
 from kvctl.lab.tui.lookups import LabLookups
 from kvctl.lab.tui.mode import FreePlay, LabMode
@@ -92,8 +91,8 @@ class LabApp(KvctlApp):
     def create_interpreter(self) -> CommandInterpreter:
         return LabInterpreter(self, self.lab, self._lab_mode, self.steps)
 
-    async def read_copies(self, key: bytes) -> KeyCopies:
-        return read_copies(self.lab.cluster, key)
+    def page_class(self, name: str) -> type[Page]:
+        return LabKeyPage if name == LabKeyPage.NAME else super().page_class(name)
 
     def on_mount(self) -> None:
         """Start the idle-time worker. Textual also calls the base class's handler."""
@@ -115,7 +114,8 @@ class LabApp(KvctlApp):
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Enable the arrow keys for undo and redo, as when replaying a recording."""
         if action == "seek":
-            return not is_typing(self) and len(self.screen_stack) == 1
+            is_taken = is_typing(self) or self.page.uses_arrow_keys
+            return not is_taken and len(self.screen_stack) == 1
         return super().check_action("command" if action == "type_step" else action, parameters)
 
     def action_step(self, line: str) -> None:

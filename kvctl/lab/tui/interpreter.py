@@ -18,7 +18,8 @@ from kvctl.lab.tui.step_runner import StepRunner
 from kvctl_node.errors import StoreError
 
 SAVE = ("save FILE", "Save the run as a lab script.")
-INSPECT = ("inspect KEY", "Show each node's copy of a key, without taking a step.")
+INSPECT = ("inspect KEY", "Show a key's copies and history, without taking a step.")
+_KEY_COMMANDS = ("inspect", "why", "key")
 
 
 class LabInterpreter:
@@ -54,7 +55,7 @@ class LabInterpreter:
             self._steps.show_guide()
         elif text in self._app.navigator.names:
             self._app.navigator.show_page(text)
-        elif first == "inspect":
+        elif first in _KEY_COMMANDS:
             return self._inspect(text)
         elif first == "save":
             return self._save(rest)

@@ -9,13 +9,16 @@ from datetime import UTC, datetime
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict
 from kvctl.analysis.event_format import describe_events
 from kvctl.analysis.key_history import parse_write
+from kvctl.analysis.key_log import KeyLog
 from kvctl.analysis.merkle_diff import TreeComparison, TreePosition
 from kvctl.analysis.merkle_lookup import fetch_comparison
 from kvctl.client.results import GetResult
+from kvctl.dashboard.key_reports import KeyHistory, KeyReport
 from kvctl.dashboard.node_queries import LogLine, Lookups, to_key_conflict
-from kvctl.lab.steps.admin_client import LabAdminClient
+from kvctl.lab.steps.admin_client import LabAdminClient, read_copies
 from kvctl.lab.steps.session import Run
 from kvctl_node.causality.expiry import hide_expired
+from kvctl_node.errors import StoreError
 from kvctl_node.protocol.events import NodeEvent
 
 
@@ -46,6 +49,17 @@ class LabLookups(Lookups):
                         writes = [parse_write(event) for event in events[result.text]]
                         by_key[result.text] = to_key_conflict(result, writes, cluster_id)
         return ConflictScan(cluster.wall_ms, tuple(by_key[key] for key in sorted(by_key)))
+
+    def key_report(self, key: str, *, with_history: bool) -> KeyReport:
+        """Read the simulated disks and events. The history is always included."""
+        log = KeyLog(key)
+        for event in self._run.cluster.node_events:
+            log.add(event)
+        history = KeyHistory(log.entries(), log.notes())
+        try:
+            return KeyReport(key, read_copies(self._run.cluster, key.encode()), history=history)
+        except StoreError as error:
+            return KeyReport(key, problem=error.message, history=history)
 
     def autoscale(self) -> None:
         """Return None, because the lab has no autoscaler."""

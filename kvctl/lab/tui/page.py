@@ -199,7 +199,7 @@ class LabPage(Page):
         """Create the page. If a guide says what to do, the page gives no advice of its own."""
         super().__init__()
         self._is_guided = is_guided
-        self._run = run
+        self.lab = run
         self._flights: dict[str, InFlightMessage] = {}
         self._follows_steps = True
         """False from a manual scroll of the step history until its text changes."""
@@ -212,7 +212,7 @@ class LabPage(Page):
             yield ButtonRow(BUTTONS)
             with panel("steps", VerticalScroll(id="lab-steps", can_focus=False)):
                 yield WrappedText(id="lab-told")
-        yield panel("sequence diagram", SequenceDiagram(self._run, id="lab-diagram"))
+        yield panel("sequence diagram", SequenceDiagram(self.lab, id="lab-diagram"))
 
     def on_resize(self) -> None:
         """Choose the layout, and name the key that shows the hidden panel."""
@@ -247,7 +247,7 @@ class LabPage(Page):
     # ------------------------------------------------------------ painting
 
     def paint(self, context: RenderContext) -> None:
-        self._paint_messages(context)
+        self.paint_messages(context)
         self._paint_records(context)
         diagram = self.query_one(SequenceDiagram)
         diagram.side_letters = context.view.side_letters
@@ -273,29 +273,30 @@ class LabPage(Page):
     def _history_lines(self) -> list[Text]:
         """Return the recent steps with their events, followed by the next steps to redo."""
         lines: list[Text] = []
-        for step in self._run.history[-STEPS_SHOWN:]:
+        for step in self.lab.history[-STEPS_SHOWN:]:
             lines.append(Text(f"> {step.line}", "bold"))
-            if step is self._run.history[-1]:
+            if step is self.lab.history[-1]:
                 for text, entry in describe_entries(step.entries):
                     lines.append(Text(f"  {text}", PLAIN if entry is None else entry_style(entry)))
             else:
                 lines += [Text(f"  {event}", DIM) for event in step.events]
         if self._is_guided:
             return lines or [Text("no steps yet", DIM)]
-        if self._run.redo_stack:
+        if self.lab.redo_stack:
             lines.append(Text("Press the right arrow key to run the next step:"))
             lines += [
-                Text(f"> {line}", DIM) for line in self._run.redo_stack[: -NEXT_SHOWN - 1 : -1]
+                Text(f"> {line}", DIM) for line in self.lab.redo_stack[: -NEXT_SHOWN - 1 : -1]
             ]
         return lines or [Text(line) for line in FIRST_STEPS]
 
-    def _paint_messages(self, context: RenderContext) -> None:
-        in_flight = self._run.cluster.in_flight
+    def paint_messages(self, context: RenderContext) -> None:
+        """List the messages in flight, which also updates `flight`."""
+        in_flight = self.lab.cluster.in_flight
         rows: list[Row] = []
         self._flights = {}
         for name, flight in in_flight.with_selectors():
             label = flight.label
-            style = WARN if flight.step == len(self._run.history) else ""
+            style = WARN if flight.step == len(self.lab.history) else ""
             style = BAD if is_rejection(flight.message) else style
             link = f"{flight.sender}>{flight.receiver}"
             cells = (link, label.kind.word, label.key, label.text)
@@ -315,7 +316,7 @@ class LabPage(Page):
 
         If a column per node would cut off the records, list each distinct record with its nodes.
         """
-        cluster = self._run.cluster
+        cluster = self.lab.cluster
         names = cluster.config.names
         rows = []
         for key in list(reversed(cluster.requested_keys))[:KEYS_SHOWN]:
@@ -341,7 +342,7 @@ class LabPage(Page):
         """Apply a step verb to the message under the cursor."""
         if self.flight is not None:
             self.post_message(self.Takes(self._step(verb)))
-        elif self._run.cluster.in_flight.flights:
+        elif self.lab.cluster.in_flight.flights:
             self.show_message("no message selected")
         else:
             self.show_message("no messages in flight", "press p to write a key")

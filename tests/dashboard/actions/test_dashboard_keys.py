@@ -47,17 +47,28 @@ def test_keys_work_when_pressed_and_when_their_labels_are_clicked() -> None:
         await dashboard.until(lambda: dashboard.app.page.NAME == "hints")
         await click("? help", "#keys")
         await dashboard.until(lambda: isinstance(dashboard.app.screen, HelpDialog))
-        assert "f deliver now" in dashboard.lines[4]
+        assert "f deliver now" in "".join(dashboard.lines[:9])
         await dashboard.press("escape", "2", "question_mark")
         assert "nodes: node status and" in dashboard.app.screen.query_one("#help").plain
-        await click("K          Crash", "#help")
+        await click("K kill", "#help")
         await dashboard.until(lambda: dashboard.cluster.calls == [("kill", "n1")])
 
     run_dashboard(scenario, *all_up())
 
 
+def test_help_starts_with_the_symbols_of_the_current_page() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("question_mark")
+        for text in ("✓ · ✗", "n3 for n1", "28+", "▂ degraded", "white mark", "K kill"):
+            assert text in dashboard.text, "the first screen has the symbols and the keys"
+        await dashboard.press("escape", "v", "question_mark")
+        assert "n5*" in dashboard.text and "n3 for n1" not in dashboard.text
+
+    run_dashboard(scenario, *all_up(), size=(80, 24))
+
+
 def test_help_and_wide_footer_list_every_key_and_symbol() -> None:
-    legend = help_text(OverviewPage()).plain.partition("Legend")[2]
+    legend = help_text(OverviewPage()).plain.partition("replay bar")[2]
     assert all(f"  {symbol}" in legend for symbol, _ in MARKS.values())
     keys = active_keys(ConflictsPage(), can_act=True)
     global_keys = global_footer_keys(can_act=True)
@@ -120,6 +131,7 @@ def test_filters_are_per_page_and_escape_goes_back_one_step() -> None:
 
         await dashboard.press("2", "w")
         await dashboard.type("user:42")
+        await dashboard.press("escape", "1")
         ring = dashboard.app.view.ring
         assert ring is not None
         partition = ring.partition_of(b"user:42")

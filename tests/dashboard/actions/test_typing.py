@@ -35,6 +35,7 @@ def test_prompt_captures_keys_completes_and_keeps_history() -> None:
         assert dashboard.app.query_one(OverviewPage).located_key == "K1K"
         await dashboard.press("colon")
         await dashboard.type("where b")
+        await dashboard.press("escape")
         await dashboard.press("slash", "up")
         assert prompt(dashboard).value == "", "filters have a separate history"
         await dashboard.press("escape", "colon", "tab", "x", "up", "up", "up")

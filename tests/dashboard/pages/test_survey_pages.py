@@ -121,6 +121,21 @@ def test_pages_show_known_values_and_a_dash_for_unknown_ones() -> None:
     run(scenario, is_local=False)
 
 
+@pytest.mark.ci
+def test_the_key_page_shows_the_token_and_the_replicas() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("w")
+        await dashboard.type("ab")
+        assert "token 2 is in range 2 of 3" in dashboard.text
+        assert re.search(r"range +1 +\[2\] +0\nreplicas +n2 +n3 +n1", dashboard.text)
+        assert re.search(r"n3 +replica, down", dashboard.text)
+        assert "fallback" not in dashboard.text and "loading" not in dashboard.text
+        await dashboard.press("question_mark")
+        assert "suspect_after_ms" not in dashboard.app.screen.query_one("#help").plain
+
+    run(scenario, is_local=False)
+
+
 def test_faults_are_refused_on_a_cluster_given_by_url() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         for key, command in zip("KXHF", ("kill", "partition", "heal", "repair"), strict=True):

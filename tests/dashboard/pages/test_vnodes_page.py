@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.dashboard.model.range_map import CHANGE_SHOWN_MS, RangeRole, fit_grid, range_roles
 from kvctl.dashboard.widgets.glyphs import MARK, RANGE_SHADES
+from kvctl.dashboard.widgets.range_grid import CURSOR_MARK, RangeGrid
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.ring.partition_map import PartitionMap
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_dashboard
@@ -69,11 +70,13 @@ def test_all_1024_ranges_are_drawn_at_80x24_for_the_selected_node() -> None:
         for node in NAMES[:2]:
             await dashboard.settle()
             is_highlighted = [color in RANGE_SHADES for color in half_block_colors(dashboard)]
-            assert is_highlighted == [node in row for row in RING.owners]
-            assert f"{sum(is_highlighted)} ranges replicated on {node}" in dashboard.text
+            expected = [node in row for row in RING.owners]
+            assert is_highlighted[1:] == expected[1:], "the cursor covers the first range"
+            assert f"{sum(expected)} ranges replicated on {node}" in dashboard.text
             await dashboard.press("down")
         await dashboard.press("w")
         await dashboard.type("cart")
+        await dashboard.press("escape")
         assert half_block_colors(dashboard).index(MARK) == RING.partition_of(b"cart")
         await dashboard.press("escape")
         assert MARK not in half_block_colors(dashboard)
@@ -87,20 +90,38 @@ def test_a_large_ring_is_paged_without_leaving_out_a_range() -> None:
     ring = make_ring(partitions=2048)
 
     async def scenario(dashboard: Dashboard) -> None:
-        await dashboard.press("v")
+        await dashboard.press("v", "tab")
         await dashboard.settle()
-        symbols = ""
-        for page in range(1, 5):
-            assert f"2,048 ranges in token order, {page}/4" in dashboard.text
-            symbols += "".join(re.findall(r"^ *\d+ ([#.]{32})", dashboard.text, re.MULTILINE))
-            await dashboard.press("right")
-        assert symbols == "".join("#" if "n1" in row else "." for row in ring.owners)
-        await dashboard.press("left", "w")
+        symbols, pages = "", dashboard.app.query_one(RangeGrid).pages
+        for page in range(1, pages + 1):
+            assert f"2,048 ranges in token order, {page}/{pages}" in dashboard.text
+            symbols += "".join(re.findall(r"^ *\d+ ([#.O]{32})", dashboard.text, re.MULTILINE))
+            await dashboard.press("pagedown")
+        expected = ["#" if "n1" in row else "." for row in ring.owners]
+        assert all(seen in (true, "O") for seen, true in zip(symbols, expected, strict=True))
+        await dashboard.press("w")
         await dashboard.type("cart")
+        await dashboard.press("escape")
         [(first, before)] = re.findall(r"^ *(\d+) ([#.]*)@", dashboard.text, re.MULTILINE)
         assert int(first) + len(before) == ring.partition_of(b"cart")
 
     run_dashboard(scenario, *observed(ring), size=(80, 24), ascii=True)
+
+
+def test_the_strip_follows_the_cursor_around_the_ring() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("v")
+        for keys, index in (("right", 1), ("left left", 1023), ("tab down", 31), ("up", 1023)):
+            await dashboard.press(*keys.split())
+            assert half_block_colors(dashboard).index(CURSOR_MARK.color) == index
+            [y] = [y for y, line in enumerate(dashboard.lines) if f"[{index}]" in line]
+            x = dashboard.lines[y].index("[")
+            column = tuple(line[x : x + 2] for line in dashboard.lines[y + 1 : y + 4])
+            assert column == RING.owners[index]
+        await dashboard.pilot.click(RangeGrid, offset=(11, 2))
+        await dashboard.until(lambda: "[69]" in dashboard.text)
+
+    run_dashboard(scenario, *observed(RING), size=(80, 24))
 
 
 @pytest.mark.parametrize("has_colors", [True, False])

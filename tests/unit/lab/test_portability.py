@@ -20,7 +20,7 @@ USE_THE_LAB = f"""
 import sys
 sys.modules.update(dict.fromkeys({UNAVAILABLE}))  # Importing one of these now fails.
 
-import kvctl.dashboard.widgets.copies_pane
+import kvctl.lab.tui.key_page
 import kvctl.lab.browser.session
 from kvctl.dashboard.actions.commands import resolve_command
 from kvctl.dashboard.pages import PAGES, page_class
