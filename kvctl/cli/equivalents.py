@@ -165,7 +165,9 @@ _CONTAINER_TOOLS = (
     Equivalent(["apply"], "`up --config FILE`"),
     Equivalent(["port-forward"], "run `kvctl gateway http` or `kvctl gateway redis`"),
     Equivalent(["top"], "`status --watch`"),
-    Equivalent(["scale"], "`node add --count`"),
+    Equivalent(
+        ["scale"], "run `kvctl node add --count N` to add N more nodes, or `kvctl node rm NODE`"
+    ),
     Equivalent(["unpause"], "`resume`"),
     Equivalent(["config view"], "`config show`"),
     Equivalent(["config use-context"], "pass `-c NAME` to each command, or set KVCTL_CLUSTER"),
@@ -249,7 +251,11 @@ _SETTING_NAMES = (
     ),
 )
 _ARGUMENT_MISTAKES = (
-    Equivalent(["put ..."], "quote a value that contains spaces: `kvctl put KEY 'TWO WORDS'`"),
+    Equivalent(
+        ["put ..."],
+        "put one key at a time, and quote a value that contains spaces: "
+        "`kvctl put KEY 'TWO WORDS'`",
+    ),
     Equivalent(
         ["put -..."], "use -- before a value that starts with a dash: `kvctl put KEY -- -5`"
     ),

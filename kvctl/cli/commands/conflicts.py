@@ -70,6 +70,10 @@ def conflicts(
         run.out.note_if_table(f"no {'reachable ' if gaps else ''}keys{matching} have siblings")
     if not count:
         run.warn_if_pattern("conflicts", prefix)
+        if prefix in (b"list", b"ls", b"show", b"all"):
+            run.out.note(
+                f"hint: {prefix.decode()!r} is a key prefix here; omit it to match all keys"
+            )
 
 
 class _ConflictListing:

@@ -153,6 +153,9 @@ def _hint_for_name(command: str, typed: str, parameters: Sequence[Parameter]) ->
         return hint
     if name in ("all", "nodes", *SHOW_WORDS.split()):
         return ""  # The command already covers everything that it can.
+    if [match.candidate.text for match in search_commands([name])][:1] == [command]:
+        # The word describes the whole command, as in `metrics --prometheus`, and not one option.
+        matches = [match for match in matches if not match.candidate.text.startswith("-")]
     described = [match for match in matches if match.is_complete and match.score >= _HELP_SCORE_MIN]
     return (
         ("" if index.knows(name) else _suggest(_misspellings(name, parameters)))

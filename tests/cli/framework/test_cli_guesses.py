@@ -112,6 +112,12 @@ def test_any_word_gets_a_printable_usage_error(word: str, kvctl: Command) -> Non
         assert outcome.code == 2 and "\x1b" not in outcome.stderr
 
 
+@pytest.mark.usefixtures("store")
+def test_a_verb_that_was_taken_as_a_prefix_is_pointed_out(kvctl: Command) -> None:
+    outcome = kvctl("conflicts", "list")
+    assert outcome.code == 0 and "prefix" in outcome.stderr
+
+
 @pytest.mark.usefixtures("simulated")
 def test_quorums_can_be_written_in_capitals(kvctl: Command) -> None:
     assert kvctl("-c", "demo", "put", "k", "v", "-W", "3").code == 0

@@ -162,7 +162,8 @@ def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
         (
             "put a b c",
             "unexpected argument 'c'",
-            "quote a value that contains spaces: `kvctl put KEY 'TWO WORDS'`",
+            "put one key at a time, and quote a value that contains spaces: "
+            "`kvctl put KEY 'TWO WORDS'`",
         ),
         ("stop", "no nodes specified", "specify one or more nodes, or use --all"),
         ("kill n1 --all", "--all cannot be used together with node names", ""),
