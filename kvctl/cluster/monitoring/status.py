@@ -108,14 +108,7 @@ def run_health_check(
     running = [name for name, state in states.items() if state is ProcessState.RUNNING]
     elsewhere = [name for name in nodes_elsewhere(directory, processes) if name in states]
     states |= dict.fromkeys(elsewhere, ProcessState.RUNNING)
-    snapshots: Snapshots = {}
-    transports: dict[str, str] = {}
-    views: dict[str, ChangesAnswer] = {}
-    if running or elsewhere:
-        with AdminClient(directory, config, timeout_s=timeout_s) as nodes:
-            snapshots = nodes.status(running + elsewhere)
-            transports = nodes.connections.transports
-            views = nodes.query(dict.fromkeys(snapshots, NoArguments()), CHANGES, may_refuse=True)
+    snapshots, transports, views = _query_nodes(directory, config, running + elsewhere, timeout_s)
     outdated = other_releases({name: processes[name] for name in running})
     shares = replica_shares(initial_topology(config).old.rows)
     epochs = [snapshot.ring_epoch for snapshot in snapshots.values()]
@@ -161,6 +154,19 @@ def run_health_check(
         split=describe_split(views) or UNSET,
         slow_motion=any(snapshot.slow_motion for snapshot in snapshots.values()) or UNSET,
     )
+
+
+def _query_nodes(
+    directory: ClusterDirectory, config: ClusterConfig, names: list[str], timeout_s: float
+) -> tuple[Snapshots, dict[str, str], dict[str, ChangesAnswer]]:
+    """Return the snapshot, the transport and the topology of each node that responds."""
+    if not names:
+        return {}, {}, {}
+    with AdminClient(directory, config, timeout_s=timeout_s) as nodes:
+        snapshots = nodes.status(names)
+        transports = nodes.connections.transports
+        views = nodes.query(dict.fromkeys(snapshots, NoArguments()), CHANGES, may_refuse=True)
+    return snapshots, transports, views
 
 
 def _blocked_note(
