@@ -23,6 +23,7 @@ from kvctl.client.batch import default_in_flight
 from kvctl.client.batch_protocols import OnRequest, ReadWriteBatch
 from kvctl.client.operations import DELETE, GET, PUT, GetOptions, PutOptions, Support, WriteOptions
 from kvctl.stores.base import ReadResult, Store, StoreRecord, StoreRequest, decode_key, encode_key
+from kvctl.stores.connect_errors import PERMISSION_HINT
 from kvctl.stores.registry import open_target
 from kvctl.stores.target import DEFAULT_OPTIONS, RequestOptions, Target
 from kvctl_node.config.data_centers import Quorum
@@ -237,11 +238,16 @@ class StoreClient:
             if keys_only:
                 yield from (StoreRecord(key, ()) for key in store.keys(text))
                 return
-            for record in store.records(text):
-                if record.values is None:
-                    self.skipped[NO_VALUE] += 1
-                    continue
-                yield record
+            try:
+                for record in store.records(text):
+                    if record.values is None:
+                        self.skipped[NO_VALUE] += 1
+                        continue
+                    yield record
+            except StoreError as error:
+                if error.hint == PERMISSION_HINT and not text:
+                    error.hint += ", or give a key prefix if the user can read only some keys"
+                raise
 
     def describe(self) -> Target:
         """Return the target in place of a cluster description.

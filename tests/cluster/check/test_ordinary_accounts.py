@@ -104,6 +104,15 @@ def test_dump_says_so_if_it_cannot_see_the_other_databases(command, tmp_path):
 
 
 @needs_redis
+def test_a_dump_that_meets_a_forbidden_redis_key_suggests_a_prefix(command, tmp_path):
+    with redis_server(tmp_path / "redis") as url:
+        command("load", "--target", url, stdin=b'{"key": "other", "value": "1"}')
+        reader = add_redis_user(url, parse_url(url).servers, "reader", DUMP)
+        assert "prefix" in command("dump", "-o", "json", "--target", reader).error["hint"]
+        assert command("dump", "app/", "--target", reader).code == 0
+
+
+@needs_redis
 @pytest.mark.parametrize("form", ["{}", "{}/1", ":secret@{}", "app:secret@{}/1"])
 def test_a_sentinel_is_named(command, tmp_path, form):
     with restricted_stores.redis_sentinel(tmp_path / "sentinel") as address:
@@ -175,7 +184,8 @@ def etcd(request, tmp_path):
 def test_etcd_users_load_dump_and_bench_within_their_prefix(etcd, command):
     writer, reader = etcd.add_user("writer", "READWRITE"), etcd.add_user("reader", "READ")
     assert_round_trip(command, writer, reader)
-    assert_denied(command("dump", "--target", reader))
+    assert_denied(everything := command("dump", "--target", reader))
+    assert "prefix" in everything.stderr
     assert_denied(command("load", "--in-flight=4", "--target", reader, stdin=INPUT))
     bench = etcd.add_user("bench", "READWRITE", b"bench/")
     benched = command("bench", "--time=0.2s", "--keys=20", "--in-flight=2", "--target", bench)
