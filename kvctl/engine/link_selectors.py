@@ -166,7 +166,8 @@ def parse_links(
         if not (sender and arrow and receiver) or is_self_link:
             raise InvalidRequestError(
                 f"invalid link {description!r}",
-                hint="use 'n1>n2' for one direction or 'n1<>n2' for both, including the quotes",
+                hint="use 'n1>n2' for one direction, 'n1<>n2' for both, or 'n1<>*' for all of a "
+                "node's links, including the quotes",
             )
         for source in _resolve_endpoint(names, sender, dc_nodes):
             for target in _resolve_endpoint(names, receiver, dc_nodes):
