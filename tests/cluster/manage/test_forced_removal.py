@@ -1,0 +1,104 @@
+"""Tests for real nodes that are started after their force-removal was interrupted."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+import kvctl
+from kvctl.cluster.membership.manager import Members
+from kvctl.errors import ContradictionError
+from tests.cli.cli_run import Command
+
+pytestmark = pytest.mark.ci
+Shell = Callable[..., str]
+
+
+@pytest.fixture
+def sh(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Shell]:
+    """A function that runs command lines, checks their exit codes, and returns the last output."""
+
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path / "home"))
+    command = Command(monkeypatch)
+
+    def run(script: str, code: int | None = 0) -> str:
+        for line in script.split(";"):
+            result = command(*shlex.split(line))
+            assert code in (None, result.code), (line, result.stderr)
+        return result.text + result.stderr
+
+    yield run
+    run("down --purge")
+
+
+def begin_and_die(sh: Shell, line: str) -> str:
+    """Run a membership command as if it were killed once the change has begun."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Members, "detach", Mock())
+        return sh(f"{line} --no-wait")
+
+
+def test_removed_nodes_reject_writes_and_say_how_to_go_on(sh: Shell) -> None:
+    sh("up -n 5; kill n4 n5")
+    begin_and_die(sh, "node rm n4 n5 --lost")
+    outputs = [
+        sh("down; start n4 n5"),
+        sh("put order paid", code=3),
+        sh("status --check", code=1),
+        sh("doctor", code=1),
+    ]
+    assert all("node rm n1 n2 n3 --lost --force`" in output for output in outputs)
+    sh("status --check-quorum", code=1)
+    sh("up; put order paid")
+
+
+def test_lock_is_granted_again_only_after_an_overruling(sh: Shell) -> None:
+    sh("up -n 3 --linearizable lock/; kill n1 n2")
+    begin_and_die(sh, "node rm n1 n2 --lost --force")
+    sh("put lock/a alice --if-absent; down; start n1 n2")
+    sh("put lock/a bob --if-absent", code=3)
+    cluster = kvctl.Cluster("default")
+    with pytest.warns(UserWarning, match=r"lost\+found"):
+        with pytest.raises(ContradictionError):
+            cluster.remove_node("n3", lost=True)
+        cluster.remove_node("n3", lost=True, force=True)
+    sh("put lock/a bob --if-absent; status --check")
+    assert "lock/a\tconflict" in sh("recover", code=1)
+
+
+def test_older_linearizable_value_does_not_erase_an_overruled_write(
+    sh: Shell, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    sh("up -n 3 --linearizable lock/; put lock/a old; kill n1 n2")
+    begin_and_die(sh, "node rm n1 n2 --lost --force")
+    sh("put lock/a new; put plain v; down; start n1 n2")
+    sh("get lock/a; get lock/a; get lock/a", code=None)
+    monkeypatch.setattr(Members, "_begin_now", Mock(side_effect=KeyboardInterrupt))
+    sh("node replace n3 --lost --force", code=130)
+    sh("up; wait converged; status --check")
+    sh("doctor", code=1)
+    sh(f"recover --export {tmp_path}/saved.jsonl", code=1)
+    assert '"new"' in (tmp_path / "saved.jsonl").read_text()
+    sh("recover", code=1)
+    assert sh("get plain").strip() == "v"
+
+
+@pytest.mark.parametrize("start", ["up", "start --all --no-wait"])
+def test_removal_that_came_to_nothing_blocks_no_node(sh: Shell, start: str) -> None:
+    sh("up -n 3; kill n2 n3")
+    sh("node rm n2 n3 --lost --timeout 1s", code=124)
+    sh(f"down; {start}; wait ready; put k v -w 3; status --check")
+
+
+def test_corrupt_record_is_reported_and_starts_no_node(sh: Shell) -> None:
+    sh("up -n 1; down")
+    path = kvctl.Cluster("default").directory.path / "removals.json"
+    path.write_text("{")
+    assert str(path) in sh("up", code=2)
+    assert str(path) in sh("doctor", code=1)
+    path.unlink()
+    sh("up")
