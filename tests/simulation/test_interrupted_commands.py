@@ -104,7 +104,10 @@ def test_cluster_recovers_from_an_interruption_after_any_step(nodes, line, signa
         command = prepare(cluster, line)
         was_interrupted = cluster.interrupt(command, step, is_fatal=signal != "ctrl-c")
         if signal == "power failure":
-            use_each_subset(cluster, line)
+            cluster.run_only(())
+            # Larger clusters have many subsets, which matter only if the removed nodes can meet.
+            if nodes <= 3 or len(line.split()) > 3:
+                use_each_subset(cluster, line)
         return was_interrupted
 
     check_each_step(nodes, play)

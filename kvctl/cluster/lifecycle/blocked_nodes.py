@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from kvctl.cluster.membership.blocking import release_nodes, stuck_nodes
+from kvctl.cluster.membership.progress import are_voting, has_quorum
+from kvctl.cluster.membership.restore_votes import Responses
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.processes.discovery import running_nodes
@@ -30,8 +32,8 @@ def review_blocked(state: LockedState, nodes: AdminClient, running: Sequence[str
 def review_without_waiting(state: LockedState) -> list[str]:
     """Do the same for a command that does not wait until the nodes are ready.
 
-    If a blocked node is running, the command still waits for the nodes to respond. The node might
-    otherwise stay blocked in a healthy cluster.
+    If a blocked node is running, the command still waits for the nodes to respond and to finish a
+    vote. The node might otherwise stay blocked in a healthy cluster.
     """
     if not (state.removals and state.processes(state.removals.keys() & state.config.names)):
         return []
@@ -39,10 +41,14 @@ def review_without_waiting(state: LockedState) -> list[str]:
         for _ in poll(_RESPONSE_TIMEOUT_S, every_s=_POLL_INTERVAL_S):
             running = running_nodes(state.processes())
             responses = nodes.broadcast(CHANGES, running)
-            if len(responses) == len(running):
+            if len(responses) == len(running) and not _is_deciding(responses):
                 break
     release_nodes(state, responses)
     return stuck_nodes(state.removals, state.config.names, responses)
+
+
+def _is_deciding(responses: Responses) -> bool:
+    return are_voting(responses) and has_quorum(responses)
 
 
 def warn_of_blocked(state: LockedState, names: Collection[str]) -> None:

@@ -233,6 +233,7 @@ def wipe_nodes(
     ]
     if to_restart:
         stop_nodes(state, to_restart, desired_state=RUNNING)
+    save_overruled_disks(state, names)
     for name in names:
         record_identity(state, name)
         _delete_data(state, name)

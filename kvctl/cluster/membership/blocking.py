@@ -96,11 +96,12 @@ def _has_lapsed(
     """Return True if no unresponsive node can know a topology that marks the node as lost.
 
     Any quorum includes a voter that has accepted or learned the result of a vote. A topology that
-    skipped the vote may be on a single node, so every remaining member has to respond.
+    skipped the vote may be on a single node, so every remaining member has to respond. That
+    includes those that `newest` lists as lost, because it may be a blocked node's outdated view.
     """
     if are_voting(responses):
         return False
-    if set(remaining).difference(newest.lost) <= responses.keys():
+    if responses.keys() >= set(remaining):
         return True
     return newest.epoch >= removal.epoch and not removal.skips_vote and has_quorum(responses)
 

@@ -39,6 +39,15 @@ def membership_diagnoses(
     cluster: LockedDeployment, responses: Responses, outdated: Collection[str] = ()
 ) -> Iterator[Diagnosis]:
     """Report the problems that the responses show. The `outdated` nodes run another release."""
+    for name, removal in cluster.removals.items():
+        if removal.is_overruled:
+            yield Diagnosis(
+                "overruled_disk",
+                name,
+                f"{name} was overruled, and may hold writes that are no longer served",
+                "move its directory to lost+found, where `kvctl recover` reads it",
+                partial(cluster.save_overruled_disks, [name]),
+            )
     if split := describe_split({**responses, **stopped_winners(cluster, responses)}):
         fix = _split_fix(cluster, responses, outdated)
         yield Diagnosis("split_cluster", cluster.config.name, split, *fix)

@@ -17,9 +17,9 @@ from typing import NamedTuple
 from kvctl.cluster.membership.blocking import open_removals, release_nodes
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.lost_nodes import declare_lost, require_responses
-from kvctl.cluster.membership.progress import active_members, has_quorum, newest_response
+from kvctl.cluster.membership.progress import active_members, has_quorum, newest_response, voters
 from kvctl.cluster.membership.propose import check_version, plan_change
-from kvctl.cluster.membership.restore_votes import Responses
+from kvctl.cluster.membership.restore_votes import Responses, new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import ContradictionError
@@ -111,14 +111,28 @@ def overrule(
             if version is not None:
                 check_version(version, wanted, plan)
     require_responses(cluster, found.losers, found.side, found.topology)
+    names = tuple(dict.fromkeys(found.losers + found.change.leaving))
+    _require_voter(found, names)
     if not wanted.by_force:
         raise ContradictionError(
             f"removing {', '.join(wanted.lost)} would overrule the force-removal of "
-            f"{', '.join(found.released)}, and discard the writes since then",
+            f"{', '.join(found.released)}, and stop serving the writes since then",
             hint="run `kvctl up` to start the other members; if they are gone for good, add "
             "--force (in Python, `force=True`)",
         )
-    names = tuple(dict.fromkeys(found.losers + found.change.leaving))
-    declare_lost(cluster, names, by_force=True, timeout_s=timeout_s, released=found.released)
-    cluster.save_overruled_disks(found.losers)
+    try:
+        declare_lost(cluster, names, by_force=True, timeout_s=timeout_s, released=found.released)
+    finally:
+        cluster.save_overruled_disks(found.losers)
     return True
+
+
+def _require_voter(found: Overruling, names: tuple[str, ...]) -> None:
+    """Raise `ContradictionError` if no voter would remain, because the nodes would reject that."""
+    readmitted = new_disks(found.side, found.topology).keys() & found.topology.lost
+    if not readmitted and set(voters(found.topology)) <= set(names):
+        raise ContradictionError(
+            f"cannot overrule the force-removal of {', '.join(found.released)}: no node that has "
+            "finished joining the cluster would remain",
+            hint="run `kvctl up` to start the other members",
+        )

@@ -40,9 +40,13 @@ def describe_block(*names: str) -> str:
 
 
 def block_hint(configured: Iterable[str], removals: Removals, tool: str = "kvctl") -> str:
-    """Return how to go on with blocked nodes. `tool` is the start of each suggested command."""
+    """Return how to go on with blocked nodes. `tool` is the start of each suggested command.
+
+    The command omits `--force`, so that it is harmless if it is run after the nodes have rejoined.
+    """
     others = " ".join(name for name in configured if name not in removals)
     return (
         f"run `{tool} up` to start the other members, and heal any partition; if they are gone for "
-        f"good, run `{tool} node rm {others} --lost --force` to overrule the removal"
+        f"good, run `{tool} node rm {others} --lost`, which asks for --force to overrule the "
+        "removal"
     )

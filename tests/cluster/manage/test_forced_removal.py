@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 import kvctl
+from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.membership.manager import Members
 from kvctl.errors import ContradictionError
 from tests.cli.cli_run import Command
@@ -51,7 +52,7 @@ def test_removed_nodes_reject_writes_and_say_how_to_go_on(sh: Shell) -> None:
         sh("status --check", code=1),
         sh("doctor", code=1),
     ]
-    assert all("node rm n1 n2 n3 --lost --force`" in output for output in outputs)
+    assert all("node rm n1 n2 n3 --lost`" in output for output in outputs)
     sh("status --check-quorum", code=1)
     sh("up; put order paid")
 
@@ -61,7 +62,7 @@ def test_lock_is_granted_again_only_after_an_overruling(sh: Shell) -> None:
     begin_and_die(sh, "node rm n1 n2 --lost --force")
     sh("put lock/a alice --if-absent; down; start n1 n2")
     sh("put lock/a bob --if-absent", code=3)
-    cluster = kvctl.Cluster("default")
+    cluster = kvctl.Cluster(name="default")
     with pytest.warns(UserWarning, match=r"lost\+found"):
         with pytest.raises(ContradictionError):
             cluster.remove_node("n3", lost=True)
@@ -87,7 +88,31 @@ def test_older_linearizable_value_does_not_erase_an_overruled_write(
     assert sh("get plain").strip() == "v"
 
 
-@pytest.mark.parametrize("start", ["up", "start --all --no-wait"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "wipe n3",
+        *(pytest.param(line, marks=pytest.mark.long) for line in ("doctor --fix", "start n3")),
+    ],
+)
+def test_overruled_disk_is_saved_even_if_the_command_is_killed_first(
+    sh: Shell, command: str
+) -> None:
+    sh("up -n 3; kill n1 n2")
+    begin_and_die(sh, "node rm n1 n2 --lost --force")
+    sh("put k v; down; start n1 n2")
+    with pytest.MonkeyPatch.context() as patch:
+        killed = Mock(side_effect=KeyboardInterrupt)
+        patch.setattr(LockedLocalDeployment, "save_overruled_disks", killed)
+        sh("node rm n3 --lost --force", code=130)
+    sh(command, code=None)
+    sh("up; wait converged; recover")
+    assert sh("get k").strip() == "v"
+
+
+@pytest.mark.parametrize(
+    "start", [pytest.param("up", marks=pytest.mark.long), "start --all --no-wait"]
+)
 def test_removal_that_came_to_nothing_blocks_no_node(sh: Shell, start: str) -> None:
     sh("up -n 3; kill n2 n3")
     sh("node rm n2 n3 --lost --timeout 1s", code=124)
@@ -96,7 +121,7 @@ def test_removal_that_came_to_nothing_blocks_no_node(sh: Shell, start: str) -> N
 
 def test_corrupt_record_is_reported_and_starts_no_node(sh: Shell) -> None:
     sh("up -n 1; down")
-    path = kvctl.Cluster("default").directory.path / "removals.json"
+    path = kvctl.Cluster(name="default").directory.path / "removals.json"
     path.write_text("{")
     assert str(path) in sh("up", code=2)
     assert str(path) in sh("doctor", code=1)

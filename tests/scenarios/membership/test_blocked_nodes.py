@@ -9,7 +9,7 @@ import pytest
 
 from kvctl.cluster.membership.finalize import finalize_change
 from kvctl.cluster.membership.lost_nodes import declare_lost
-from kvctl.engine.change_request import decommission_request, replacement_request
+from kvctl.engine.change_request import bootstrap_request, decommission_request, replacement_request
 from kvctl.errors import ContradictionError, WaitTimeoutError
 from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.consensus_messages import MapAccepted
@@ -111,6 +111,19 @@ def test_admission_among_blocked_nodes_releases_none_of_them(up):
     assert not serves(cluster, "n3")
 
 
+def test_outdated_view_of_a_blocked_node_releases_no_node(up):
+    cluster = up(3)
+    mark_lost(cluster, "n3")
+    cluster.run_for(2)
+    cluster.run_only(["n1", "n3"])
+    cluster.run_for(20)
+    finalize_change(cluster.deployment)
+    mark_lost(cluster, "n1 n2")
+    cluster.start_only(["n2"])
+    assert cluster.topology("n2").lost == {"n3"}
+    assert set(cluster.removals) == {"n1", "n2"}
+
+
 def test_timeout_keeps_the_block_until_a_quorum_has_no_vote_open(up):
     cluster = up(3)
     with pytest.raises(WaitTimeoutError):
@@ -182,6 +195,18 @@ def test_rejected_overruling_has_no_effect(up, running, by_force, error):
     with pytest.raises(error):
         cluster.members.begin(removal(cluster, "n3", by_force=by_force))
     assert cluster.removals == before and not cluster.saved_nodes
+
+
+def test_joining_node_cannot_overrule(up):
+    cluster = up(3)
+    cluster.tap = lambda _, __, message: not isinstance(message, MerkleQuery)
+    cluster.members.begin(bootstrap_request(cluster.config))
+    cluster.run_for(1)
+    mark_lost(cluster, "n4")
+    cluster.start_only(["n4"])
+    with pytest.raises(ContradictionError):
+        cluster.force_remove(["n1", "n2", "n3"])
+    assert set(cluster.removals) == {"n4"} and not cluster.saved_nodes
 
 
 @pytest.mark.parametrize("is_running", [False, True])
