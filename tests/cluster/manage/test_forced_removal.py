@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 import kvctl
+from kvctl.cluster.membership import propose
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.membership.manager import Members
 from kvctl.errors import ContradictionError
@@ -78,9 +79,10 @@ def test_older_linearizable_value_does_not_erase_an_overruled_write(
     begin_and_die(sh, "node rm n1 n2 --lost --force")
     sh("put lock/a new; put plain v; down; start n1 n2")
     sh("get lock/a; get lock/a; get lock/a", code=None)
-    monkeypatch.setattr(Members, "_begin_now", Mock(side_effect=KeyboardInterrupt))
+    monkeypatch.setattr(propose, "_plan_after_loss", Mock(side_effect=KeyboardInterrupt))
     sh("node replace n3 --lost --force", code=130)
     sh("up; wait converged; status --check")
+    assert sh("get lock/a").strip() == "old"
     sh("doctor", code=1)
     sh(f"recover --export {tmp_path}/saved.jsonl", code=1)
     assert '"new"' in (tmp_path / "saved.jsonl").read_text()
