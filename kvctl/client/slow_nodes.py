@@ -9,8 +9,12 @@ is a quorum read of an absent key, so only a node that can coordinate passes it.
     0.1 s   It is unanswered, so n2 and two of its peers get a health check.
     0.2 s   A peer has passed promptly, n2 has not, and the request is still unanswered: n2 is slow.
 
-The request is the oldest that the node owes. A node that is working through a long queue answers
-that one during the comparison, and so does not count as slow.
+The request is the oldest that the node owes. A node that is working through a long queue keeps
+answering its oldest request, so it gets no checks and does not count as slow.
+
+The suspect gets checks in several of its replica sets, and needs to pass only one. During a network
+partition, every node can lose the quorum for some of its keys. Bypassing such a node would not
+help, and would move keys across the partition, which leaves siblings.
 
 Comparisons continue while a node is slow, and the first check that it passes in time ends that
 state. So does a lack of evidence for `VERDICT_LIFETIME_S`, as when the other nodes become slow too.
@@ -34,24 +38,28 @@ from kvctl.client.request import Pending, PendingRead
 from kvctl.client.routing import Router
 from kvctl_node.protocol.client_messages import HEALTH_CHECK_PREFIX, ClientGet, ClientPut, GetDone
 
-SUSPECT_AFTER_S = 0.075
-"""A request that has waited this long starts a comparison at the next sweep."""
+AGE_MIN_S = 0.03
+"""Younger requests are ignored."""
+STALL_S = 0.045
+"""A comparison starts when a node's oldest request has been the same for this long (one sweep)."""
 PROMPT_S = 0.1
 """A peer must pass its check within this time, and the suspect gets at least as long."""
 SLOW_FACTOR = 3
 """The suspect also gets this multiple of the time that the fastest peer took."""
 PEERS_MAX = 2
+REPLICA_SETS_MAX = 6
+"""The number of checks for a suspect. With N=3, they cover all replica sets of up to five nodes."""
 INTERVAL_S = 0.2
 """The pause after a comparison that had a prompt peer, if a request is still waiting."""
 BACKOFF_MIN_S, BACKOFF_MAX_S = 0.025, 2.0
-"""The range of the pause after a comparison without a prompt peer. It doubles each time."""
+"""The range of the pause after any other comparison. It doubles each time."""
 VERDICT_LIFETIME_S = 2.0
 SWEEP_GAP_MAX_S = 0.15
 """After a longer gap between two sweeps, the client was not running and starts measuring again."""
 CHECK_DEADLINE_MS = 1000
 """The time for which a node works on a health check. It allows for a client's clock being off."""
 _KEYS_PER_NODE_MAX = 20
-"""Bounds the search for a check's key, since a node that is joining or leaving may have none."""
+"""Bounds the search for the checks' keys, since a node may be in few replica sets or in none."""
 
 
 class DetectorLoop(Protocol):
@@ -68,10 +76,11 @@ class _Suspect:
     """What the detector knows about one node. Times are monotonic seconds."""
 
     def __init__(self) -> None:
-        self.check: ClientGet | None = None
-        """The latest health check. A slow node has to pass the same one that it failed."""
+        self.reads: list[ClientGet] = []
+        """The requests for its health checks. The peers get only the first one."""
         self.checks: list[PendingRead] = []
-        """The running comparison, if any: the node's own check, followed by those of its peers."""
+        """The node's own checks, if a comparison is running."""
+        self.peer_checks: list[PendingRead] = []
         self.oldest_id = 0
         """The ID of the node's oldest unanswered request when the comparison began."""
         self.slow_until = -inf
@@ -81,10 +90,10 @@ class _Suspect:
         """The earliest time for the next comparison."""
         self.backoff_s = BACKOFF_MIN_S
 
-    def back_off(self, now: float) -> None:
+    def back_off(self, now: float, max_s: float = BACKOFF_MAX_S) -> None:
         """Postpone the next comparison, so that checks add little load to a slow cluster."""
-        self.due_at = now + self.backoff_s
-        self.backoff_s = min(2 * self.backoff_s, BACKOFF_MAX_S)
+        pause_s = min(self.backoff_s, max_s)
+        self.due_at, self.backoff_s = now + pause_s, 2 * pause_s
 
 
 class SlowNodeDetector:
@@ -94,6 +103,8 @@ class SlowNodeDetector:
         self._loop = loop
         self._is_multi_dc = is_multi_dc
         self._suspects: dict[str, _Suspect] = {}
+        self._oldest: dict[str, tuple[int, float]] = {}
+        """The ID of each node's oldest request, and the time since which it has been the oldest."""
         self._keys = (b"%s%d" % (HEALTH_CHECK_PREFIX, number) for number in count())
         self._swept_at = loop.monotonic()
         self.running_since = self._swept_at
@@ -106,8 +117,8 @@ class SlowNodeDetector:
             for suspect in self._suspects.values():
                 self._end_comparison(suspect, now)
         self._swept_at = now
-        overdue = self._oldest_overdue(in_flight.values(), now)
-        for node in overdue:
+        stalls = self._find_stalls(in_flight.values(), now)
+        for node in stalls:
             self._suspects.setdefault(node, _Suspect())
         for node, suspect in list(self._suspects.items()):
             if suspect.checks:
@@ -117,9 +128,9 @@ class SlowNodeDetector:
                 continue
             elif now < suspect.slow_until:
                 self._compare(node, now, wall_ms)
-            elif node in overdue:
-                suspect.oldest_id = overdue[node].request.id
-                suspect.check = self._build_check(node, overdue[node])
+            elif node in stalls:
+                suspect.oldest_id = stalls[node].request.id
+                suspect.reads = self._build_checks(node, stalls[node])
                 self._compare(node, now, wall_ms)
             elif now >= suspect.due_at + BACKOFF_MAX_S:
                 del self._suspects[node]
@@ -130,45 +141,53 @@ class SlowNodeDetector:
         """Return the nodes that are keeping a request waiting while a peer responds promptly."""
         return {node for node, suspect in self._suspects.items() if now < suspect.outpaced_until}
 
-    def _oldest_overdue(self, requests: Iterable[Pending], now: float) -> dict[str, Pending]:
-        """Return each node's first request that has waited long enough for a comparison."""
-        oldest: dict[str, Pending] = {}
-        cutoff = now - SUSPECT_AFTER_S
-        if cutoff >= self.running_since and self._loop.router.topology is not None:
-            for pending in requests:
-                node = pending.node
-                if (
-                    node not in oldest
-                    and node
-                    and pending.started_at <= cutoff
-                    and pending.is_movable
-                ):
-                    oldest[node] = pending
-        return oldest
+    def _find_stalls(self, requests: Iterable[Pending], now: float) -> dict[str, Pending]:
+        """Return the oldest request of each node that has made no progress for `STALL_S`."""
+        previous = self._oldest
+        self._oldest = oldest = {}
+        cutoff = now - AGE_MIN_S
+        if cutoff < self.running_since or self._loop.router.topology is None:
+            return {}
+        stalls: dict[str, Pending] = {}
+        for pending in requests:
+            node = pending.node
+            if node not in oldest and node and pending.started_at <= cutoff and pending.is_movable:
+                request_id, since = previous.get(node, (None, now))
+                since = since if request_id == pending.request.id else now
+                oldest[node] = pending.request.id, since
+                if now - since >= STALL_S:
+                    stalls[node] = pending
+        return stalls
 
-    def _build_check(self, node: str, waiting: Pending) -> ClientGet | None:
-        """Return a read of a key on `node` that needs as many replicas as `waiting` does."""
+    def _build_checks(self, node: str, waiting: Pending) -> list[ClientGet]:
+        """Return reads in different replica sets of `node`, with the quorum of `waiting`."""
         topology, request = self._loop.router.topology, waiting.request
         assert topology is not None and isinstance(request, ClientGet | ClientPut)
+        if topology.quorum.n == 1:
+            return []
         quorum = request.r if isinstance(request, ClientGet) else request.w
         if waiting.writes and not self._is_multi_dc:  # Otherwise, R and W share a default level.
             read_quorum = topology.quorum.r if waiting.overwrites else 0
             quorum = max(quorum or topology.quorum.w, read_quorum)
+        keys: dict[frozenset[str], bytes] = {}
         for key in islice(self._keys, _KEYS_PER_NODE_MAX * len(topology.clients)):
-            if node in topology.owners_of(key):
-                return ClientGet(0, key, 0, r=quorum, mode=request.mode, lists=True)
-        return None
+            if node in (replicas := topology.owners_of(key)):
+                keys[frozenset(replicas)] = key
+                if len(keys) == REPLICA_SETS_MAX:
+                    break
+        return [ClientGet(0, key, 0, quorum, request.mode, lists=True) for key in keys.values()]
 
     def _compare(self, node: str, now: float, wall_ms: int) -> None:
         """Start a comparison, unless the node is disconnected or has no peer."""
         suspect, connection = self._suspects[node], self._loop.router.connections.get(node)
         if connection is None or connection.state is not ConnectionState.READY:
             return
-        if suspect.check is None or not (peers := self._peers(node, suspect.check.key)):
+        if not suspect.reads or not (peers := self._peers(node, suspect.reads[0].key)):
             suspect.back_off(now)
             return
-        check = replace(suspect.check, deadline_ms=wall_ms + CHECK_DEADLINE_MS)
-        suspect.checks = [self._loop.send_read(check, name, now) for name in (node, *peers)]
+        reads = [replace(read, deadline_ms=wall_ms + CHECK_DEADLINE_MS) for read in suspect.reads]
+        suspect.checks = [self._loop.send_read(read, node, now) for read in reads]
+        suspect.peer_checks = [self._loop.send_read(reads[0], peer, now) for peer in peers]
 
     def _peers(self, node: str, key: bytes) -> list[str]:
         """Return other replicas of the key in the node's data center that have not failed."""
@@ -185,9 +204,9 @@ class SlowNodeDetector:
 
     def _judge(self, suspect: _Suspect, now: float, *, is_stuck: bool) -> None:
         """Finish the comparison if its result is known. `is_stuck` describes the oldest request."""
-        own_s, *peers_s = map(_time_to_pass_s, suspect.checks)
-        fastest_s, elapsed_s = min(peers_s), now - suspect.checks[0].started_at
-        has_passed = own_s < inf
+        fastest_s = min(map(_time_to_pass_s, suspect.peer_checks))
+        elapsed_s = now - suspect.checks[0].started_at
+        has_passed = min(map(_time_to_pass_s, suspect.checks)) < inf
         if has_passed:
             suspect.slow_until = -inf
         if fastest_s > PROMPT_S:
@@ -195,10 +214,11 @@ class SlowNodeDetector:
                 self._end_comparison(suspect, now)
                 suspect.back_off(now)
             return
-        suspect.backoff_s = BACKOFF_MIN_S
         if not (is_stuck or now < suspect.slow_until):
             self._end_comparison(suspect, now)
+            suspect.back_off(now, INTERVAL_S)
             return
+        suspect.backoff_s = BACKOFF_MIN_S
         suspect.outpaced_until = now + 2 * INTERVAL_S
         if has_passed:  # The request is waiting for another reason, such as a lost response.
             self._end_comparison(suspect, now + INTERVAL_S)
@@ -208,8 +228,8 @@ class SlowNodeDetector:
 
     def _end_comparison(self, suspect: _Suspect, due_at: float) -> None:
         if suspect.checks:
-            self._loop.discard(suspect.checks)
-            suspect.checks, suspect.due_at = [], due_at
+            self._loop.discard([*suspect.checks, *suspect.peer_checks])
+            suspect.checks, suspect.peer_checks, suspect.due_at = [], [], due_at
 
 
 def _time_to_pass_s(check: PendingRead) -> float:

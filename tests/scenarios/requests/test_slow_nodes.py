@@ -67,6 +67,12 @@ class App:
             if isinstance(request, ClientGet) and request.key == key.encode()
         ]
 
+    def count_health_checks(self):
+        return sum(
+            isinstance(request, ClientGet) and request.key.startswith(HEALTH_CHECK_PREFIX)
+            for _, request in self.received
+        )
+
     def drop_replies(self, *nodes):
         self.driver.links.faults.update({(node, "app"): StreamFault(drop=True) for node in nodes})
 
@@ -191,12 +197,7 @@ def test_nothing_moves_if_all_nodes_are_slow(app, slow_down):
         app.run_for(0.03)
     app.batch.wait()
     assert all(len(app.readers_of(f"get{number}")) == 1 for number in range(100))
-    checks = [
-        request
-        for _, request in app.received
-        if isinstance(request, ClientGet) and request.key.startswith(HEALTH_CHECK_PREFIX)
-    ]
-    assert len(checks) < 120
+    assert app.count_health_checks() < 400
 
 
 def test_slow_node_is_used_again_if_the_others_become_slow_too(app):
@@ -215,11 +216,25 @@ def test_node_is_not_blamed_for_a_replica_that_every_coordinator_needs(start):
     assert app.first_choice(app.key_on("n2")) == "n2"
 
 
+@pytest.mark.slow
+def test_partition_moves_no_write_but_reads_are_hedged(app):
+    app.cluster.isolate(["n1", "n2"])
+    gets = []
+    for number in range(150):
+        assert app.first_choice(f"put{number}") == app.replicas(f"put{number}")[0]
+        gets.append(app.batch.get(f"get{number}"))
+        app.run_for(0.01)
+    app.batch.wait()
+    assert all(get.error is None for get in gets)
+    assert 0.2 < max(map(latency_s, gets)) < 0.5
+
+
 def test_node_that_is_working_through_a_queue_is_not_slow(app):
     app.driver.links.faults["n2", "app"] = StreamFault(delay_s=0.16)
     for _ in range(50):
         assert app.first_choice(app.key_on("n2")) == "n2"
         app.run_for(0.02)
+    assert app.count_health_checks() <= 8  # Only the first request waits without any progress.
 
 
 def test_time_for_which_the_client_was_paused_does_not_count(app):

@@ -108,6 +108,13 @@ def test_sequential_gets_of_one_key_use_every_replica(router: Router) -> None:
     assert {router.choose_fast(get, number, 10).name for number in range(9)} == {*NAMES}
 
 
+def test_substitute_for_a_slow_node_is_in_the_same_data_center(router: Router) -> None:
+    first, second, third = RING.owners_of(RING.partition_of(KEY))
+    router.add_node_dcs({first: "b", second: "c", third: "b"})  # The client's own has no replica.
+    router.detours.update({first}, ())
+    assert router.choose_fast(make_put(PutKind.OVERWRITE), 0) is router.connections[third]
+
+
 def test_unresponsive_node_does_not_stall_the_batch(cluster: ScriptedCluster) -> None:
     node, released = cluster.nodes["n1"], threading.Event()
     done: list[Pending] = []
