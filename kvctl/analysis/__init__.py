@@ -15,6 +15,8 @@
   and `key_verdict` sums up that comparison.
 * `merkle_diff`: where the Merkle trees of two nodes differ. `merkle_lookup` fetches the levels.
 * `divergence`: the ranges in which replicas differ, apart from writes in flight.
+* `divergent_keys`: the keys whose concurrent versions have not met. `record_sweep` reads the
+  records, and `key_conflict` converts the versions for display.
 * `happened_before`: the causal order of events.
 * `event_format`: groups of related events, and sentences that describe them.
 * `diagrams`: space-time and sequence diagrams.

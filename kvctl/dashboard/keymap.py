@@ -110,7 +110,7 @@ def active_keys(page: Page, *, can_act: bool, is_replay: bool = False) -> tuple[
     In a list of nodes, the menu has every action, so it comes before the page's own keys.
     """
     menu = [key for key in GLOBAL_KEYS if key.name == "enter"]
-    keys = (*menu, *page.KEYS) if page.LISTS_NODES else (*page.KEYS, *menu)
+    keys = (*menu, *page.offered_keys) if page.LISTS_NODES else (*page.offered_keys, *menu)
     if is_replay:
         keys = (*REPLAY_KEYS, *keys)
     active: dict[str, Key] = {}

@@ -12,13 +12,9 @@ from collections.abc import Collection, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
-from kvctl.analysis.cluster_view.observation import (
-    AutoscaleReport,
-    ConflictScan,
-    KeyConflict,
-    SiblingVersion,
-)
-from kvctl.analysis.key_history import Write, find_clock
+from kvctl.analysis.cluster_view.observation import AutoscaleReport, ConflictScan, KeyConflict
+from kvctl.analysis.key_conflict import to_key_conflict
+from kvctl.analysis.key_history import Write
 from kvctl.analysis.merkle_diff import TreeComparison, TreePosition
 from kvctl.analysis.merkle_lookup import fetch_comparison
 from kvctl.client import ScanGaps
@@ -28,8 +24,6 @@ from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S, connect
 from kvctl.dashboard.key_reports import HistoryFollower, KeyReport
 from kvctl.dashboard.sibling_events import CoordinatorEvents
 from kvctl.processes.logs import with_timestamps
-from kvctl_node.causality.causal_context import highest_by_actor
-from kvctl_node.causality.context_token import decode_token, token_from_text
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.errors import StoreError
 
@@ -40,8 +34,6 @@ if TYPE_CHECKING:
 
 CONFLICTS_MAX = 20_000
 """The maximum number of keys with siblings to list."""
-VALUE_CHARACTERS_MAX = 4096
-"""The length at which values are truncated."""
 LOG_LINES_MAX = 2000
 """Maximum number of lines kept for each node."""
 
@@ -158,33 +150,3 @@ class Lookups:
                     LogLine(name, number, timestamp, line.decode("utf-8", "backslashreplace"))
                 )
         return sorted(lines, key=lambda line: line.at)
-
-
-def to_key_conflict(result: GetResult, writes: Sequence[Write], cluster_id: str) -> KeyConflict:
-    """Convert a read result to a `KeyConflict`, truncating long values.
-
-    The siblings' own clocks come from `writes`, which are the key's logged writes.
-    """
-    context = decode_token(token_from_text(result.context), cluster_id=cluster_id, key=result.key)
-    actors = highest_by_actor(context)
-    key = result.key.decode("utf-8", "backslashreplace")
-    versions, written_ms = [], result.written_ms
-    for version in result.siblings:
-        document = version.to_json()
-        if version.elements is not None:
-            value = "{" + ", ".join(document["elements"]) + "}"
-            size = sum(map(len, version.elements))
-        else:
-            value = document["value"]
-            size = 0 if version.value is None else len(version.value)
-        is_truncated = value is not None and len(value) > VALUE_CHARACTERS_MAX
-        text = value[:VALUE_CHARACTERS_MAX] if is_truncated else value
-        at_ms = written_ms.get(version.dot, 0)
-        seen = find_clock(version.dot, writes, actors) if version.type == "value" else None
-        versions.append(
-            SiblingVersion(
-                version.dot, text, document["enc"], is_truncated, size, at_ms, seen, version.type
-            )
-        )
-    clock = result.siblings[0].version if result.siblings else []
-    return KeyConflict(key, tuple(clock), tuple(versions))

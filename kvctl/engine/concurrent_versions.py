@@ -6,7 +6,7 @@ stores both. During a partition, each side can hold one of them, so that no node
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterable
 
 from kvctl_node.causality.dvvset import Sibling, StoredObject, ValueType
 from kvctl_node.causality.expiry import without_expired
@@ -27,13 +27,9 @@ def write_identity(version: Sibling) -> Hashable:
     return version.request if any(version.request) else version.dot
 
 
-def versions_held(
-    objects: Mapping[str, StoredObject], merged: StoredObject, now_ms: int
-) -> dict[str, tuple[Sibling, ...]]:
-    """Return the visible versions of `merged` that each node's object has."""
-    versions = visible_versions(merged, now_ms)
-    held = {}
-    for node, stored in objects.items():
-        own = set(map(write_identity, without_expired(stored, now_ms).siblings))
-        held[node] = tuple(version for version in versions if write_identity(version) in own)
-    return held
+def held_versions(
+    stored: StoredObject, versions: Iterable[Sibling], now_ms: int
+) -> tuple[Sibling, ...]:
+    """Return those of a key's visible `versions` that one node's object has."""
+    own = set(map(write_identity, without_expired(stored, now_ms).siblings))
+    return tuple(version for version in versions if write_identity(version) in own)

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from kvctl.client.results import TYPE_NAMES, encode_value
-from kvctl.engine.concurrent_versions import versions_held, visible_versions
+from kvctl.engine.concurrent_versions import held_versions, visible_versions
 from kvctl.schemas.copies import (
     CopyResult,
     CopyRole,
@@ -83,7 +83,10 @@ class KeyCopies:
             self.merged = merge_objects(self.merged, stored, requests)
         self.versions = visible_versions(self.merged, self.now_ms)
         """The versions that a read of every copy would return."""
-        self.held = versions_held(self.objects, self.merged, self.now_ms)
+        self.held = {
+            node: held_versions(stored, self.versions, self.now_ms)
+            for node, stored in self.objects.items()
+        }
         """The part of `versions` that each node holds."""
 
         roles = _replica_roles(answers.values())

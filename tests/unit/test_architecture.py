@@ -355,6 +355,7 @@ def test_analysis_imports_no_ui_and_reads_no_clock() -> None:
         "event_reader": {"zmq"},
         "survey": {"threading", "time"},
         "process_lookup": {"time"},
+        "divergent_key_checks": {"time"},
         "space_time": {"time"},
     }
     ui_modules = {"textual", "rich", "typer", "kvctl.dashboard", "kvctl.cli"}

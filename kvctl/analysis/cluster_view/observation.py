@@ -143,6 +143,8 @@ class SiblingVersion(msgspec.Struct, frozen=True):
     """The write's own vector clock, or None if it is not in the event log."""
     type: str = "value"
     """The data type. For a `counter` or a `set`, `value` is only a description."""
+    holders: tuple[str, ...] = ()
+    """The nodes that hold the version, if its key is among the `DivergentKeys`."""
 
     @property
     def size_bytes(self) -> int | None:
@@ -158,12 +160,17 @@ class SiblingVersion(msgspec.Struct, frozen=True):
 
 
 class KeyConflict(msgspec.Struct, frozen=True):
-    """A key with siblings."""
+    """A key with siblings, or with concurrent versions that have not met."""
 
     key: str
     clock: tuple[tuple[str, int], ...]
     """The object's vector clock, which covers all siblings and the writes that they replaced."""
     versions: tuple[SiblingVersion, ...]
+
+    @property
+    def is_divergent(self) -> bool:
+        """Whether no node holds all the versions, so that they cannot be resolved yet."""
+        return any(version.holders for version in self.versions)
 
 
 class ConflictScan(msgspec.Struct, frozen=True, tag="conflicts"):
@@ -200,6 +207,19 @@ class DivergenceReport(msgspec.Struct, frozen=True, tag="divergence"):
     """The number of further differences, which may be writes in flight."""
 
 
+class DivergentKeys(msgspec.Struct, frozen=True, tag="divergent_keys"):
+    """The keys with concurrent versions that have not met (`kvctl.analysis.divergent_keys`)."""
+
+    at_ms: int = 0
+    keys: tuple[KeyConflict, ...] = ()
+    has_more: bool = False
+    """Whether the search found more keys than it can follow."""
+    ranges_pending: int = 0
+    """The number of token ranges that may have changed since the search last compared them."""
+    unread: tuple[str, ...] = ()
+    """The nodes whose records could not be read, entirely or in part."""
+
+
 class AutoscaleReport(msgspec.Struct, frozen=True, tag="autoscale"):
     """The autoscaler's settings and latest decision."""
 
@@ -217,5 +237,6 @@ Observation = (
     | EventsMissed
     | ConflictScan
     | DivergenceReport
+    | DivergentKeys
     | AutoscaleReport
 )

@@ -21,6 +21,7 @@ from kvctl.analysis.cluster_view.observation import (
     ClusterObservation,
     ConflictScan,
     DivergenceReport,
+    DivergentKeys,
     EventsMissed,
     NodeResponse,
     NodeSilent,
@@ -406,6 +407,10 @@ def _on_divergence(view: ClusterView, report: DivergenceReport) -> ClusterView:
     return replace(view, divergence=report)
 
 
+def _on_divergent_keys(view: ClusterView, report: DivergentKeys) -> ClusterView:
+    return replace(view, divergent_keys=report)
+
+
 def _on_autoscale(view: ClusterView, report: AutoscaleReport) -> ClusterView:
     previous = view.autoscale
     if previous is not None and (report.at_ms < previous.at_ms or report.status == previous.status):
@@ -426,5 +431,6 @@ _REDUCERS: dict[type, Callable[[ClusterView, Any], ClusterView]] = {
     EventsMissed: _on_missed,
     ConflictScan: _on_conflicts,
     DivergenceReport: _on_divergence,
+    DivergentKeys: _on_divergent_keys,
     AutoscaleReport: _on_autoscale,
 }

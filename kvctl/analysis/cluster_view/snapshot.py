@@ -24,6 +24,7 @@ from kvctl.analysis.cluster_view.observation import (
     ConflictScan,
     DeclaredNode,
     DivergenceReport,
+    DivergentKeys,
     NodeResponse,
     OperationObservation,
     ProcessStatus,
@@ -216,6 +217,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The latest scan for keys with siblings, or None before the first scan."""
     divergence: DivergenceReport | None = None
     """The latest comparison of range hashes, or None if no roots have differed yet."""
+    divergent_keys: DivergentKeys = DivergentKeys()
+    """The latest result of the search for concurrent versions that have not met."""
     autoscale: AutoscaleReport | None = None
     """The autoscaler's state, or None if it has not been read."""
     fault_onsets: Mapping[str, Onset] = {}
@@ -359,6 +362,11 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         return sum(
             queue.latest.count for queue in self.hints.values() if self.nodes[queue.holder].answers
         )
+
+    @property
+    def has_missed_writes(self) -> bool:
+        """Whether pending hints or differing ranges show that a replica lacks some write."""
+        return bool(self.hints_total or (self.divergence and self.divergence.pairs))
 
     @property
     def conflicts(self) -> int:

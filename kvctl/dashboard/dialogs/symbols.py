@@ -9,6 +9,7 @@ from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.analysis.diagrams.space_time import REPORTER, SUBJECT
+from kvctl.dashboard.widgets.divergent_text import NOT_MET
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     COUNTED,
@@ -42,6 +43,7 @@ _STATES = Symbol(
     Text(" ").join(Text(condition_label(state), condition_style(state)) for state in Condition),
 )
 _AT_LEAST = Symbol("28+", "at least 28; a node that is not responding may have more", WARN)
+_NOT_MET = Symbol(NOT_MET, "concurrent versions that no node holds together yet", WARN)
 _ARC = Symbol("arc", "a node's share, with its ranges grouped together")
 _RANGE = Symbol("[166]", "the selected range; the ranges to its right are clockwise")
 _STRIP = (_RANGE, Symbol("n5*", "a fallback node, where the clockwise walk first meets it"))
@@ -54,6 +56,7 @@ _BY_PAGE: Mapping[str, Sequence[Symbol]] = {
         Symbol("n3 for n1", "n3 is the fallback node for n1, and stores a hint for it", WARN),
         _ARC,
         Symbol("white mark", "the range of the located key or of the latest request", MARK),
+        _NOT_MET,
     ),
     "vnodes": _STRIP,
     "key": (
@@ -67,6 +70,7 @@ _BY_PAGE: Mapping[str, Sequence[Symbol]] = {
         Symbol("n1:2", "a sibling's dot: the second write that n1 coordinated"),
         Symbol("◆", "the sibling's own write", BAD),
         Symbol(f"{FULL} {EMPTY}", "a write that the sibling had seen; one that it had not"),
+        _NOT_MET,
     ),
     "merkle": (
         Symbol("●", "a subtree that is equal on both nodes", OK),

@@ -28,6 +28,7 @@ from kvctl.dashboard.feeds.base import Clock, FeedError, FeedKind, Sink
 from kvctl.dashboard.feeds.cluster_reporter import ClusterReporter
 from kvctl.dashboard.feeds.deadline import PollDeadline
 from kvctl.dashboard.feeds.divergence_checks import DivergenceChecks
+from kvctl.dashboard.feeds.divergent_key_checks import DivergentKeyChecks
 from kvctl.dashboard.feeds.event_reader import EventReader, subscribe
 from kvctl.dashboard.feeds.poll_connection import PollConnection
 from kvctl.dashboard.feeds.polling_rate import STATE_EVENTS, PollSchedule
@@ -142,11 +143,13 @@ class LiveFeed:
         self._roots_changed = asyncio.Event()
         self._roots_changed.set()
         checks = DivergenceChecks(self._directory, config, self._clock)
+        key_checks = DivergentKeyChecks(self._directory, config, self._clock)
         tasks = [
             asyncio.ensure_future(self._follow_config(config, sink)),
             asyncio.ensure_future(self._follow_events(events, subscriptions, sink)),
             asyncio.ensure_future(self._follow_warnings(sink)),
             asyncio.ensure_future(checks.run(sink, self._roots_changed)),
+            asyncio.ensure_future(key_checks.run(sink)),
             *(
                 asyncio.ensure_future(self._poll_forever(spec, connection, sink))
                 for spec, connection in zip(config.nodes, connections, strict=True)

@@ -11,14 +11,14 @@ comes from the event log, and is unknown if its write was not logged:
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import reduce
 from heapq import nlargest
 from itertools import takewhile
 from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.connectivity import network_sides
-from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
+from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.write_clock import Dot, WriteClock, intersect
 from kvctl.text.node_names import natural_order
@@ -98,9 +98,27 @@ def last_written_ms(conflict: KeyConflict) -> int:
     return max(version.written_ms for version in conflict.versions)
 
 
-def newest_conflicts(scan: ConflictScan, limit: int) -> list[KeyConflict]:
+def unlisted_divergent_keys(view: ClusterView) -> list[KeyConflict]:
+    """Return the divergent keys, except those that the scan lists for their siblings."""
+    if not view.divergent_keys.keys:
+        return []
+    listed = {conflict.key for conflict in view.siblings.keys} if view.siblings else set()
+    return [conflict for conflict in view.divergent_keys.keys if conflict.key not in listed]
+
+
+def count_conflicted_keys(view: ClusterView) -> int:
+    """Return the number of keys that have siblings, are divergent, or both."""
+    holders = (
+        [node for version in conflict.versions for node in version.holders]
+        for conflict in view.divergent_keys.keys
+    )
+    # A node that holds two of a key's versions has already counted that key.
+    return view.conflicts + sum(len(nodes) == len(set(nodes)) for nodes in holders)
+
+
+def newest_conflicts(conflicts: Iterable[KeyConflict], limit: int) -> list[KeyConflict]:
     """Return the most recently written keys, newest first. Keys without a timestamp come last."""
-    return nlargest(limit, scan.keys, key=last_written_ms)
+    return nlargest(limit, conflicts, key=last_written_ms)
 
 
 def scan_fingerprint(view: ClusterView) -> object:

@@ -157,6 +157,11 @@ class Page(Container):
             self.host.show_status(error.message, BAD, error.hint)
 
     @property
+    def offered_keys(self) -> tuple[Key, ...]:
+        """Those of `KEYS` that apply to the selected row, which the footer lists."""
+        return self.KEYS
+
+    @property
     def awaits_recovery(self) -> bool:
         """Whether the last lookup should be retried soon, because a fault left it incomplete."""
         return False

@@ -1,4 +1,8 @@
-"""The conflicts page, which compares siblings side by side and resolves them."""
+"""The conflicts page, which compares siblings side by side and resolves them.
+
+It also lists the divergent keys, whose concurrent versions have not met. Those cannot be resolved
+yet, because no coordinator can read all of their versions.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +22,18 @@ from kvctl.dashboard.model.sibling_clocks import (
     PROMPT_RESCAN_KEYS_MAX,
     newest_sibling,
     scan_fingerprint,
+    unlisted_divergent_keys,
 )
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.activity_pane import ActivityPane
 from kvctl.dashboard.widgets.conflict_guide import introduction_lines, resolution_lines
+from kvctl.dashboard.widgets.divergent_text import (
+    NOT_MET,
+    describe_further_versions,
+    describe_search_limits,
+    divergent_lines,
+)
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, COUNTED, DIM, OK, WARN
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key
@@ -57,7 +68,7 @@ _RESOLVE_ITEMS = (
 
 
 class ConflictsPage(Page):
-    """The page that lists keys with siblings."""
+    """The page that lists keys with siblings, and divergent keys."""
 
     NAME = "conflicts"
     SUMMARY = "inspect and resolve siblings"
@@ -88,6 +99,7 @@ class ConflictsPage(Page):
         self._sibling_index = 0
         self._sibling_key = ""
         self._keys: dict[str, KeyConflict] = {}
+        self._divergent: dict[str, KeyConflict] = {}
         self._marked: frozenset[str] = frozenset()
         self._drafts: dict[str, str] = {}
         """Edited text whose write failed, by key. It is kept as long as the key has siblings."""
@@ -100,7 +112,7 @@ class ConflictsPage(Page):
 
     def compose(self) -> ComposeResult:
         yield WrappedText(id="scan-problem")
-        yield panel("keys with siblings", SortedTable(id="conflict-keys"))
+        yield panel("keys with conflicts", SortedTable(id="conflict-keys"))
         yield panel("siblings", TextPane(id="siblings"))
         events = ActivityPane(("sibling_created", "siblings_settled"), id="conflict-events")
         yield panel("recent sibling events", events)
@@ -145,8 +157,19 @@ class ConflictsPage(Page):
 
     @property
     def conflict(self) -> KeyConflict | None:
-        """The key under the cursor."""
+        """The key under the cursor, if it has siblings."""
         return self._keys.get(self.table.cursor_key)
+
+    @property
+    def divergent(self) -> KeyConflict | None:
+        """The key under the cursor, if its versions have not met."""
+        return self._divergent.get(self.table.cursor_key) if self._divergent else None
+
+    @property
+    def offered_keys(self) -> tuple[Key, ...]:
+        if self.divergent is None:
+            return self.KEYS
+        return tuple(key for key in self.KEYS if key.name in ("I", "l"))
 
     @property
     def cursor_node(self) -> str:
@@ -155,25 +178,37 @@ class ConflictsPage(Page):
         return "" if conflict is None else conflict.versions[self._selected_index(conflict)].dot[0]
 
     @property
+    def selected_key(self) -> str:
+        selected = self.conflict or self.divergent
+        return "" if selected is None else selected.key
+
+    @property
     def breadcrumb(self) -> str:
-        return "" if self.conflict is None else self.conflict.key
+        return self.selected_key
 
     def paint(self, context: RenderContext) -> None:
         if context.view.conflicts <= PROMPT_RESCAN_KEYS_MAX:
             self.hasten_lookup(scan_fingerprint(context.view))
         scan = context.view.siblings
-        self._paint_problem(scan)
-        inputs = (scan, context.filter, self._marked, self._failure)
+        self._paint_problem(context.view)
+        inputs = (
+            scan,
+            context.view.divergent_keys.keys,
+            context.filter,
+            self._marked,
+            self._failure,
+        )
         if inputs != self._row_inputs:
             self._row_inputs = inputs
             self._keys = {} if scan is None else {conflict.key: conflict for conflict in scan.keys}
             self._marked &= self._keys.keys()
             for resolved in self._drafts.keys() - self._keys.keys():
                 del self._drafts[resolved]
-            at_ms = 0 if scan is None else scan.at_ms
+            self._divergent = {item.key: item for item in unlisted_divergent_keys(context.view)}
+            at_ms = max(0 if scan is None else scan.at_ms, context.view.divergent_keys.at_ms)
             rows = [
                 _row(conflict, at_ms, is_marked=conflict.key in self._marked)
-                for conflict in self._keys.values()
+                for _, conflict in sorted((self._keys | self._divergent).items())
                 if context.matches(conflict.key)
             ]
             reachable = "reachable " if scan and scan.gaps else ""
@@ -191,27 +226,36 @@ class ConflictsPage(Page):
         pane, events = self.query_one("#siblings", TextPane), self.query_one(ActivityPane)
         height = pane.size.height + EVENTS_HEIGHT * events.display
         conflict, can_act = self.conflict, not context.read_only
-        if conflict is None or scan is None:
+        if self.divergent is not None:
+            lines = divergent_lines(self.divergent, pane.size.width, height)
+        elif conflict is None or scan is None:
             lines = introduction_lines(list(context.view.nodes), can_act=can_act)
         else:
             lines = self._sibling_lines(context, scan, conflict, height)
             advice = resolution_lines(conflict, self._selected_index(conflict))
             if can_act and not self._marked and len(lines) + len(advice) <= height:
                 lines += advice
+        pane.border_title = "siblings" if self.divergent is None else "concurrent versions"
         pane.show(*lines)
         events.display = len(lines) + EVENTS_HEIGHT <= height
         events.paint(context)
 
-    def _paint_problem(self, scan: ConflictScan | None) -> None:
+    def _paint_problem(self, view: ClusterView) -> None:
         """Show a banner above the list if it may be incomplete or out of date."""
-        problem = Text()
+        scan, problems = view.siblings, []
         if self._failure:
-            problem = Text(f"the scan failed and will be retried: {self._failure}", BAD)
+            problems.append(Text(f"the scan failed and will be retried: {self._failure}", BAD))
         elif scan and scan.gaps:
-            problem = Text(f"partial list: {scan.gaps}; some keys may be missing or stale", WARN)
+            problems.append(
+                Text(f"partial list: {scan.gaps}; some keys may be missing or stale", WARN)
+            )
+        if limits := describe_search_limits(view):
+            problems.append(
+                Text(f"the search for concurrent versions is incomplete: {limits}", WARN)
+            )
         banner = self.query_one("#scan-problem", WrappedText)
-        banner.display = bool(problem)
-        banner.show(problem)
+        banner.display = bool(problems)
+        banner.show(*problems)
 
     def _sibling_lines(
         self, context: RenderContext, scan: ConflictScan, conflict: KeyConflict, height: int
@@ -223,12 +267,19 @@ class ConflictsPage(Page):
         footer = Text(f"scanned {format_age(max(0, context.now_ms - scan.at_ms))} ago", DIM)
         if scan.has_more:
             footer.append(f"; only the first {len(scan.keys)} keys are listed", WARN)
+        if further := describe_further_versions(conflict, context.view):
+            footer.append(f"; {further}", WARN)
         return [*lines, footer]
 
     def menu(self, context: RenderContext) -> Menu | None:
         """Return a menu with the ways to resolve the selected key."""
         conflict = self.conflict
         create = conflict_menu_items(context)
+        if (divergent := self.divergent) is not None:
+            summary = (
+                f"This key has {len(divergent.versions)} concurrent versions that have not met."
+            )
+            return Menu(divergent.key, [summary], [*key_menu_items(divergent.key), *create])
         if conflict is None:
             return Menu(self.NAME, ["No key is selected."], create) if create else None
         node, count = conflict.versions[self._selected_index(conflict)].dot
@@ -255,8 +306,8 @@ class ConflictsPage(Page):
         return min(self._sibling_index, len(conflict.versions) - 1)
 
     async def action_inspect(self) -> None:
-        if self.conflict is not None:
-            await self.app.run_action(f"inspect({self.conflict.key!r})")
+        if self.selected_key:
+            await self.app.run_action(f"inspect({self.selected_key!r})")
 
     def action_choose(self, by: int) -> None:
         """Select the previous or next sibling."""
@@ -278,8 +329,8 @@ class ConflictsPage(Page):
             self.table.action_move(1)
 
     def action_mark_all(self) -> None:
-        """Mark all listed keys, or unmark them if they are all marked."""
-        listed = frozenset(row.key for row in self.table.rows)
+        """Mark all listed keys with siblings, or unmark them if they are all marked."""
+        listed = frozenset(row.key for row in self.table.rows if row.key in self._keys)
         self._marked = self._marked - listed if listed <= self._marked else self._marked | listed
 
     def step_back(self) -> bool:
@@ -315,6 +366,9 @@ class ConflictsPage(Page):
     def _conflict_to_resolve(self) -> KeyConflict | None:
         """Return the key under the cursor and schedule a rescan, or report that there is none."""
         conflict = self.conflict
+        if self.divergent is not None:
+            self.show_message("cannot resolve this key until its versions have met")
+            return None
         if conflict is None:
             self.show_message("no key selected")
             return None
@@ -388,7 +442,7 @@ def _row(conflict: KeyConflict, at_ms: int, *, is_marked: bool) -> Row:
         (
             Cell(COUNTED if is_marked else "", OK),
             Cell(conflict.key, "bold"),
-            Cell(str(len(conflict.versions)), WARN),
+            Cell(NOT_MET if conflict.is_divergent else str(len(conflict.versions)), WARN),
             Cell(format_age(max(0, at_ms - newest_ms)) if newest_ms else "-", DIM),
             Cell(dots),
         ),

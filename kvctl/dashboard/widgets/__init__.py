@@ -26,6 +26,7 @@ Page content:
 * `repair_bar`: the progress of a rebuild, join or repair.
 * `load_chart`: throughput and latency over time. `autoscale_pane` shows the autoscaler.
 * `sibling_panes`: a key's siblings side by side. `conflict_guide` previews their resolution.
+* `divergent_text`: the concurrent versions that have not met, and the nodes that hold them.
 
 Above and below the page:
 

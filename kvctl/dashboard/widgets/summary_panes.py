@@ -11,7 +11,8 @@ A summary says that there is nothing to report only for the nodes that respond.
 
 from __future__ import annotations
 
-from itertools import groupby
+from collections.abc import Sequence
+from itertools import chain, groupby, repeat
 from textwrap import wrap
 from typing import ClassVar
 
@@ -19,7 +20,12 @@ from rich.text import Text
 from textual.binding import Binding, BindingType
 from textual.events import Click
 
-from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
+from kvctl.analysis.cluster_view.observation import (
+    ConflictScan,
+    DivergentKeys,
+    KeyConflict,
+    SiblingVersion,
+)
 from kvctl.analysis.cluster_view.snapshot import Onset
 from kvctl.analysis.write_clock import format_clock
 from kvctl.dashboard.feeds.base import FeedKind
@@ -28,7 +34,12 @@ from kvctl.dashboard.model.hint_queues import DELIVERED, QueueStatus, hint_queue
 from kvctl.dashboard.model.overview_layout import SUMMARY_BOX_MAX
 from kvctl.dashboard.model.repairs import current_repairs, list_repairs
 from kvctl.dashboard.model.short_keys import shorten_key
-from kvctl.dashboard.model.sibling_clocks import last_written_ms, newest_conflicts
+from kvctl.dashboard.model.sibling_clocks import (
+    count_conflicted_keys,
+    last_written_ms,
+    newest_conflicts,
+    unlisted_divergent_keys,
+)
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.convergence_text import (
     convergence_lines,
@@ -36,6 +47,7 @@ from kvctl.dashboard.widgets.convergence_text import (
     repair_remedy,
     with_remedy,
 )
+from kvctl.dashboard.widgets.divergent_text import NOT_MET
 from kvctl.dashboard.widgets.glyphs import ARROW, BAD, DIM, OK, THICK_LINE, WARN
 from kvctl.dashboard.widgets.node_rows import format_count, format_onset, name_color
 from kvctl.dashboard.widgets.repair_bar import (
@@ -56,6 +68,7 @@ AGES_WIDTH_MIN = 56
 """The width from which a box of conflicts also shows their ages."""
 STATE_WIDTH = 14
 REPAIR_HEIGHT = 3
+STILL_SEARCHING = "looking for concurrent versions..."
 
 
 class SummaryPane(TextPane, can_focus=True):
@@ -124,7 +137,7 @@ class SummaryPane(TextPane, can_focus=True):
 
 
 class ConflictSummary(SummaryPane):
-    """The keys that most recently gained a sibling, with their versions."""
+    """The most recently written keys that have siblings or are divergent, with their versions."""
 
     PAGE = LABEL = "conflicts"
     TITLE = "vector clock conflicts"
@@ -133,33 +146,46 @@ class ConflictSummary(SummaryPane):
     ABOUT = "Concurrent writes to a key become siblings once they reach the same replica."
     failure = ""
     """Why the last scan failed, or "" if it returned a result."""
-    _sorted: tuple[ConflictScan | None, list[KeyConflict]] = (None, [])
-    """The last scan and its newest keys, kept because a scan may have thousands."""
+    _sources: tuple[ConflictScan | None, DivergentKeys | None] = (None, None)
+    _sorted: Sequence[KeyConflict] = ()
+    """The newest keys in `_sources`, kept because a scan may have thousands."""
 
     def is_unknown(self, context: RenderContext) -> bool:
         return super().is_unknown(context) or context.view.unobserved_ranges > 0
 
-    def _newest(self, context: RenderContext) -> list[KeyConflict]:
-        scan = context.view.siblings
-        if scan is not self._sorted[0]:
-            self._sorted = scan, newest_conflicts(scan, SUMMARY_BOX_MAX) if scan else []
-        return self._sorted[1]
+    def _newest(self, context: RenderContext) -> Sequence[KeyConflict]:
+        scan, report = context.view.siblings, context.view.divergent_keys
+        if scan is not self._sources[0] or report is not self._sources[1]:
+            divergent = unlisted_divergent_keys(context.view)
+            self._sources = scan, report
+            self._sorted = newest_conflicts(
+                [*(scan.keys if scan else ()), *divergent], SUMMARY_BOX_MAX
+            )
+        # The counts are newer than the scan, whose conflicts may all have been resolved since.
+        return [item for item in self._sorted if context.view.conflicts or item.is_divergent]
+
+    def empty_lines(self, context: RenderContext) -> list[str]:
+        searching = [STILL_SEARCHING] if context.view.divergent_keys.ranges_pending else []
+        return [*super().empty_lines(context), *searching]
 
     def _problem(self, context: RenderContext) -> str:
         """Return why the list of keys is missing, incomplete or out of date, or ""."""
         scan = context.view.siblings
         if self.failure:
             return f"the scan failed: {self.failure}"
-        if context.view.unobserved_ranges or (scan is not None and scan.gaps):
+        if context.view.unobserved_ranges or (context.view.conflicts and scan and scan.gaps):
             return "some ranges could not be scanned"
         if self._newest(context):
-            return ""
+            report = context.view.divergent_keys
+            return "the list may be incomplete" if report.has_more or report.ranges_pending else ""
         return "not in the recording" if context.kind is FeedKind.REPLAY else "scanning..."
 
     def summary_line(self, context: RenderContext, width: int) -> Text | None:
-        if not context.view.conflicts:
+        if not (total := count_conflicted_keys(context.view)):
             return None
-        line = Text.assemble((pluralize(context.view.conflicts, "key"), WARN), "  ")
+        report = context.view.divergent_keys
+        at_least = "at least " if report.has_more or report.ranges_pending else ""
+        line = Text.assemble((at_least + pluralize(total, "key"), WARN), "  ")
         if self.failure or not self._newest(context):
             return line.append(self._problem(context), DIM)
         conflict = self._newest(context)[0]
@@ -170,15 +196,18 @@ class ConflictSummary(SummaryPane):
             for version in conflict.versions
         )
         line.append(f"{_clip(conflict.key, width // 4)}  ", "bold")
+        if conflict.is_divergent:
+            line.append(f"({NOT_MET})  ", WARN)
         return line + Text(" | ").join(versions)
 
     def box_lines(self, context: RenderContext, width: int, height: int) -> list[Text]:
-        total, problem = context.view.conflicts, self._problem(context)
+        total, problem = count_conflicted_keys(context.view), self._problem(context)
         if not total:
-            return []
+            is_searching = context.view.divergent_keys.ranges_pending
+            return _wrapped(self.empty_lines(context), width)[:height] if is_searching else []
         conflicts = self._newest(context)
         room = height - 1 if problem or total > 1 else height
-        listed = conflicts[:1]
+        listed = list(conflicts[:1])
         for conflict in conflicts[1:]:
             if sum(len(item.versions) for item in (*listed, conflict)) > room:
                 break
@@ -186,12 +215,16 @@ class ConflictSummary(SummaryPane):
         has_spare_line = sum(len(item.versions) for item in listed) < room
         lines = _conflict_lines(context, listed, width, with_gaps=has_spare_line)
         if len(lines) > room:
-            more = Text(f"and {len(lines) - room + 1} more siblings", DIM)
+            noun = f"versions ({NOT_MET})" if listed[0].is_divergent else "siblings"
+            more = Text(f"and {len(lines) - room + 1} more {noun}", DIM)
             lines[max(1, room - 1) :] = [more]
         if problem:
             lines.append(Text(problem, DIM))
         elif total > len(listed):
             lines.append(Text(f"and {pluralize(total - len(listed), 'more key')}", DIM))
+        if any(conflict.is_divergent for conflict in listed):
+            about = [Text(), *_wrapped([self.ABOUT], width)]
+            lines += about if len(lines) + len(about) <= height else []
         return lines
 
 
@@ -206,10 +239,14 @@ def _conflict_lines(
     for conflict in conflicts:
         key, written_ms = _clip(conflict.key, width // 3), last_written_ms(conflict)
         age = format_onset(Onset(written_ms) if written_ms else None, context.now_ms)
-        for version in conflict.versions:
+        labels = [key, f"({NOT_MET})"] if conflict.is_divergent else [key]
+        for label, version in zip(chain(labels, repeat("")), conflict.versions, strict=False):
             clock = _version_text(context, version, width // 2, with_gaps=with_gaps)
-            rows.append((key, age, clock, summarize_value(version)))
-            key = age = ""
+            value = Text(summarize_value(version))
+            if version.holders:
+                value.append(f"  on {format_names(version.holders)}", DIM)
+            rows.append((label, age, clock, value))
+            age = ""
     key_width = max((cell_width(key) for key, *_ in rows), default=0)
     version_width = min(width // 2, max((row[2].cell_len for row in rows), default=0))
     lines = []

@@ -31,6 +31,7 @@ from kvctl.analysis.cluster_view.snapshot import (
     LoadSample,
 )
 from kvctl.analysis.divergence import DivergenceDetector
+from kvctl.analysis.divergent_keys import DivergentKeyFinder
 from kvctl.dashboard.feeds.base import FeedKind, Sink
 from kvctl.lab.assertions.client_request_log import LoggedReply, LoggedRequest
 from kvctl.lab.steps.admin_client import LabAdminClient
@@ -65,6 +66,13 @@ def build_view(run: Run) -> ClusterView:
         detector = DivergenceDetector(cluster.ring.partitions, confirm_after_ms=0)
         nodes_up = serving_nodes(view)
         view = reduce(view, detector.check(LabAdminClient(cluster), nodes_up, (), cluster.wall_ms))
+    if view.has_missed_writes:
+        # While a message is in flight, only a broken link shows that two versions stay apart.
+        confirm_after_ms = (
+            cluster.config.timing.replica_timeout_ms if cluster.in_flight.flights else 0
+        )
+        finder = DivergentKeyFinder(cluster.config, confirm_after_ms)
+        view = reduce(view, finder.check(LabAdminClient(cluster), view, cluster.wall_ms))
     events = [event for event in cluster.node_events if event.kind not in KEY_EVENTS]
     requests, replies = cluster.log.requests[-OPERATIONS_MAX:], cluster.log.replies
     completed = [logged for logged in requests if logged.request.id in replies]

@@ -12,6 +12,7 @@ from collections import Counter
 import pytest
 
 from kvctl.analysis.cluster_view.observation import KeyConflict
+from kvctl.analysis.key_conflict import to_key_conflict
 from kvctl.analysis.key_history import describe_write, parse_write, trace_history
 from kvctl.client.results import GetResult
 from kvctl.dashboard.model.sibling_clocks import (
@@ -22,7 +23,6 @@ from kvctl.dashboard.model.sibling_clocks import (
     common_ancestor,
     sibling_clock,
 )
-from kvctl.dashboard.node_queries import to_key_conflict
 from kvctl_node.causality.causal_context import Dot, fold_dot
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import StoredObject, decode_object, encode_context
