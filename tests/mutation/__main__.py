@@ -16,6 +16,7 @@ from sqlitedict import SqliteDict
 
 from tests.mutation.functions import changed_lines, digest, read_functions
 from tests.mutation.mutants import Mutant, generate
+from tests.mutation.offline import go_offline
 from tests.mutation.runner import Runner, Verdict
 from tests.mutation.scopes import SCOPES
 from tests.mutation.traces import Tracer
@@ -27,6 +28,8 @@ def main() -> int:
     """Return 0 if every mutant was caught, 1 if not, and 2 if the run did not finish."""
     args = _parse_args()
     sys.path.insert(0, str(Path("node").resolve()))  # ahead of any installed copy
+    if SCOPES[args.scope].is_offline:
+        go_offline()
     args.state.mkdir(parents=True, exist_ok=True)
     traced = _modules([*args.paths, *filter(Path.exists, SCOPES[args.scope].code)])
     tracer = Tracer([function for path in traced for function in read_functions(path)])

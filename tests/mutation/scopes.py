@@ -10,6 +10,8 @@ from typing import NamedTuple
 class Scope(NamedTuple):
     code: list[Path]
     tests: list[str]
+    is_offline: bool = False
+    """Whether the tests may connect only to their own process (see `offline`)."""
 
 
 _NODE_CODE = (
@@ -105,10 +107,53 @@ _CLIENT_TESTS = [
     "tests/unit/test_errors.py",
 ]
 
+_STORES_CODE = (
+    "cassandra/auth.py",
+    "cassandra/connect_errors.py",
+    "cassandra/connection.py",
+    "cassandra/driver_cluster.py",
+    "cassandra/levels.py",
+    "connect_errors.py",
+    "etcd.py",
+    "redis_clients.py",
+    "redis_discovery.py",
+    "redis_errors.py",
+    "registry.py",
+    "tls.py",
+    "url.py",
+)
+"""The code that turns a URL, options and credentials into a connection to another store."""
+_STORES_TESTS = [
+    *(
+        f"tests/unit/stores/test_{name}.py"
+        for name in ("cassandra", "cassandra_connecting", "etcd", "redis", "rejections", "url")
+    ),
+    *(f"tests/cli/commands/test_cli_{name}.py" for name in ("cassandra_url", "passwords")),
+]
+
+_MEMBERSHIP_CODE = [
+    path
+    for path in sorted(Path("kvctl/cluster/membership").glob("*.py"))
+    if path.name != "local_deployment.py"
+]
+"""The decisions behind `kvctl node`, without the module that starts and stops real processes."""
+_MEMBERSHIP_TESTS = [
+    *(
+        f"tests/scenarios/membership/test_{name}.py"
+        for name in ("blocked_nodes", "node_commands", "splits")
+    ),
+    "tests/simulation/test_interrupted_commands.py",
+    "tests/unit/cluster/membership",
+]
+
 SCOPES = {
     "node": Scope(
         [*(Path("node/kvctl_node", name) for name in _NODE_CODE), Path("kvctl/transfer/backup.py")],
         _NODE_TESTS,
     ),
     "client": Scope([Path("kvctl", name) for name in _CLIENT_CODE], _CLIENT_TESTS),
+    "stores": Scope(
+        [Path("kvctl/stores", name) for name in _STORES_CODE], _STORES_TESTS, is_offline=True
+    ),
+    "membership": Scope(_MEMBERSHIP_CODE, _MEMBERSHIP_TESTS, is_offline=True),
 }
