@@ -132,7 +132,7 @@ class EtcdConnection:
         try:
             failure = msgspec.json.decode(content, type=_ErrorBody)
             message, code = failure.error or failure.message or message, failure.code
-        except msgspec.DecodeError:
+        except DECODE_ERRORS:
             pass  # The body may come from a proxy; report it verbatim.
         shown = without_secrets(message, self._password, self._token)
         summary = f"{self._server} returned HTTP {response.status}: {shown}"
