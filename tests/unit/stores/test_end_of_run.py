@@ -5,6 +5,8 @@ from __future__ import annotations
 import signal
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
+from functools import partial
 from itertools import chain, repeat
 from pathlib import Path
 from unittest.mock import Mock
@@ -15,9 +17,10 @@ from kvctl.check import Guarantee, Result
 from kvctl.check.verdict import Verdict
 from kvctl.errors import Terminated
 from kvctl.harness import run_phases, runner
-from kvctl.harness.key_cleanup import GROUP_KEYS, KeyCleanup
+from kvctl.harness.key_cleanup import DELETE_ATTEMPTS, GROUP_KEYS, KeyCleanup
 from kvctl.harness.options import Plan
 from kvctl.stores.fault_schedule import FaultKind
+from kvctl.stores.native import KvctlStore
 from kvctl_node.errors import UnavailableError
 from tests.support.checked_runs import run_check
 from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
@@ -149,6 +152,45 @@ def test_keys_that_cannot_be_deleted_are_reported_without_changing_the_verdict(
     [warning] = warnings
     assert repr(live_keys(target)[0][: len("check-000000-")]) in warning
     assert warning.endswith("connection refused")
+
+
+def test_rejected_deletes_are_reported(target: MemoryTarget, check: Check) -> None:
+    class ReadOnlyStore(MemoryStore):
+        def write(self, key: str, value: bytes | None, **_: object) -> None:
+            raise UnavailableError("permission denied")
+
+    target.open_auxiliary_store = lambda: ReadOnlyStore(target)
+    warnings: list[str] = []
+    check(on_warning=warnings.append)
+    assert live_keys(target)
+    assert [warning.endswith("permission denied") for warning in warnings] == [True]
+
+
+@pytest.mark.parametrize("rejections", [1, DELETE_ATTEMPTS])
+@pytest.mark.parametrize("engine", ["builtin", "external"])
+def test_a_rejected_delete_is_repeated_and_then_reported(engine: str, rejections: int) -> None:
+    keys = ["k1", "k2", "k3"]
+    stored, errors = set(keys), [UnavailableError("no quorum")] * rejections
+
+    def delete(key: str, *_: object) -> None:
+        if key == "k2" and errors:
+            raise errors.pop()
+        stored.discard(key)
+
+    if engine == "builtin":
+        batch = Mock(delete=lambda key: Mock(result=partial(delete, key)))
+        store = Mock(_client=Mock(batch=lambda: nullcontext(batch)))
+        store.delete_keys = partial(KvctlStore.delete_keys, store)
+    else:
+        store = MemoryStore(MemoryTarget())
+        store.write = lambda key, *_, **__: delete(key)
+    cleanup = KeyCleanup(Mock(open_auxiliary_store=lambda: store), keys, "k")
+    cleanup.run()
+    if rejections < DELETE_ATTEMPTS:
+        assert (stored, cleanup.describe_remaining()) == (set(), "")
+    else:
+        assert "k2" in stored
+        assert cleanup.describe_remaining().endswith("no quorum")
 
 
 def test_keys_are_deleted_concurrently(target: MemoryTarget) -> None:
