@@ -123,11 +123,12 @@ _STORES_CODE = (
     "url.py",
 )
 """The code that turns a URL, options and credentials into a connection to another store."""
+_STORES_TEST_NAMES = (
+    *("cassandra", "cassandra_connecting", "cassandra_settings", "etcd_requests", "opening"),
+    *("redis", "redis_connecting", "redis_discovery", "rejections", "tls", "url"),
+)
 _STORES_TESTS = [
-    *(
-        f"tests/unit/stores/test_{name}.py"
-        for name in ("cassandra", "cassandra_connecting", "etcd", "redis", "rejections", "url")
-    ),
+    *(f"tests/unit/stores/test_{name}.py" for name in _STORES_TEST_NAMES),
     *(f"tests/cli/commands/test_cli_{name}.py" for name in ("cassandra_url", "passwords")),
 ]
 

@@ -3,19 +3,28 @@
 from __future__ import annotations
 
 import ssl
+import sys
 from collections.abc import Iterator
 from itertools import pairwise
-from unittest.mock import Mock
+from types import SimpleNamespace
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-from cassandra import AuthenticationFailed
+from cassandra import AuthenticationFailed, OperationTimedOut
 from cassandra.cluster import Cluster
 
 from kvctl.stores.cassandra import connection, driver_cluster
-from kvctl.stores.cassandra.connect_errors import LOGIN_HINT, TLS_HINT, connection_error
+from kvctl.stores.cassandra.connect_errors import (
+    ENABLE_TLS_HINT,
+    LOGIN_HINT,
+    TLS_HINT,
+    LoginUncheckedError,
+    connection_error,
+    rejects_credentials,
+)
 from kvctl.stores.cassandra.driver_cluster import DriverCluster
 from kvctl.stores.cassandra.failures import AUTH_OUTAGE_HINT
 from kvctl.stores.target import RequestOptions
@@ -118,3 +127,80 @@ def test_reconnection_backs_off_and_stops_only_for_rejected_credentials(
         reconnect()
     assert [later - earlier for earlier, later in pairwise(logins_s)] == pauses_s
     assert cluster.on_up.called is bool(pauses_s)
+
+
+def test_a_login_is_not_repeated_during_its_pause_and_a_success_clears_the_error(
+    cluster: DriverCluster, connect: Mock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s = 100.0
+    monkeypatch.setattr(driver_cluster, "time", Mock(monotonic=lambda: now_s))
+    [endpoint, *_] = cluster.endpoints_resolved
+    connect.side_effect = [OVERLOADED, "first", "second"]
+    for _ in range(2):
+        with pytest.raises(LoginUncheckedError, match=r"^Busy$"):
+            cluster.connection_factory(endpoint)
+    assert list(cluster.connect_errors) == [endpoint]
+    now_s += driver_cluster.LOGIN_BACKOFF_S
+    assert cluster.connection_factory(endpoint, is_control_connection=True) == "first"
+    assert (connect.call_args.kwargs["is_control_connection"], cluster.connect_errors) == (True, {})
+    assert cluster._make_connection_factory(Mock(endpoint=endpoint), marker=1)() == "second"
+    assert (connect.call_args.args[0], connect.call_args.kwargs["marker"]) == (endpoint, 1)
+
+
+def test_a_forked_child_abandons_the_sessions_and_the_event_loop_of_its_parent(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    loop, session = Mock(), Mock(_lock=None)
+    inherited = Mock(_lock=None, sessions=[session], connection_class=Mock(__module__="reactor"))
+    monkeypatch.setitem(sys.modules, "reactor", SimpleNamespace(_global_loop=loop))
+    idle = Mock(sessions=[], connection_class=object)
+    monkeypatch.setattr(driver_cluster, "_clusters", [inherited, idle])
+    driver_cluster._abandon_after_fork()
+    for each in (inherited, session):
+        assert (each.is_shutdown, each._lock.acquire(blocking=False)) == (True, True)
+    assert loop._thread is None
+
+
+def test_a_cluster_is_known_to_the_fork_handler_and_reads_its_nodes_port(
+    cluster: DriverCluster,
+) -> None:
+    assert cluster in driver_cluster._clusters
+    assert cluster.control_connection._SELECT_LOCAL.startswith("SELECT * FROM system.local")
+
+
+@pytest.mark.parametrize(
+    ("error", "reason", "hint"),
+    [
+        (AuthenticationFailed("Remote end requires authentication"), "authentication", LOGIN_HINT),
+        (WRONG_PASSWORD, "are incorrect", LOGIN_HINT),
+        (OSError("[SSL: WRONG_VERSION] wrong version (_ssl.c:1)"), ": wrong version", TLS_HINT),
+        (LoginUncheckedError("Busy"), ": Busy", ""),
+        (OSError("Tried. Last error: first. Last error: refused"), "unavailable: refused", ""),
+    ],
+)
+def test_a_connection_error_has_the_node_the_reason_and_a_hint(
+    error: Exception, reason: str, hint: str
+) -> None:
+    failure = connection_error({"a:1": error}, uses_tls=False)
+    assert ("a:1" in failure.message, failure.message.endswith(reason)) == (True, True)
+    assert failure.hint == hint
+
+
+def test_a_missing_login_counts_as_rejected_credentials() -> None:
+    assert rejects_credentials(AuthenticationFailed("Remote end requires authentication"))
+
+
+@pytest.mark.parametrize(
+    ("handshake", "speaks_tls"),
+    [(None, True), (ssl.SSLCertVerificationError(), True), (ssl.SSLError(), False)],
+)
+def test_a_node_that_never_replied_is_probed_for_tls(
+    monkeypatch: pytest.MonkeyPatch, handshake: Exception | None, speaks_tls: bool
+) -> None:
+    monkeypatch.setattr("socket.create_connection", dial := MagicMock())
+    monkeypatch.setattr(ssl.SSLContext, "wrap_socket", wrap := Mock(side_effect=handshake))
+    errors = {"dead": REFUSED, Mock(resolve=lambda: ("a", 1)): OperationTimedOut()}
+    assert connection_error(errors, uses_tls=True).hint == ""
+    assert connection_error(errors, uses_tls=False).hint == (ENABLE_TLS_HINT if speaks_tls else "")
+    dial.assert_called_once_with(("a", 1), 2.0)
+    wrap.assert_called_once_with(dial.return_value.__enter__.return_value, server_hostname="a")

@@ -9,7 +9,15 @@ import pytest
 
 from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import Plan
-from kvctl.stores.url import StoreUrl, parse_url, split_server, without_password
+from kvctl.stores.url import (
+    StoreUrl,
+    is_store_url,
+    parse_url,
+    printable_url,
+    split_server,
+    without_password,
+    without_secrets,
+)
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 
@@ -57,6 +65,97 @@ def test_password_is_parsed_but_not_displayed(text: str, url: StoreUrl, shown: s
     assert without_password(text) == shown
 
 
+@pytest.mark.parametrize(
+    ("text", "url"),
+    [
+        ("redis://a:65535,,/", StoreUrl("redis", ("a:65535",))),
+        ("etcd://a:1/,b:2", StoreUrl("etcd", ("a:1", "b:2"))),
+        ("etcd://a%40b:c:d@a:1", StoreUrl("etcd", ("a:1",), "a@b", "c:d")),
+        ("etcds://ann@a:1", StoreUrl("etcd", ("a:1",), "ann", uses_tls=True)),
+        ("rediss://a:1", StoreUrl("redis", ("a:1",), uses_tls=True)),
+        ("rediss://ann:pw@a:1", StoreUrl("redis", ("a:1",), "ann", "pw", uses_tls=True)),
+        ("cassandra://X,[::1]:7", StoreUrl("cassandra", ("X:7", "[::1]:7"))),
+        (
+            "rediss://a:1?&cacert=/a%40b=c?d&insecure=true",
+            StoreUrl(
+                "redis",
+                ("a:1",),
+                parameters=(("cacert", "/a@b=c?d"), ("insecure", "true")),
+                uses_tls=True,
+            ),
+        ),
+        (
+            "cassandra://a?level=quorum",
+            StoreUrl("cassandra", ("a:9042",), parameters=(("level", "quorum"),)),
+        ),
+    ],
+)
+def test_servers_login_and_query_are_parsed(text: str, url: StoreUrl) -> None:
+    assert parse_url(text) == url
+
+
+@pytest.mark.parametrize(
+    ("text", "shown", "problem", "remedy"),
+    [
+        ("valkey://u:p@a:1/0?x=y", "valkey://...@a:1/0?...", "scheme", "redis://HOST:PORT"),
+        ("redis://", "redis://", "host", "HOST:PORT"),
+        ("redis://:1", "redis://...", "host", "HOST:PORT"),
+        ("redis://a:0", "redis://a:0", "port", "HOST:PORT"),
+        ("redis://a:1,b:65536", "redis://a:1,b:65536", "port", "HOST:PORT"),
+        ("redis://a=b:1", "redis://...", "host", "HOST:PORT"),
+        ("redis://[::1:1", "redis://...", "host", "brackets"),
+        ("redis://a:1/x", "redis://a:1/x", "database", "HOST:PORT"),
+        ("redis://a:1/0/1", "redis://...", "database", "HOST:PORT"),
+        ("etcd://a:1/0", "etcd://a:1/0", "database", "HOST:PORT"),
+        ("rediss://ann@a:1", "rediss://...@a:1", "no password", "REDISCLI_AUTH"),
+        ("rediss://a:1?cacert=me@home", "rediss://...", "'@'", "%40"),
+        ("cassandra://a?dc=me@home", "cassandra://...", "'@'", "%40"),
+        ("etcd://a:1?password=p", "etcd://a:1?...", "password", "ETCDCTL_PASSWORD"),
+        ("etcd://a:1?cacert=c?d", "etcd://a:1?...", "'cacert'", "etcds://"),
+        ("etcd://a:1?x=y", "etcd://a:1?...", "parameter", "remove"),
+        ("cassandra://a?x=y", "cassandra://a?...", "parameter", "dc, level"),
+        ("cassandra://a?dc=", "cassandra://a?...", "'dc'", "dc=VALUE"),
+        ("cassandra://a?dc=a&dc=b", "cassandra://a?...", "'dc'", "dc=VALUE"),
+        ("cassandra://a?level=most", "cassandra://a?...", "level", "quorum, each"),
+        ("cassandra://a?level=local", "cassandra://a?...", "data center", "dc=NAME"),
+    ],
+)
+def test_a_rejected_url_is_shown_with_its_problem_and_a_remedy(
+    text: str, shown: str, problem: str, remedy: str
+) -> None:
+    with pytest.raises(InvalidRequestError) as caught:
+        parse_url(text)
+    assert problem in caught.value.message.partition(f"{shown!r}: ")[2]
+    assert remedy in caught.value.hint
+    assert printable_url(text) == shown
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        ("redis://ann:pw@a:1/2", "redis://ann@a:1/2"),
+        ("redis://maybe-a-password@a:1", "redis://...@a:1"),
+        ("etcd://ann@a:1", "etcd://ann@a:1"),
+        ("rediss://a:1?cacert=ca.pem", "rediss://a:1?cacert=ca.pem"),
+    ],
+)
+def test_a_valid_url_is_printed_without_what_may_be_a_password(text: str, shown: str) -> None:
+    assert printable_url(text) == shown
+
+
+def test_a_store_url_is_recognized_by_its_scheme_alone() -> None:
+    assert all(map(is_store_url, ["redis://", "ETCDS://a", "cassandra://a://b"]))
+    assert not any(map(is_store_url, ["redis", "https://a", "key/redis://a"]))
+
+
+def test_a_secret_is_removed_in_every_spelling_but_not_from_a_longer_word() -> None:
+    secret = "é\"'\n."
+    for spelling in (secret, json.dumps(secret, ensure_ascii=False), json.dumps(secret)):
+        assert without_secrets(f"<{spelling}>", "", secret).replace('"', "") == "<...>"
+    assert without_secrets(f"{secret!r} tok", secret, "tok") == "'...' ..."
+    assert without_secrets("pass passed bypass", "pass") == "... passed bypass"
+
+
 def test_redis_password_can_come_from_the_environment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -69,6 +168,7 @@ def test_password_in_a_cassandra_url_is_rejected() -> None:
     with pytest.raises(InvalidRequestError, match="must not contain a password") as caught:
         parse_url("cassandra://fred:secret@a")
     assert "secret" not in caught.value.hint
+    assert "CASSANDRA_PASSWORD" in caught.value.hint
 
 
 INVALID_URLS = "redis redis:// etcd://a redis://u:secret@a:x redis://u:secret@ no://:secret@a:1"
