@@ -9,6 +9,7 @@ import pytest
 from kvctl.cluster.membership.progress import changes_document
 from kvctl.schemas.cluster import BlockedBy, MovingDocument
 from kvctl_node.protocol.admin_messages import ChangesAnswer
+from kvctl_node.protocol.status import StreamingStatus
 
 NAMES = ("n1", "n2", "n3")
 
@@ -92,3 +93,74 @@ def test_keys_left_are_estimated_from_the_number_of_pending_ranges() -> None:
     assert document.eta_ms == pytest.approx(9000, abs=100)
     assert document.blocked_by == (BlockedBy("n3", why),)
     assert not document.is_at_rest
+
+
+def test_a_change_between_two_steps_is_not_at_rest() -> None:
+    responses = {name: changes_response(name, pending=True) for name in NAMES}
+    assert changes_document(responses, NAMES).phase == "between"
+
+
+def test_only_a_current_node_blames_a_member_and_each_reason_is_listed_once() -> None:
+    waits = ("waiting for n3, n2", "waiting for a report")
+    responses = {
+        "n1": changes_response("n1", waits=waits),
+        "n2": changes_response("n2", waits=waits),
+        "n3": changes_response("n3"),
+        "n4": changes_response("n1", epoch=3, waits=("n2 is slow",), gaining=1),
+    }
+    document = changes_document(responses, NAMES)
+    assert document.blocked_by == (BlockedBy("n1", waits[1]), BlockedBy("n3", waits[0]))
+    assert document.nodes == ()
+
+
+@pytest.mark.parametrize(
+    ("fields", "kind", "done", "rate"),
+    [
+        ({"arrived": 50, "since_ms": 2000}, "join", 150, 75),
+        ({"arrived": 900, "since_ms": 1_000_000}, "join", 400, 1),
+        ({"arrived": 50, "owned": 5, "keys": 500}, "rebalance", 150, 0),
+        ({"gaining": 40, "arrived": 20, "since_ms": 1000}, "join", 20, 0),
+        ({"gaining": 40, "since_ms": 1000}, "join", 0, 0),
+    ],
+)
+def test_the_progress_of_an_old_node_is_estimated_from_the_nodes_that_gain_nothing(
+    fields: dict[str, int], kind: str, done: int, rate: int
+) -> None:
+    fields = {"gained": 40, "gaining": 30} | fields
+    responses = {
+        "n1": changes_response("n1", owned=100, keys=1000, bytes=3000),
+        "n2": changes_response("n2", keys=7000),
+        "n3": changes_response("n3", **fields),
+    }
+    status = StreamingStatus(
+        kind=kind,
+        partitions=40,
+        partitions_copied=40 - fields["gaining"],
+        partitions_left=fields["gaining"],
+        keys_done=done,
+        keys_total=400,
+        keys_per_s=rate,
+    )
+    expected = MovingDocument("n3", 400 - done, 3 * (400 - done), status)
+    assert changes_document(responses, NAMES).nodes == (expected,)
+
+
+@pytest.mark.parametrize(("rate", "eta_ms"), [(10, 8000), (0, None)])
+def test_the_slowest_node_sets_the_eta_if_every_rate_is_known(
+    rate: int, eta_ms: int | None
+) -> None:
+    def streaming(name: str, keys_per_s: int) -> ChangesAnswer:
+        status = StreamingStatus(
+            partitions=2, partitions_left=2, keys_done=20, keys_per_s=keys_per_s
+        )
+        return changes_response(name, gained=2, gaining=2, owned=1, keys=50, streaming=status)
+
+    responses = {"n1": streaming("n1", 40), "n2": streaming("n2", rate)}
+    document = changes_document(responses, NAMES)
+    assert [node.streaming.keys_total for node in document.nodes] == [100, 100]
+    assert document.eta_ms == eta_ms
+
+
+def test_an_empty_cluster_has_nothing_left_to_stream() -> None:
+    document = changes_document({"n1": changes_response("n1", gained=2, gaining=2)}, NAMES)
+    assert (document.nodes[0].keys_left, document.nodes[0].bytes_left, document.eta_ms) == (0, 0, 0)
