@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.lab.steps.admin_client import LabAdminClient
@@ -38,8 +39,11 @@ class ObservedCluster(SimulatedCluster):
             len(self.node_events),
         )
         for observation in (cluster_observation(self), *events, *node_observations(self)):
-            self.view = reduce(self.view, observation)
+            self.on_observation(observation)
         return self.view
+
+    def on_observation(self, observation: Observation) -> None:
+        self.view = reduce(self.view, observation)
 
     def watch(self, seconds: float, every_s: float = 0.5) -> ClusterView:
         """Run for `seconds`, polling at the given interval, and return the last view."""

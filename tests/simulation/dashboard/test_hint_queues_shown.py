@@ -6,117 +6,35 @@ run has injected. Neither passes through a node's status reports.
 
 from __future__ import annotations
 
-import random
 from collections import Counter
 
 import pytest
 
 from kvctl.cluster.repair import hints_document
 from kvctl.dashboard.model.hint_queues import hint_queues
-from kvctl_node.protocol.admin_messages import HINTS, HINTS_HOLD
+from kvctl_node.protocol.admin_messages import HINTS
 from kvctl_node.protocol.repair_messages import HandoffPut
+from tests.simulation.dashboard.faulty_run import FAULTS, NOTICE_S, FaultyRun
 from tests.support.observed_cluster import ObservedCluster
 
 pytestmark = pytest.mark.slow
 
-NOTICE_S = 5.0
-"""Long enough for the nodes to notice a fault, and to drain a queue that nothing blocks."""
-FAULTS = ("partition", "crash", "pause", "full", "wipe", "hold", "lose hints", "recover")
 
-
-class FaultyRun:
-    """A cluster under random faults, with a record of the active faults."""
-
-    def __init__(self, seed: int) -> None:
-        self.rng = random.Random(seed)
-        self.cluster = ObservedCluster(5, mode=self.rng.choice(("sloppy", "strict")), seed=seed)
-        self.held: set[str] = set()
-        self.loses_hints = False
-        self.cluster.tap = lambda _, __, sent: not (self.loses_hints and type(sent) is HandoffPut)
-
-    def inject(self, fault: str) -> None:
-        cluster = self.cluster
-        name = self.rng.choice(cluster.responsive_nodes())
-        can_stop = len(cluster.responsive_nodes()) > 3
-        if fault == "partition":
-            cluster.heal()
-            cluster.isolate(self.rng.sample(sorted(cluster.hosts), 2))
-        elif fault == "crash" and can_stop:
-            cluster.kill(name)
-            self.held.discard(name)
-        elif fault == "pause" and can_stop:
-            cluster.pause(name)
-        elif fault == "full":
-            cluster.hosts[name].storage.full = True
-        elif fault == "wipe":
-            cluster.kill(name)
-            self.held.discard(name)
-            cluster.wipe(name)
-            cluster.hosts[name].storage.full = False
-            cluster.start(name)
-        elif fault == "hold":
-            cluster.command(name, HINTS_HOLD, held=True)
-            self.held.add(name)
-        elif fault == "lose hints":
-            self.loses_hints = True
-        elif fault == "recover":
-            cluster.hosts[name].storage.full = self.rng.random() < 0.5
-            self.recover(spared=name)
-
-    def recover(self, spared: str) -> None:
-        """End every fault, except for a full disk on the node `spared`."""
-        cluster = self.cluster
-        cluster.heal()
-        self.loses_hints = False
-        for name, host in cluster.hosts.items():
-            host.storage.full &= name == spared
-            if host.node is None:
-                cluster.start(name)
-            elif host.paused:
-                cluster.resume(name)
-
-    def write(self) -> None:
-        for _ in range(6):
-            request = self.cluster.put_request(f"k{self.rng.randrange(12)}", "v", w=1)
-            self.cluster.send(self.rng.choice(self.cluster.responsive_nodes()), request)
-            self.cluster.run_for(0.01)
-
-    def on_disk(self) -> dict[tuple[str, str], tuple[int, str]]:
-        """Return the depth and the true obstacle of each queue on a responding node."""
-        depths = Counter(
-            (holder, target)
-            for holder in self.cluster.responsive_nodes()
-            for target, _ in self.cluster.hosts[holder].storage.hints.committed
-        )
-        return {pair: (depth, self._obstacle(*pair)) for pair, depth in depths.items()}
-
-    def _obstacle(self, holder: str, target: str) -> str:
-        cluster = self.cluster
-        obstacles = {
-            "held": holder in self.held,
-            "target down": target not in cluster.responsive_nodes(),
-            "unreachable": (holder, target) in cluster.cut,
-            "target full": cluster.hosts[target].storage.full,
-            "holder full": cluster.hosts[holder].storage.full,
-            "unacknowledged": self.loses_hints,
-        }
-        return next((name for name, applies in obstacles.items() if applies), "should have drained")
-
-    def check(self) -> set[str]:
-        """Compare the dashboard and the CLI with the disks, and return the states that appeared."""
-        cluster, expected = self.cluster, self.on_disk()
-        queues = [queue for queue in hint_queues(cluster.poll()) if queue.pending]
-        silent = set(cluster.hosts) - set(cluster.responsive_nodes())
-        assert all((queue.state == "stale") == (queue.holder in silent) for queue in queues)
-        assert expected == {
-            (queue.holder, queue.target): (queue.pending, queue.state)
-            for queue in queues
-            if queue.holder not in silent
-        }
-        nodes = cluster.admin
-        rows = hints_document(nodes, nodes.broadcast(HINTS), nodes.names).queues
-        assert {(row.holder, row.target): (row.count, row.state) for row in rows} == expected
-        return {queue.state for queue in queues}
+def check(run: FaultyRun) -> set[str]:
+    """Compare the dashboard and the CLI with the disks, and return the states that appeared."""
+    cluster, expected = run.cluster, run.hint_queues()
+    queues = [queue for queue in hint_queues(cluster.poll()) if queue.pending]
+    silent = set(cluster.hosts) - set(cluster.responsive_nodes())
+    assert all((queue.state == "stale") == (queue.holder in silent) for queue in queues)
+    assert expected == {
+        (queue.holder, queue.target): (queue.pending, queue.state)
+        for queue in queues
+        if queue.holder not in silent
+    }
+    nodes = cluster.admin
+    rows = hints_document(nodes, nodes.broadcast(HINTS), nodes.names).queues
+    assert {(row.holder, row.target): (row.count, row.state) for row in rows} == expected
+    return {queue.state for queue in queues}
 
 
 def run_seed(seed: int) -> set[str]:
@@ -125,7 +43,7 @@ def run_seed(seed: int) -> set[str]:
         run.inject(run.rng.choice(FAULTS))
         run.write()
         run.cluster.watch(NOTICE_S, every_s=NOTICE_S / 2)
-        states |= run.check()
+        states |= check(run)
     return states
 
 
