@@ -147,12 +147,25 @@ _MEMBERSHIP_TESTS = [
     "tests/unit/cluster/membership",
 ]
 
+_DASHBOARD_CODE = ("dashboard/model", "dashboard/pages")
+"""The code that decides what the dashboard shows, and which rows an action applies to."""
+_DASHBOARD_TESTS = [
+    "tests/dashboard/actions",
+    "tests/dashboard/pages",
+    "tests/dashboard/test_dashboard_screens.py",
+    "tests/simulation/dashboard",
+    "tests/simulation/test_repair_progress.py",
+    "tests/unit/analysis/cluster_view/test_connectivity.py",
+    "tests/unit/dashboard/model",
+]
+
 SCOPES = {
     "node": Scope(
         [*(Path("node/kvctl_node", name) for name in _NODE_CODE), Path("kvctl/transfer/backup.py")],
         _NODE_TESTS,
     ),
     "client": Scope([Path("kvctl", name) for name in _CLIENT_CODE], _CLIENT_TESTS),
+    "dashboard": Scope([Path("kvctl", name) for name in _DASHBOARD_CODE], _DASHBOARD_TESTS),
     "stores": Scope(
         [Path("kvctl/stores", name) for name in _STORES_CODE], _STORES_TESTS, is_offline=True
     ),
