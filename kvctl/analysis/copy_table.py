@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.analysis.event_format import join_with_and
@@ -10,10 +10,12 @@ from kvctl.analysis.stored_records import DOTS_SHOWN_MAX, FormatValue, describe_
 from kvctl.analysis.write_clock import WriteClock, format_clock
 from kvctl.engine.key_copies import KeyCopies, display_dot
 from kvctl.schemas.copies import NodeCopy
-from kvctl_node.causality.dvvset import supersedes
+from kvctl_node.causality.dvvset import EMPTY_OBJECT, Sibling, supersedes
 from kvctl_node.membership.rebuild_reason import RebuildReason
 
 HEADINGS = ("NODE", "ROLE", "CLOCK", "VERSION", "VALUE", "STORED IN", "COMPARISON")
+FACT_SEPARATOR = "; "
+"""The text between the facts of a comparison."""
 PROPOSAL_NOTE = "each copy is a Paxos proposal, which may not be committed; only a read can tell"
 
 
@@ -29,17 +31,22 @@ class CopyRow(NamedTuple):
     comparison: str
 
 
+BLANK_ROW = CopyRow(*[""] * len(HEADINGS))
+
+
 def copy_rows(copies: KeyCopies, copy: NodeCopy, format_value: FormatValue) -> Iterator[CopyRow]:
-    """Yield a row for each version on one node. Only the first has the cells of the whole copy."""
-    (version, value), *others = _version_cells(copies, copy, format_value)
-    role, clock, comparison = (
-        describe_role(copy),
-        describe_clock(copy),
-        describe_comparison(copies, copy),
+    """Yield a row for each version on one node. Only the first has the cells of the whole copy.
+
+    A comparison is always true of the version in its row.
+    """
+    cells = _version_cells(copies, copy, format_value)
+    comparisons = _row_comparisons(copies, copy, [version for version, _ in cells])
+    row = CopyRow(
+        copy.node, describe_role(copy), describe_clock(copy), "", "", copy.stored_in or "-", ""
     )
-    yield CopyRow(copy.node, role, clock, version, value, copy.stored_in or "-", comparison)
-    for version, value in others:
-        yield CopyRow("", "", "", version, value, "", "")
+    for (version, value), comparison in zip(cells, comparisons, strict=True):
+        yield row._replace(version=version, value=value, comparison=comparison)
+        row = BLANK_ROW
 
 
 def plain_rows(
@@ -154,27 +161,66 @@ def _compare(copies: KeyCopies, copy: NodeCopy, concurrent: Sequence[tuple[str, 
     if copy.current:
         return "newest seen" if copies.unread else "up to date"
     facts = []
-    successors = _successors(copies, copy)
+    is_replaced = bool(copy.versions) and len(copy.superseded) == len(copy.versions)
+    replaced = copies.objects[copy.node].siblings
+    successors = _successors(copies, copy, replaced) if is_replaced else set()
     if successors:
-        facts.append(f"superseded by {format_dots(sorted(successors))}")
+        facts.append(_describe_successors(successors))
     elif copy.superseded:
         facts.append(f"{format_dots(copy.superseded)} superseded")
+    return FACT_SEPARATOR.join([*facts, *_missing_facts(copy, concurrent, successors)])
+
+
+def _row_comparisons(copies: KeyCopies, copy: NodeCopy, versions: Sequence[str]) -> list[str]:
+    """Return the comparison for each row of a copy, given the rows' VERSION cells.
+
+    A superseded version says so in its own row. What the copy lacks goes beside its first current
+    version, or beside its last version if none is current.
+    """
+    superseded = {
+        format_dots([dot]): sibling
+        for sibling in copies.objects.get(copy.node, EMPTY_OBJECT).siblings
+        if (dot := display_dot(sibling, copies.merged.context)) in copy.superseded
+    }
+    # The parts of a counter or a set share a row, so the comparison has to name them.
+    if len(versions) == 1 or not superseded or not superseded.keys() <= set(versions):
+        return [describe_comparison(copies, copy), *[""] * (len(versions) - 1)]
+    facts: dict[str, list[str]] = {version: [] for version in versions}
+    named: set[tuple[str, int]] = set()
+    for version, sibling in superseded.items():
+        successors = _successors(copies, copy, [sibling])
+        facts[version].append(_describe_successors(successors))
+        named |= successors
+    current = next((version for version in versions if version not in superseded), versions[-1])
+    facts[current] += _missing_facts(copy, concurrent_dots(copies, copy), named)
+    return [FACT_SEPARATOR.join(facts[version]) for version in versions]
+
+
+def _describe_successors(successors: Collection[tuple[str, int]]) -> str:
+    return f"superseded by {format_dots(sorted(successors))}" if successors else "superseded"
+
+
+def _missing_facts(
+    copy: NodeCopy, concurrent: Sequence[tuple[str, int]], successors: Collection[tuple[str, int]]
+) -> list[str]:
+    """Name the versions that a copy lacks. Its `successors` have been named already."""
+    facts = []
     if concurrent:
         facts.append(f"concurrent with {format_dots(concurrent)}")
     if others := [dot for dot in copy.lacks if dot not in successors and dot not in concurrent]:
         facts.append(f"lacks {format_dots(others)}")
-    return "; ".join(facts)
+    return facts
 
 
-def _successors(copies: KeyCopies, copy: NodeCopy) -> set[tuple[str, int]]:
-    """Return the versions that have replaced all of a copy, or none if part of it is current.
+def _successors(
+    copies: KeyCopies, copy: NodeCopy, replaced: Sequence[Sibling]
+) -> set[tuple[str, int]]:
+    """Return the versions that a copy lacks, and that have superseded all of `replaced`.
 
-    A version does not count if some node holds it without having superseded the copy, because that
-    shows that the two are concurrent.
+    A version does not count if some node holds it without having superseded them, because that
+    shows that it is concurrent with them.
     """
-    if not copy.versions or len(copy.superseded) < len(copy.versions):
-        return set()
-    successors, replaced = set(copy.lacks), copies.objects[copy.node].siblings
+    successors = set(copy.lacks)
     for other in copies.objects.values():
         held = {sibling.dot for sibling in other.siblings}
         if any(old.dot in held or not supersedes(other.context, old) for old in replaced):

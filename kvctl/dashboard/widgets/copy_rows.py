@@ -1,8 +1,9 @@
 """The key page's table, which has each node's copy of one key.
 
-A copy has a row for each version, and its role, clock and comparison wrap into the rows below. If
-a copy has many versions, every node gets just a summary, and each version is listed once at the
-end. All nodes then stay in view.
+A copy has a row for each version, and its role and clock wrap into the rows below. A comparison
+wraps into rows of its own, so that no part of it stands beside another version. If a copy has many
+versions, every node gets just a summary, and each version is listed once at the end. All nodes then
+stay in view.
 """
 
 from __future__ import annotations
@@ -13,7 +14,14 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import chain, zip_longest
 from typing import NamedTuple
 
-from kvctl.analysis.copy_table import HEADINGS, CopyRow, copy_rows
+from kvctl.analysis.copy_table import (
+    BLANK_ROW,
+    FACT_SEPARATOR,
+    HEADINGS,
+    CopyRow,
+    copy_rows,
+    describe_comparison,
+)
 from kvctl.analysis.stored_records import FormatValue
 from kvctl.dashboard.model.value_excerpts import Excerpts, decode_value, excerpt_values
 from kvctl.dashboard.render_context import RenderContext
@@ -31,13 +39,15 @@ VERSIONS_PER_NODE_MAX = 3
 WRAPPED_LINES_MAX = 2
 """The number of rows that a cell may wrap into, unless the copy has more versions than that."""
 _TITLES = dict(zip(CopyRow._fields, HEADINGS, strict=True))
-_WRAPPED = ("role", "clock", "comparison")
+_COPY_FIELDS = ("role", "clock")
+"""The cells that describe a whole copy, and may therefore wrap beside any of its versions."""
 _WIDTHS_MIN = {"role": 11, "clock": 11, "version": 10, "comparison": 12, "value": 16}
 """The columns that shrink to fit the table, and their limits."""
+_VALUE_WIDTH_MIN = 13
+"""The width to which values shrink further, so that each fact of a comparison fits on a line."""
 _EXCERPT_WIDTH_MIN = 7
 _PLACEHOLDER = re.compile("\0[0-9]+\0")
 _LINE_SEPARATOR = "/"
-_BLANK = CopyRow(*[""] * len(HEADINGS))
 
 
 class RowGroup(NamedTuple):
@@ -46,7 +56,7 @@ class RowGroup(NamedTuple):
     key: str
     """The node's name. The key of a version starts with a space."""
     rows: Sequence[CopyRow]
-    styles: CopyRow = _BLANK
+    styles: CopyRow = BLANK_ROW
 
 
 Groups = Callable[[FormatValue], Sequence[RowGroup]]
@@ -60,13 +70,15 @@ def node_of(row_key: str) -> str:
 
 def node_group(node: str, role: str, style: str = "") -> RowGroup:
     """Return the row for a node whose copy is unknown."""
-    return RowGroup(node, [_BLANK._replace(node=node, role=role)], _BLANK._replace(role=style))
+    return RowGroup(
+        node, [BLANK_ROW._replace(node=node, role=role)], BLANK_ROW._replace(role=style)
+    )
 
 
 def version_group(number: int, version: str, value: str, remark: str) -> RowGroup:
     """Return the row for a version that is not listed under a node."""
-    row = _BLANK._replace(version=version, value=value, comparison=remark)
-    return RowGroup(f" {number}", [row], _BLANK._replace(comparison=DIM))
+    row = BLANK_ROW._replace(version=version, value=value, comparison=remark)
+    return RowGroup(f" {number}", [row], BLANK_ROW._replace(comparison=DIM))
 
 
 def copy_groups(copies: KeyCopies, format_value: FormatValue) -> list[RowGroup]:
@@ -74,7 +86,7 @@ def copy_groups(copies: KeyCopies, format_value: FormatValue) -> list[RowGroup]:
     groups = []
     for copy in copies.document.nodes.values():
         role = WARN if copy.hints else ""
-        styles = _BLANK._replace(
+        styles = BLANK_ROW._replace(
             role=role if copy.state == "up" else BAD,
             value="" if copy.versions else DIM,
             stored_in=DIM,
@@ -95,13 +107,18 @@ def _summarized(groups: Sequence[RowGroup], copies: KeyCopies) -> list[RowGroup]
         if (count := len(group.rows)) == 1:
             summaries.append(group._replace(rows=[group.rows[0]._replace(version="")]))
         else:
-            summary = group.rows[0]._replace(version="", value=f"({count} versions)")
+            comparison = describe_comparison(copies, copies.document.nodes[group.key])
+            summary = group.rows[0]._replace(
+                version="", value=f"({count} versions)", comparison=comparison
+            )
             summaries.append(RowGroup(group.key, [summary], group.styles._replace(value=DIM)))
     for number, ((version, value), nodes) in enumerate(holders.items()):
         # The dot takes the clock's column, which leaves more room for the value.
         remark = f"on {format_names(nodes)}"
-        row = _BLANK._replace(role="version", clock=version, value=value, comparison=remark)
-        summaries.append(RowGroup(f" {number}", [row], _BLANK._replace(role=DIM, comparison=DIM)))
+        row = BLANK_ROW._replace(role="version", clock=version, value=value, comparison=remark)
+        summaries.append(
+            RowGroup(f" {number}", [row], BLANK_ROW._replace(role=DIM, comparison=DIM))
+        )
     return summaries
 
 
@@ -157,14 +174,18 @@ class CopyTable:
     def rows(self, context: RenderContext, changed: Collection[str], room: int) -> list[Row]:
         """Return the rows that match the filter, and highlight the nodes in `changed`.
 
-        Cells wrap only if the rows of all nodes then still fit in `room` lines.
+        Cells wrap only if the rows of all nodes then still fit in `room` lines. The comparison is
+        the last to stop wrapping.
         """
-        rows = list(self._rows(context, changed, WRAPPED_LINES_MAX))
-        if sum(1 for row in rows if node_of(row.key)) <= room:
-            return rows
-        return list(self._rows(context, changed, 1))
+        for wrapped in ((*_COPY_FIELDS, "comparison"), ("comparison",), ()):
+            rows = list(self._rows(context, changed, wrapped))
+            if sum(1 for row in rows if node_of(row.key)) <= room:
+                break
+        return rows
 
-    def _rows(self, context: RenderContext, changed: Collection[str], wrap: int) -> Iterator[Row]:
+    def _rows(
+        self, context: RenderContext, changed: Collection[str], wrapped: Collection[str]
+    ) -> Iterator[Row]:
         for group in self._groups:
             whole = [self._filled(row, decode_value) for row in group.rows]
             if not context.matches(*chain.from_iterable(whole)):
@@ -172,7 +193,7 @@ class CopyTable:
             styles = group.styles._replace(node=f"bold {name_color(context, group.key)}".strip())
             if group.key in changed:
                 styles = styles._replace(clock=CHANGED, version=CHANGED, value=CHANGED)
-            for index, cells in enumerate(self._lines(group, whole, styles, wrap)):
+            for index, cells in enumerate(self._lines(group, whole, styles, wrapped)):
                 if context.side_names:
                     side = "" if index else context.side_names.get(group.key, "")
                     cells.insert(1, Cell(side, styles.node))
@@ -180,14 +201,25 @@ class CopyTable:
                 yield Row(key, tuple(cells))
 
     def _lines(
-        self, group: RowGroup, whole: Sequence[CopyRow], styles: CopyRow, wrap: int
+        self, group: RowGroup, whole: Sequence[CopyRow], styles: CopyRow, wrapped: Collection[str]
     ) -> Iterator[list[Cell]]:
-        shown = [self._filled(row, self.excerpts.texts.__getitem__) for row in group.rows]
+        shown, uncut = [], []
+        for row, whole_row in zip(group.rows, whole, strict=True):
+            first, *others = _wrap_facts(
+                row.comparison,
+                self._widths.get("comparison", 0),
+                WRAPPED_LINES_MAX if "comparison" in wrapped else 1,
+            )
+            shown.append(
+                self._filled(row, self.excerpts.texts.__getitem__)._replace(comparison=first)
+            )
+            shown += [BLANK_ROW._replace(comparison=text) for text in others]
+            uncut += [whole_row, *[BLANK_ROW] * len(others)]
         columns = []
         for field, width in self._widths.items():
-            texts, full_texts = ([getattr(row, field) for row in rows] for rows in (shown, whole))
-            if field in _WRAPPED:
-                lines_max = max(wrap, len(shown))
+            texts, full_texts = ([getattr(row, field) for row in rows] for rows in (shown, uncut))
+            if field in _COPY_FIELDS:
+                lines_max = max(WRAPPED_LINES_MAX if field in wrapped else 1, len(shown))
                 texts = textwrap.wrap(texts[0], width, max_lines=lines_max, placeholder=ELLIPSIS)
                 full_texts = full_texts[:1]
             cells = zip_longest(texts or [""], full_texts, fillvalue="")
@@ -197,6 +229,22 @@ class CopyTable:
                 cell._replace(style=getattr(styles, field))
                 for field, cell in zip(self._widths, line, strict=True)
             ]
+
+
+def _wrap_facts(comparison: str, width: int, lines_max: int) -> list[str]:
+    """Break a comparison into lines, between its facts if possible. An ellipsis marks a cut."""
+    if not comparison or len(comparison) <= width:
+        return [comparison]
+    facts = comparison.split(FACT_SEPARATOR)
+    if len(facts) <= lines_max and all(len(fact) <= width for fact in facts):
+        return facts
+    return textwrap.wrap(comparison, width, max_lines=lines_max, placeholder=ELLIPSIS)
+
+
+def _fact_width(comparison: str) -> int:
+    """Return the width in which no fact is cut, with room to mark the omission of further facts."""
+    first, *others = map(len, comparison.split(FACT_SEPARATOR))
+    return max(first + len(f";{ELLIPSIS}"), *others) if others else first
 
 
 def _fit_columns(rows: Sequence[CopyRow], width: int) -> dict[str, int]:
@@ -216,8 +264,11 @@ def _fit_columns(rows: Sequence[CopyRow], width: int) -> dict[str, int]:
         widths.pop("stored_in", None)
     if excess() > 0 and "clock" in widths and all(row.node for row in rows):
         widths.pop("version", None)  # A copy's clock identifies its only version.
-    while excess() > 0 and (
-        wide := [field for field, least in _WIDTHS_MIN.items() if widths.get(field, 0) > least]
-    ):
-        widths[max(wide, key=widths.__getitem__)] -= 1
+    fact_width = max((_fact_width(row.comparison) for row in rows), default=0)
+    whole_facts = _WIDTHS_MIN | {"comparison": max(fact_width, len(_TITLES["comparison"]))}
+    for limits in (whole_facts, {"value": _VALUE_WIDTH_MIN}, _WIDTHS_MIN):
+        while excess() > 0 and (
+            wide := [field for field, least in limits.items() if widths.get(field, 0) > least]
+        ):
+            widths[max(wide, key=widths.__getitem__)] -= 1
     return widths

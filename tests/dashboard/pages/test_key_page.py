@@ -105,6 +105,21 @@ def test_long_values_differ_on_screen_and_a_dragged_row_is_copied_whole() -> Non
     run_dashboard(scenario, *busy_cluster(), size=(80, 24), reader=reader)
 
 
+def test_comparisons_stay_whole_and_beside_their_versions_at_80_columns() -> None:
+    old, blind = write("n1", JSON % 1), write("n2", JSON % 2)
+    newer = write("n3", JSON % 3, old)
+    reader = lookups_with(compare(holds(merge_objects(old, blind)), holds(newer), holds(old)))
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await open_key(dashboard)
+        assert re.search(r"n1:1 .*door 1.* superseded by n3:1", dashboard.text)
+        assert re.search(r"n2:1 .*door 2.* concurrent with n3:1", dashboard.text)
+        assert re.search(r"n3:1 .*door 3.* concurrent with n2:1", dashboard.text)
+        assert "lacks n2:1" in dashboard.text
+
+    run_dashboard(scenario, *busy_cluster(), size=(80, 24), reader=reader)
+
+
 @pytest.mark.ci
 def test_thirty_siblings_leave_every_node_in_view_and_scroll() -> None:
     async def scenario(dashboard: Dashboard) -> None:

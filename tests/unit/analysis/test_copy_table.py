@@ -54,6 +54,19 @@ def test_a_concurrent_write_is_not_said_to_supersede() -> None:
     ]
 
 
+def test_each_comparison_is_about_the_version_in_its_row() -> None:
+    apple, bread = write("n1#1", b"apple"), write("n2#1", b"bread")
+    both = holds(merge_objects(apple, bread))
+    after_apple, after_bread = write("n3#1", b"milk", apple), write("n4#1", b"eggs", bread)
+
+    def comparisons(*others: StoredObject) -> list[str]:
+        return [row.comparison for row in rows(compare(both, *map(holds, others)))[:2]]
+
+    assert comparisons(after_apple) == ["superseded by n3:1", "concurrent with n3:1"]
+    assert comparisons(after_bread) == ["concurrent with n4:1", "superseded by n4:1"]
+    assert comparisons(after_apple, after_bread) == ["superseded by n3:1", "superseded by n4:1"]
+
+
 def test_writes_before_and_after_a_lost_disk_get_distinct_dots() -> None:
     copies = compare(holds(write("n1#2", b"after")), holds(write("n1#1", b"before")))
     assert [row.version for row in rows(copies)] == ["n1:2", "n1:1", "-"]
