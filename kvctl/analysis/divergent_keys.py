@@ -65,6 +65,8 @@ class _Candidate:
     """Whether the key has changed since it was read, or its versions may have been in flight."""
     expires_ms: float = math.inf
     """When the first of the versions expires."""
+    has_siblings: bool = False
+    """Whether some node holds several versions, even if another node has superseded one."""
 
     def needs_read(self, now_ms: int) -> bool:
         """Return whether the entry may be out of date."""
@@ -160,6 +162,10 @@ class DivergentKeyFinder:
             read_ms=now_ms,
             is_due=not is_confirmed and bool(first_seen_ms.keys() - lasting),
             expires_ms=min(version.expires_ms or math.inf for version in copies.versions),
+            has_siblings=any(
+                len(visible_versions(stored, copies.now_ms)) > 1
+                for stored in copies.objects.values()
+            ),
         )
         if len(self._candidates) > KEYS_MAX:  # A recently written key displaces another.
             self._overflowed.add(self._candidates.pop(next(iter(self._candidates))).partition)
@@ -174,6 +180,7 @@ class DivergentKeyFinder:
             has_more=bool(self._overflowed),
             ranges_pending=len(self._sweep.pending | unsettled),
             unread=tuple(name for name in view.nodes if name not in read),
+            with_siblings=sum(item.has_siblings for item in candidates if item.conflict),
         )
 
 

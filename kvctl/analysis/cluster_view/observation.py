@@ -218,6 +218,8 @@ class DivergentKeys(msgspec.Struct, frozen=True, tag="divergent_keys"):
     """The number of token ranges that may have changed since the search last compared them."""
     unread: tuple[str, ...] = ()
     """The nodes whose records could not be read, entirely or in part."""
+    with_siblings: int = 0
+    """The number of `keys` that also have siblings on some node, which counts them as conflicts."""
 
 
 class AutoscaleReport(msgspec.Struct, frozen=True, tag="autoscale"):

@@ -108,12 +108,8 @@ def unlisted_divergent_keys(view: ClusterView) -> list[KeyConflict]:
 
 def count_conflicted_keys(view: ClusterView) -> int:
     """Return the number of keys that have siblings, are divergent, or both."""
-    holders = (
-        [node for version in conflict.versions for node in version.holders]
-        for conflict in view.divergent_keys.keys
-    )
-    # A node that holds two of a key's versions has already counted that key.
-    return view.conflicts + sum(len(nodes) == len(set(nodes)) for nodes in holders)
+    report = view.divergent_keys
+    return view.conflicts + len(report.keys) - report.with_siblings
 
 
 def newest_conflicts(conflicts: Iterable[KeyConflict], limit: int) -> list[KeyConflict]:

@@ -14,6 +14,7 @@ from kvctl.analysis import divergent_keys
 from kvctl.analysis.cluster_view.observation import DivergentKeys
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.divergent_keys import DivergentKeyFinder
+from kvctl.dashboard.model.sibling_clocks import count_conflicted_keys
 from kvctl.sim.network import LinkQuality
 from kvctl_node.causality.dvvset import Sibling, decode_object
 from kvctl_node.config import RepairConfig
@@ -169,6 +170,20 @@ def test_a_retry_is_not_concurrent_with_the_write_that_replaced_it() -> None:
     assert not cluster.search().keys
     cluster.put("n2", "k0", "new")
     assert not cluster.search().keys
+
+
+def test_a_key_is_counted_once_if_the_other_side_has_superseded_one_of_its_siblings() -> None:
+    cluster = SearchedCluster(3)
+    cluster.put("n1", "k0", "apples")
+    cluster.run_for(1)
+    cluster.split(["n1"])
+    cluster.put("n1", "k0", "bread", kind=PutKind.BLIND)
+    cluster.put("n1", "k1", "eggs")
+    for key in ("k0", "k1"):
+        cluster.put("n2", key, "milk")
+    report = cluster.search()
+    view = replace(cluster.observe(), divergent_keys=report)
+    assert (view.conflicts, len(report.keys), count_conflicted_keys(view)) == (1, 2, 2)
 
 
 def test_the_report_says_what_it_may_lack(monkeypatch: pytest.MonkeyPatch) -> None:
