@@ -299,7 +299,7 @@ def _confirm_data_loss(
     Otherwise this raises `ContradictionError`.
     """
     if options.commit is None and is_interactive(run):
-        return confirm(run, "the keys in these token ranges will be lost permanently")
+        return confirm(run, "the cluster will lose the keys in these token ranges")
     if not change.by_force and (cost.details or not change.joining):
         raise ContradictionError(
             "this change would discard the last replica of some keys",

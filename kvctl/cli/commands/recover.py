@@ -15,6 +15,7 @@ from kvctl.cli.registration import command
 from kvctl.cluster.lost_found.counter_totals import CounterTotals, counter_totals
 from kvctl.cluster.lost_found.diagnoses import next_step
 from kvctl.cluster.lost_found.recover import Recovery, Result
+from kvctl.cluster.lost_found.removed_disks import describe_disks, removed_disks, restore_hint
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
@@ -24,7 +25,7 @@ from kvctl.terminal.progress import Progress
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.storage.disk.access import translate_os_error
-from kvctl_node.storage.lost_found import LostFound
+from kvctl_node.storage.lost_found import Entry, LostFound
 
 _COLUMNS: Columns = {"KEY": lambda row: escape_line(row.key.encode()), "OUTCOME": "outcome"}
 _SKIPPED = {
@@ -75,16 +76,16 @@ def recover(
         file = stack.enter_context(_create(export)) if export else None
         progress = stack.enter_context(Progress("recover", enabled=not run.out.quiet))
 
-        def on_result(result: Result) -> None:
+        def on_key(results: Sequence[Result]) -> None:
             progress.advance()
-            report.add(result)
-            if file and result.outcome not in (None, "restored", "missing"):
-                file.writelines(result.lines())
+            report.add(results)
+            if file:
+                file.writelines(_skipped_lines(results))
 
         recovery = Recovery(state, client, write=not dry_run, include_unverified=include_unverified)
         try:
-            recovery.run(on_result)
-            entries = lost_found.entries()
+            recovery.run(on_key)
+            entries, disks = lost_found.entries(), removed_disks(state.directory)
         except OSError as error:
             raise translate_os_error(error, lost_found.path) from error
     document = RecoverDocument(
@@ -105,15 +106,28 @@ def recover(
     for message, hint in report.warnings():
         run.out.warn(message, hint=hint)
     if code is ExitCode.DONE and not dry_run:
-        for entry in entries:
-            if entry.note.is_problem:
-                hint = next_step(entry, entries, "kvctl", is_running=True)
-                run.out.warn(f"{entry.note.summary} ({entry.note.reason})", hint=hint)
+        _warn_of_entries(run, entries)
+    if disks:
+        run.out.note(f"{describe_disks(disks)}, which was not checked")
+        run.out.note(f"hint: {restore_hint(state.directory, disks)}")
     return code
 
 
+def _skipped_lines(results: Sequence[Result]) -> list[bytes]:
+    """Return the distinct saved records of one key that were skipped."""
+    skipped = [result for result in results if result.outcome not in (None, "restored", "missing")]
+    return list(dict.fromkeys(line for result in skipped for line in result.lines()))
+
+
+def _warn_of_entries(run: Invocation, entries: Sequence[Entry]) -> None:
+    for entry in entries:
+        if entry.note.is_problem:
+            hint = next_step(entry, entries, "kvctl", is_running=True)
+            run.out.warn(f"{entry.note.summary} ({entry.note.reason})", hint=hint)
+
+
 class _Report:
-    """What the command has to say about the keys, collected from one `Result` at a time."""
+    """What the command has to say about the keys, collected one key at a time."""
 
     def __init__(self) -> None:
         self.counts = Counter[str | None]()
@@ -128,7 +142,16 @@ class _Report:
         """The number of restored keys that could not be read back to check for siblings."""
         self._restores_value = False
 
-    def add(self, result: Result) -> None:
+    def add(self, results: Sequence[Result]) -> None:
+        """Count one key once per outcome, and as up to date only if it has no other outcome."""
+        outcomes = list(dict.fromkeys(result.outcome for result in results))
+        if len(outcomes) > 1 and None in outcomes:
+            outcomes.remove(None)
+        for outcome in outcomes:
+            self._add_outcome([result for result in results if result.outcome == outcome])
+
+    def _add_outcome(self, results: Sequence[Result]) -> None:
+        result = results[0]  # Only the first can have been written.
         key, outcome = result.saved.key.decode(errors="replace"), result.outcome
         self.counts[outcome] += 1
         if outcome is None and result.current is not None and result.current.deleted:
@@ -142,7 +165,8 @@ class _Report:
         if outcome is None or outcome == "restored":
             return
         row = RecoveredKey(key=key, outcome=outcome, error=result.error or None)
-        if outcome == "conflict" and (totals := counter_totals(result.saved, result.current)):
+        objects = dict.fromkeys(stored for each in results for stored in each.saved.objects)
+        if outcome == "conflict" and (totals := counter_totals(objects, result.current)):
             row = replace(row, saved_totals=totals.saved, current_total=totals.current)
             self._counters.append(_describe_totals(key, totals))
         self.rows.append(row)

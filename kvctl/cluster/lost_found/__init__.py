@@ -7,5 +7,6 @@
 * `counter_totals`: compares a skipped counter's totals.
 * `restored_keys`: remembers which linearizable keys were restored.
 * `recover`: applies those decisions, for both `kvctl recover` and `kvctl doctor --fix`.
+* `removed_disks`: finds the disks of force-removed nodes, which the user can add to `lost+found`.
 * `diagnoses`: what `kvctl doctor` reports about each entry.
 """

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
-from kvctl.cluster.lost_found.merging import Saved
 from kvctl_node.causality.crdt import total_of
 from kvctl_node.causality.dvvset import StoredObject, ValueType
 
@@ -21,9 +21,11 @@ class CounterTotals(NamedTuple):
     The totals may overlap even without one, because a `load` stores a total under a new actor."""
 
 
-def counter_totals(saved: Saved, current: StoredObject | None) -> CounterTotals | None:
+def counter_totals(
+    saved: Iterable[StoredObject], current: StoredObject | None
+) -> CounterTotals | None:
     """Return the totals, or None if the saved copies hold no counter."""
-    counters = [stored for stored in saved.objects if _actors(stored)]
+    counters = [stored for stored in saved if _actors(stored)]
     if not counters:
         return None
     totals = tuple(total_of(stored.siblings) for stored in counters)

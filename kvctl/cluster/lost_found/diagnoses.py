@@ -19,6 +19,7 @@ from pathlib import Path
 
 from kvctl.client import connect
 from kvctl.cluster.lost_found.recover import Recovery, Result
+from kvctl.cluster.lost_found.removed_disks import describe_disks, removed_disks, restore_hint
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.inventory import Diagnosis
 from kvctl.text.escaping import shell_quote
@@ -49,6 +50,10 @@ def lost_found_diagnoses(state: LockedState, *, is_running: bool, fix: bool) -> 
                 informational=True,
             )
         yield from _entry_diagnoses(lost_found.entries(), name, is_running=is_running)
+        if disks := removed_disks(state.directory):
+            message = describe_disks(disks)
+            hint = restore_hint(state.directory, disks)
+            yield Diagnosis("removed_disk", name, message, hint, informational=True)
     except OSError as error:
         denied = translate_os_error(error, lost_found.path)
         yield Diagnosis("inaccessible", name, denied.message, denied.hint)
@@ -100,7 +105,10 @@ def next_step(entry: Entry, entries: Sequence[Entry], tool: str, *, is_running: 
     if check.missing or needs_check or check.error:
         return f"run `{tool} recover`"
     if check.skipped:
-        return f"run `{tool} recover` to review the skipped records, and then {dismiss}"
+        return (
+            f"run `{tool} recover --export FILE` to save the skipped records, which may exist only "
+            f"in lost+found; once you have written back those that you need, {dismiss}"
+        )
     return (
         "if you have a backup, restore it into a separate cluster and copy any missing keys from "
         f"there (see `kvctl help lost+found`); then {dismiss}"
@@ -165,7 +173,11 @@ def _compare(state: LockedState, entries: Sequence[Entry]) -> None:
                     if file := files.get(entry / name):
                         file.writelines(result.lines())
 
-        Recovery(state, client, write=False).run(write)
+        def write_all(results: Sequence[Result]) -> None:
+            for result in results:
+                write(result)
+
+        Recovery(state, client, write=False).run(write_all)
     if failures:
         raise UnavailableError(failures[0])
     for path in paths:

@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
 
@@ -32,6 +33,7 @@ from kvctl_node.errors import ConditionFailedError, StoreError, UnavailableError
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.storage.load_format import encode_line
 from kvctl_node.storage.lost_found import (
+    REMOVED_REASON,
     SPLIT_REASON,
     Check,
     Entry,
@@ -101,8 +103,11 @@ class Recovery:
         has_silent_node = len(snapshots) < len(config.names)
         self._may_have_hints = has_silent_node or any(node.hints for node in snapshots)
 
-    def run(self, on_result: Callable[[Result], None]) -> None:
-        """Handle every key, and record each entry's state."""
+    def run(self, on_key: Callable[[Sequence[Result]], None]) -> None:
+        """Handle every key, and record each entry's state.
+
+        A key has several results if `combine` keeps some of its copies apart.
+        """
         if not self._entries:
             return
         counts = {path: Counter[str | None]() for path, _ in self._entries}
@@ -114,8 +119,10 @@ class Recovery:
             keys = read_copies(self._entries, self._state.config, self.errors)
             for group in bounded_groups(keys, _BATCH_KEYS, _size_bytes):
                 combined = [saved for copies in group for saved in combine(copies, self._now_ms)]
-                for result in self._handle(combined):
-                    on_result(result)
+                results = self._handle(combined)
+                for _, of_key in groupby(results, key=lambda result: result.saved.key):
+                    on_key(list(of_key))
+                for result in results:
                     for path in result.entries:
                         counts[path][result.finding] += 1
             self._check_for_new_loss([path for path in counts if counts[path]])
@@ -142,7 +149,8 @@ class Recovery:
             unchecked=counts["unavailable"],
             error=str(self.errors.get(entry.path, "")),
             is_complete=entry.dropped_records_file() is not None
-            or entry.note.reason == SPLIT_REASON,
+            or entry.note.reason == SPLIT_REASON
+            or (entry.note.reason == REMOVED_REASON and entry.has_store()),
             at_ms=self._now_ms,
             saved_bytes=size_bytes,
         )

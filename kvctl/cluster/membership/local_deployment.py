@@ -10,13 +10,13 @@ import shutil
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from pathlib import Path
 
 import msgspec
 
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle.data_safety import save_losing_disk
 from kvctl.cluster.lifecycle.nodes import save_overruled_disks, start_nodes, stop_nodes
+from kvctl.cluster.lost_found.removed_disks import removed_disks, unused_disk_path
 from kvctl.cluster.membership.deployment import POLL_INTERVAL_S, Deployment, LockedDeployment
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
@@ -210,10 +210,10 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
         save_losing_disk(state, name)
     specs = tuple(spec for spec in state.config.nodes if spec.name != name)
     state.save(msgspec.structs.replace(state.config, nodes=specs))
-    path = state.directory.node(name)
+    path, aside = state.directory.node(name), unused_disk_path(state.directory, name)
     try:
         if not is_missing(path):
-            aside = _unused_path(state.directory.path / REMOVED_FOLDER, name)
+            make_private_directory(aside.parent)
             durable_file.rename(path, aside)
             if is_empty:
                 shutil.rmtree(aside)
@@ -221,11 +221,8 @@ def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
         raise HomeError(f"cannot remove node directory {path}: {error.strerror}") from error
     state.update_nodes((name,), given_up=False, proposed_epoch=0, ring_epoch=0)
     untrack_added_node(state.directory, name)
-
-
-def _unused_path(folder: Path, name: str) -> Path:
-    make_private_directory(folder)
-    number = 1
-    while (path := folder / f"{name}.{number}").exists():
-        number += 1
-    return path
+    if aside in removed_disks(state.directory):
+        state.caller.notify(
+            f"moved the disk of {name} to {REMOVED_FOLDER}/{aside.name}; if data is missing, run "
+            f"`kvctl -c {state.config.name} recover` to see how to restore it"
+        )

@@ -23,6 +23,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import shutil
 import tempfile
 import time
@@ -46,6 +47,9 @@ CHECK_FILE = "check.json"
 SAVED_FILE = "saved.jsonl"
 SPLIT_REASON = "it was removed while the cluster was split"
 """The stored reason that identifies a disk from the losing side of a split."""
+REMOVED_REASON = "the disk of a force-removed node was moved to lost+found"
+"""The reason for a directory that the user has moved from `removed`, and that has no note."""
+_REMOVED_DISK_NAME = re.compile(r".+\.\d+")
 
 
 class Check(msgspec.Struct, frozen=True):
@@ -285,11 +289,17 @@ def _read_note(entry: Path) -> Note | None:
         note = msgspec.json.decode((entry / NOTE_FILE).read_bytes(), type=Note)
     except NotADirectoryError:
         return None  # This is a stray file, such as `.DS_Store`.
-    except (OSError, *DECODE_ERRORS):
+    except (OSError, *DECODE_ERRORS) as error:
         with suppress(OSError):  # It may be in the middle of being created or deleted.
             if not entry.exists() or all(path.name.startswith(".") for path in entry.iterdir()):
                 return None
-        note = Note(node="", reason=f"{NOTE_FILE} is unreadable", may_be_last_copy=True, at_ms=0)
+        if not isinstance(error, FileNotFoundError):
+            reason = f"{NOTE_FILE} is unreadable"
+        elif _REMOVED_DISK_NAME.fullmatch(entry.name):
+            reason = REMOVED_REASON
+        else:
+            reason = f"{NOTE_FILE} is missing"
+        note = Note(node="", reason=reason, may_be_last_copy=True, at_ms=0)
     return replace(note, check=_read_check(entry))
 
 

@@ -123,6 +123,14 @@ def test_non_interactive_data_loss_requires_force_and_warns(
     assert "warning: 4 of 16 token ranges" in forced.stderr
 
 
+def test_prompt_does_not_call_a_recoverable_loss_permanent(
+    begun: list[str | None], kvctl: Command
+) -> None:
+    declined = kvctl(*FORCE_REMOVE, "--force", typed=b"no\n", terminal=True)
+    assert (declined.code, begun) == (1, [])
+    assert "permanent" not in declined.stderr
+
+
 def test_interactive_data_loss_requires_confirmation(
     begun: list[str | None], kvctl: Command
 ) -> None:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import json
+import re
 import shlex
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from unittest.mock import Mock
@@ -119,6 +122,37 @@ def test_removal_that_came_to_nothing_blocks_no_node(sh: Shell, start: str) -> N
     sh("up -n 3; kill n2 n3")
     sh("node rm n2 n3 --lost --timeout 1s", code=124)
     sh(f"down; {start}; wait ready; put k v -w 3; status --check")
+
+
+def test_printed_steps_restore_writes_that_only_removed_disks_have(sh: Shell) -> None:
+    sh("up -n 3 --linearizable lock/; kill n3; put k v; put lock/a alice; down; start n3")
+    removal = sh("node rm n1 n2 --lost --force")
+    assert "removed/n1.1" in removal
+    assert "recover`" in removal
+    sh("get k", code=1)
+    [steps] = {re.findall("`(.*) && kvctl .*`", sh(line))[0] for line in ("doctor", "recover")}
+    subprocess.run(["sh", "-c", steps], check=True)
+    assert "note.json" not in sh("doctor", code=1)
+    assert "data may be missing" not in sh("recover")
+    assert [sh(f"get {key}").strip() for key in ("k", "lock/a")] == ["v", "alice"]
+    assert "mv " not in sh("status --check; doctor")
+
+
+def test_key_that_both_sides_wrote_is_skipped_once(sh: Shell, tmp_path: Path) -> None:
+    sh("up -n 3; kill n1 n2")
+    begin_and_die(sh, "node rm n1 n2 --lost --force")
+    sh("put k first; incr n 1; down; start n1 n2")
+    begin_and_die(sh, "node rm n3 --lost --force")
+    sh("put k second; incr n 2; down; start n3; node rm n1 n2 --lost --force; wait ready")
+    sh("put k third; incr n 4")
+    output = sh(f"recover --export {tmp_path}/saved.jsonl", code=1)
+    assert (output.count("k\tconflict"), output.count("n\tconflict")) == (1, 1)
+    assert "skipped 2 keys" in output
+    assert "2 or 1" in output
+    saved = map(json.loads, (tmp_path / "saved.jsonl").read_text().splitlines())
+    assert sorted(line["value"] for line in saved if line["key"] == "k") == ["first", "second"]
+    advice = sh("doctor", code=1)
+    assert advice.index("recover --export") < advice.index("rm -r")
 
 
 def test_corrupt_record_is_reported_and_starts_no_node(sh: Shell) -> None:

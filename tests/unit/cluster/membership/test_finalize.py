@@ -104,3 +104,11 @@ def test_each_force_removed_disk_with_the_same_name_is_kept(tmp_path: Path) -> N
     kept = sorted(path.read_text() for path in state.directory.path.rglob("data.sqlite"))
     assert kept == ["first", "second"]
     assert not state.directory.node("n4").exists()
+
+
+def test_removed_disk_takes_no_name_that_lost_found_has(tmp_path: Path) -> None:
+    state = locked_state(tmp_path, UpOptions(nodes=4))
+    (state.directory.path / "lost+found/n4.1").mkdir(parents=True)
+    state.directory.node("n4").mkdir(parents=True)
+    discard_node(state, "n4", is_empty=False)
+    assert [path.name for path in state.directory.path.glob("removed/*")] == ["n4.2"]

@@ -25,7 +25,7 @@ from kvctl_node.errors import StorageError
 from kvctl_node.ports import Record, StoredEntry
 from kvctl_node.storage import lost_found
 from kvctl_node.storage.load_format import encode_line
-from kvctl_node.storage.lost_found import LostFound, write_note
+from kvctl_node.storage.lost_found import REMOVED_REASON, LostFound, write_note
 from tests.unit.node.storage.stores import open_engine
 
 LATER_MS = 4_000_000_000_000
@@ -107,6 +107,26 @@ def test_a_record_is_not_dropped_if_it_cannot_be_preserved(tmp_path: Path) -> No
     store = open_engine(tmp_path / "n1")
     assert store.get(0, b"k") == entry.record
     store.close()
+
+
+@pytest.mark.parametrize(
+    ("name", "note", "reason"),
+    [
+        ("n1.1", None, REMOVED_REASON),
+        ("n1.1", "{", "note.json is unreadable"),
+        ("20260131T120000Z-n1-12345678", None, "note.json is missing"),
+    ],
+)
+def test_an_absent_note_differs_from_an_unreadable_one(
+    tmp_path: Path, name: str, note: str | None, reason: str
+) -> None:
+    found = LostFound(tmp_path)
+    (found.path / name).mkdir(parents=True)
+    (found.path / name / "data.sqlite").touch()
+    if note:
+        (found.path / name / "note.json").write_text(note)
+    [entry] = found.entries()
+    assert (entry.note.reason, entry.note.is_problem) == (reason, True)
 
 
 @pytest.mark.parametrize("is_other_disk", [False, True])
