@@ -12,7 +12,12 @@ from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.finalize import finalize_change, resume_change, undecided_joiners
 from kvctl.cluster.membership.local_deployment import LocalDeployment
 from kvctl.cluster.membership.lost_nodes import declare_lost, lost_member_hint, marked_lost_message
-from kvctl.cluster.membership.overruling import among_members, find_overruling, overrule
+from kvctl.cluster.membership.overruling import (
+    among_members,
+    find_overruling,
+    overrule,
+    reject_overruling,
+)
 from kvctl.cluster.membership.progress import (
     are_voting,
     best_informed,
@@ -157,7 +162,9 @@ class Members:
         if taken := sorted(names.intersection(cluster.config.names)):
             raise NameTakenError(f"node name already in use: {', '.join(taken)}")
         leaving = change.leaving
-        change = among_members(change, self._newest(), cluster.config.names)
+        newest = self._newest()
+        reject_overruling(cluster, change)
+        change = among_members(change, newest, cluster.config.names)
         if leaving and not names and not change.leaving:
             _await_cleanup(cluster, leaving, timeout_s)
             return EMPTY_PLAN
@@ -316,6 +323,7 @@ class Members:
             names = [name for name in change.lost if name in cluster.config.names]
             if not (names and newest and newest.pending) or responses.keys() & names:
                 return
+            reject_overruling(cluster, change)
             declare_lost(cluster, names, by_force=change.by_force, timeout_s=timeout_s)
         self._cluster.notify(marked_lost_message(names))
 

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from kvctl.cluster.membership.blocking import open_removals, release_nodes
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.lost_nodes import declare_lost, require_responses
-from kvctl.cluster.membership.progress import active_members, has_quorum, newest_response, voters
+from kvctl.cluster.membership.progress import has_quorum, newest_response, voters
 from kvctl.cluster.membership.propose import check_version, plan_change
 from kvctl.cluster.membership.restore_votes import Responses, new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
@@ -66,7 +66,7 @@ def find_overruling(
     if (newest := newest_response(side)) is None or removals.keys() >= set(wanted.lost):
         return None
     blocked = [name for name in side if name in removals and name in newest.members]
-    if any(name in side and name not in removals for name in active_members(newest)):
+    if any(name in side and name not in removals for name in voters(newest)):
         blocked = [name for name in blocked if name not in newest.lost]  # The rest rejoin as usual.
     if has_quorum(side):  # It knows the result of any vote.
         blocked = [name for name in blocked if removals[name].skips_vote]
@@ -125,6 +125,21 @@ def overrule(
     finally:
         cluster.save_overruled_disks(found.losers)
     return True
+
+
+def reject_overruling(cluster: LockedDeployment, wanted: MembershipChange) -> None:
+    """Raise `ContradictionError` if a change that `overrule` let pass is an overruling after all.
+
+    That happens if the blocked nodes were slow to respond.
+    """
+    with cluster.admin() as nodes:
+        found = find_overruling(cluster, nodes, wanted)
+    if found is not None:
+        raise ContradictionError(
+            f"removing {', '.join(wanted.lost)} would overrule the force-removal of "
+            f"{', '.join(found.released)}, which responded late",
+            hint="run the command again",
+        )
 
 
 def _require_voter(found: Overruling, names: tuple[str, ...]) -> None:

@@ -286,3 +286,29 @@ def test_last_blocked_node_can_overrule_after_the_other_was_discarded(up):
     cluster.force_remove(["n3"])
     assert cluster.config.names == ("n2",)
     assert serves(cluster, "n2") and not cluster.missing_keys()
+
+
+def test_overruling_that_the_first_query_missed_is_no_ordinary_removal(up, monkeypatch):
+    cluster = up(3)
+    split(cluster)
+    monkeypatch.setattr("kvctl.cluster.membership.manager.overrule", lambda *_, **__: False)
+    before = cluster.removals
+    with pytest.raises(ContradictionError):
+        cluster.members.begin(removal(cluster, "n3", by_force=False))
+    assert cluster.removals == before and not cluster.topology("n1").lost
+
+
+def test_joining_node_does_not_hide_an_overruling(up):
+    cluster = up(2)
+    mark_lost(cluster, "n1")
+    cluster.write("n2", "on n2 ")
+    cluster.tap = lambda _, __, message: not isinstance(message, MerkleQuery)
+    cluster.members.begin(replacement_request(cluster.config, "n1", gives_up=True, by_force=True))
+    cluster.run_for(1)
+    cluster.run_only(["n1", "n3"])
+    cluster.tap = None
+    assert cluster.run_until(lambda: cluster.topology("n1").lost)
+    cluster.run_for(2)
+    cluster.force_remove(["n2"])
+    assert cluster.saved_nodes == ["n2"]
+    assert not cluster.missing_keys()
