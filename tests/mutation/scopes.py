@@ -157,6 +157,7 @@ _DASHBOARD_TESTS = [
     "tests/simulation/test_repair_progress.py",
     "tests/unit/analysis/cluster_view/test_connectivity.py",
     "tests/unit/dashboard/model",
+    "tests/unit/dashboard/pages",
 ]
 
 SCOPES = {

@@ -164,6 +164,14 @@ def run_on_cluster(scenario: Callable[[Dashboard], Awaitable[None]], cluster: Sh
         run_app(run, app, SCREEN_SIZE, engine, feed)
 
 
+def rounds(seed: int, faults: list[str], further: list[str]) -> list[list[str]]:
+    """Return the faults to inject before each look at the screen.
+
+    Painting takes most of a run's time, so seed 0, which is a default test, looks only once.
+    """
+    return [[fault] for fault in (*faults, *further)] if seed else [faults]
+
+
 def read_table(dashboard: Dashboard, selector: str) -> list[Cells]:
     """Return the rows that a table on the current page has drawn."""
     table = dashboard.app.page.query_one(selector, FixedTable)

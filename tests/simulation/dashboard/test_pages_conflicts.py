@@ -127,7 +127,8 @@ def keys_in_dialog(dashboard: Dashboard) -> list[str]:
     return sorted(set(re.findall(rf"\b(?:{'|'.join(GROUPS)})-\w+", text)))
 
 
-@pytest.mark.sample("0", ci=("1",))
+@pytest.mark.ci
+@pytest.mark.sample("0", "1")
 @pytest.mark.parametrize("seed", range(20))
 def test_the_conflicts_page_lists_each_write_as_a_sibling(seed: int) -> None:
     run = ConflictedRun(seed)
@@ -178,6 +179,8 @@ def test_a_bulk_resolution_changes_exactly_the_keys_that_it_shows(seed: int) -> 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("3")
         await cluster.show(dashboard)
+        for row in read_table(dashboard, "#conflict-keys"):
+            run.check_row(row, cluster.wall_ms)
         first, second = run.rng.sample(GROUPS, 2)
         async with filtered(dashboard, first):
             await dashboard.press("V")

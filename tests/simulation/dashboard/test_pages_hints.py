@@ -16,6 +16,7 @@ from tests.simulation.dashboard.shown_cluster import (
     numbers,
     read_pane,
     read_table,
+    rounds,
     run_on_cluster,
 )
 
@@ -87,22 +88,25 @@ def test_the_hints_page_and_its_summaries_match_the_disks(seed: int) -> None:
     run = FaultyRun(seed, ShownCluster)
     cluster, last_seen = run.cluster, {}
 
+    def write_during(fault: str) -> None:
+        run.inject(fault)
+        for _ in range(3):
+            run.write()
+            cluster.run_for(0.3)
+        cluster.watch(NOTICE_S, every_s=NOTICE_S / 2)
+        for queue in [queue for queue in last_seen if queue[0] in cluster.responsive_nodes()]:
+            del last_seen[queue]
+        last_seen.update({queue: depth for queue, (depth, _) in run.hint_queues().items()})
+
     async def scenario(dashboard: Dashboard) -> None:
-        for fault in ("partition", "crash", run.rng.choice(FAULTS), "recover"):
-            run.inject(fault)
-            for _ in range(3):
-                run.write()
-                cluster.run_for(0.3)
-            cluster.watch(NOTICE_S, every_s=NOTICE_S / 2)
+        for faults in rounds(seed, ["partition", "crash"], [*run.rng.sample(FAULTS, 2), "recover"]):
+            for fault in faults:
+                write_during(fault)
             await cluster.show(dashboard)
-            for queue in [queue for queue in last_seen if queue[0] in cluster.responsive_nodes()]:
-                del last_seen[queue]
-            last_seen.update({queue: depth for queue, (depth, _) in run.hint_queues().items()})
             check_overview(run, dashboard, last_seen)
             await dashboard.press("4")
             check_table(run, read_table(dashboard, "#hint-queues"), last_seen)
-            if fault == "crash":
-                await check_filtered_selection(run, dashboard)
+            await check_filtered_selection(run, dashboard)
             await dashboard.press("1")
 
     run_on_cluster(scenario, cluster)

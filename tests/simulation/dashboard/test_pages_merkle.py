@@ -25,6 +25,7 @@ from tests.simulation.dashboard.shown_cluster import (
     numbers,
     read_pane,
     read_table,
+    rounds,
     run_on_cluster,
 )
 
@@ -77,6 +78,17 @@ class RepairedRun(FaultyRun):
                 value = None if rng.random() < 0.1 else "v" * rng.randrange(2000)
                 cluster.send(via, cluster.put_request(key, value, w=1))
         cluster.run_for(QUIET_S)
+
+    def diverge_or_exchange(self, fault: str) -> None:
+        """Write during a partition, or heal it and run exchanges during an outage."""
+        self.cluster.heal()
+        self.inject(fault)
+        if fault == "partition":
+            self.write()
+            return
+        self.cluster.watch(QUIET_S, every_s=QUIET_S)
+        for index, pair in enumerate(filter(self.is_reachable, self.pairs)):
+            self.exchange(pair, repairs=index % 3 == 2)
 
     def exchange(self, pair: Pair, *, repairs: bool) -> None:
         cluster, (initiator, peer) = self.cluster, self.rng.sample(pair, 2)
@@ -154,15 +166,10 @@ def test_the_merkle_page_matches_the_disks(seed: int) -> None:
         rows = []
         run.inject("lose hints")
         run.write()
-        for outage in run.rng.sample(("crash", "pause"), 1 + seed % 2):
-            run.inject("partition")
-            run.write()
-            rows += await check_pages(run, dashboard)
-            run.cluster.heal()
-            run.inject(outage)
-            run.cluster.watch(QUIET_S, every_s=QUIET_S)
-            for index, pair in enumerate(filter(run.is_reachable, run.pairs)):
-                run.exchange(pair, repairs=index % 3 == 2)
+        first, second = run.rng.sample(("crash", "pause"), 2)
+        for faults in rounds(seed, ["partition", first], ["partition", second]):
+            for fault in faults:
+                run.diverge_or_exchange(fault)
             rows += await check_pages(run, dashboard)
         assert any(row["KEYS"] != row["REPAIRED"] for row in rows)
         assert any(row["KEYS"] != row["LEAVES"] for row in rows)

@@ -21,6 +21,7 @@ from tests.simulation.dashboard.shown_cluster import (
     numbers,
     read_pane,
     read_table,
+    rounds,
     run_on_cluster,
 )
 
@@ -120,16 +121,16 @@ def test_the_node_table_and_the_gossip_matrix_match_the_nodes(seed: int) -> None
     counts = {name: stored_counts(cluster, name) for name in cluster.hosts}
 
     async def scenario(dashboard: Dashboard) -> None:
-        for fault in (*run.rng.sample(tuple(FILTERS), 2 + seed % 2), "recover"):
-            run.inject(fault)
-            for host in cluster.hosts.values():
-                host.storage.full = False
-            write_keys(run)
-            cluster.watch(DETECTION_S, every_s=DETECTION_S / 2)
+        for faults in rounds(seed, run.rng.sample(tuple(FILTERS), 3), ["recover"]):
+            for fault in faults:
+                run.inject(fault)
+                for host in cluster.hosts.values():
+                    host.storage.full = False
+                write_keys(run)
+                cluster.watch(DETECTION_S, every_s=DETECTION_S / 2)
+                for name in cluster.responsive_nodes():
+                    counts[name] = stored_counts(cluster, name)
             await cluster.show(dashboard)
-            counts.update(
-                {name: stored_counts(cluster, name) for name in cluster.responsive_nodes()}
-            )
             check_node_table(cluster, read_table(dashboard, "#nodes"), counts)
             check_liveness(cluster, read_table(dashboard, "#gossip"))
             await dashboard.press("h")
@@ -144,7 +145,8 @@ def test_the_node_table_and_the_gossip_matrix_match_the_nodes(seed: int) -> None
     run_on_cluster(scenario, cluster)
 
 
-@pytest.mark.sample("0", ci=("1",))
+@pytest.mark.ci
+@pytest.mark.sample("0", "1")
 @pytest.mark.parametrize("seed", range(10))
 def test_the_vnodes_page_matches_the_ring_before_and_after_a_rebalance(seed: int) -> None:
     run = FaultyRun(seed, ShownCluster)

@@ -73,7 +73,8 @@ def test_presets(preset: str, sides: list[list[str]]) -> None:
 
 @given(st.integers())
 def test_random_partition_has_two_nonempty_sides(seed: int) -> None:
-    assert len(PRESETS["random"](NAMES, "n3", Random(seed)).sides()) == 2
+    for names in (NAMES, NAMES[:2]):
+        assert len(PRESETS["random"](names, "n1", Random(seed)).sides()) == 2
 
 
 def test_shifting_a_node_cycles_through_the_listed_groups_and_adds_none() -> None:

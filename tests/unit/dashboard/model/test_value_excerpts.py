@@ -35,3 +35,19 @@ def test_scrolling_reaches_both_ends_of_a_value() -> None:
     texts, _, start_max = excerpt_values([value], 16, 0)
     assert texts[value].startswith("start")
     assert excerpt_values([value], 16, start_max).texts[value].endswith("end")
+
+
+def test_scrolling_stops_where_the_end_of_the_longest_value_is_visible() -> None:
+    values = (b"0123456789", b"abc")
+    assert excerpt_values(values, 6) == ({values[0]: "01234…", values[1]: "abc"}, 0, 5)
+    assert excerpt_values(values, 6, 2) == ({values[0]: "…2345…", values[1]: "abc"}, 2, 5)
+    assert excerpt_values(values, 6, 9).texts[values[0]] == "…56789"
+    assert excerpt_values([], 6, 2) == ({}, 0, 0)
+
+
+def test_excerpts_start_shortly_before_the_values_differ() -> None:
+    values = (b"0123456789 A 0123456789", b"0123456789 B 0123456789")
+    excerpts = excerpt_values(values, 9)
+    assert (list(excerpts.texts.values()), excerpts.start) == (["…89 A 01…", "…89 B 01…"], 8)
+    texts = excerpt_values((b"other", *values), 9).texts
+    assert list(texts.values()) == ["other", "…89 A 01…", "…89 B 01…"]

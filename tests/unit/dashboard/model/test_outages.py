@@ -1,0 +1,65 @@
+"""Tests for the reason for a node's outage, and the command that ends it."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.analysis.cluster_view.observation import ProcessStatus
+from kvctl.dashboard.model.outages import is_down, outage, recovery_hint
+from kvctl.engine.status_warnings import StatusWarning
+from tests.unit.analysis.cluster_view.scripted_cluster import (
+    BEGAN_MS,
+    all_up,
+    cluster_observation,
+    no_response,
+    view_after,
+)
+
+NOW_MS = BEGAN_MS + 3000
+
+
+@pytest.mark.parametrize(
+    ("process", "verb", "state"),
+    [
+        (ProcessStatus.DEAD, "start", "down"),
+        (ProcessStatus.STOPPED, "start", "down"),
+        (ProcessStatus.PAUSED, "resume", "paused"),
+        (ProcessStatus.RUNNING, "restart", ""),
+    ],
+)
+def test_the_remedy_depends_on_the_process(process: ProcessStatus, verb: str, state: str) -> None:
+    view = view_after(*all_up(), no_response("n2", NOW_MS, process))
+    assert outage(view, "n2").verb == verb
+    assert is_down(view, "n2") == (state == "down")
+    assert recovery_hint(view, "n1") == (state and f"n2 is {state}: type `:{verb} n2`")
+
+
+def test_a_node_that_responds_or_has_not_been_polled_has_no_outage() -> None:
+    for view in (view_after(*all_up()), view_after(cluster_observation())):
+        assert outage(view, "n2") is None
+        assert not is_down(view, "n2") and not is_down(view, "removed")
+
+
+def test_the_hint_is_about_the_selected_node_if_that_is_down() -> None:
+    view = view_after(*all_up(), no_response("n2", NOW_MS), no_response("n4", NOW_MS))
+    assert ":start n4" in recovery_hint(view, "n4")
+    assert ":start n2" in recovery_hint(view, "n5")
+
+
+@pytest.mark.parametrize(
+    ("process", "blocks_start", "expected"),
+    [
+        (ProcessStatus.DEAD, False, ("disk is corrupt", "R", "start")),
+        (ProcessStatus.DEAD, True, ("disk is corrupt", "", "")),
+        (ProcessStatus.STOPPED, True, ("stopped; disk is corrupt", "R", "start")),
+        (ProcessStatus.PAUSED, False, ("paused; disk is corrupt", "P", "resume")),
+    ],
+)
+def test_a_warning_gives_the_reason_and_may_rule_out_a_start(
+    process: ProcessStatus, blocks_start: bool, expected: tuple[str, str, str]
+) -> None:
+    warning = StatusWarning("disk is corrupt", "n2", blocks_start=blocks_start)
+    view = view_after(*all_up(), no_response("n2", NOW_MS, process))
+    warnings = (StatusWarning("slow", "n1"), StatusWarning("", "n2"), warning)
+    assert outage(replace(view, reported_warnings=warnings), "n2") == expected
