@@ -7,10 +7,18 @@ from msgspec.structs import replace
 
 from kvctl.cluster.membership import restore_votes
 from kvctl.cluster.membership.diagnoses import membership_diagnoses
+from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import WaitTimeoutError
 from kvctl_node.config.forced_removals import ForcedRemoval
 from kvctl_node.errors import InvalidRequestError, UnavailableError
-from kvctl_node.protocol.admin_messages import CONFIGURED, LOST, ConfiguredRequest, LostRequest
+from kvctl_node.protocol.admin_messages import (
+    CANCEL,
+    CHANGE,
+    CONFIGURED,
+    LOST,
+    ConfiguredRequest,
+    LostRequest,
+)
 from kvctl_node.topology.transitions import FORCED_EPOCH_GAP as GAP
 from tests.unit.cluster.membership.scripted_cluster import (
     ScriptedCluster,
@@ -66,6 +74,16 @@ def test_new_disks_are_admitted_by_force_only_if_all_respond_and_too_few_can_vot
     assert cluster.sent(LOST)[:1] == [("n1", request)] * is_forced
     assert len(cluster.notes) == is_forced
     assert cluster.elapsed_s == elapsed_s
+
+
+@pytest.mark.parametrize("command", ["begin", "cancel"])
+def test_a_command_restores_the_votes_before_it_asks_for_one(command):
+    cluster = forcing(wiped("n1 n2"))
+    for request in (CHANGE, CANCEL):
+        cluster.on(request, lambda *_: InvalidRequestError(f"asked at {cluster.run.forced_epoch}"))
+    arguments = [MembershipChange(leaving=("n3",))] if command == "begin" else []
+    with pytest.raises(InvalidRequestError, match=f"asked at {GAP + 4}"):
+        getattr(cluster.members, command)(*arguments)
 
 
 def test_planning_forces_no_admission():
