@@ -161,6 +161,8 @@ def test_a_forced_topology_on_a_removed_disk_is_outranked(lost, by_force):
     cluster.disks = {"n3": answer(epoch=GAP + 4, hash="bb")}
     declare_lost(cluster, ["n3"], by_force=by_force, timeout_s=1)
     assert (cluster.sent(LOST)[-1][1].above, cluster.run.was_split) == (GAP + 4, True)
+    # A silent member may know a later step, so the others must first vote it out.
+    assert cluster.sent(LOST)[0][1].force_from == (4 if lost else None)
 
 
 def test_a_diverged_disk_is_recorded_as_a_split():

@@ -235,6 +235,15 @@ def test_a_dead_node_is_marked_as_lost_behind_another_change(running, version, i
     assert ("n3" in cluster.notes[0]) == is_marked
 
 
+def test_nothing_is_marked_as_lost_without_a_responding_member_or_a_node_to_mark():
+    with pytest.raises(ClusterUnreachableError):
+        ScriptedCluster({}).members.begin(force_removal("n3"), timeout_s=0)
+    cluster = ScriptedCluster(answers(pending=True))
+    with pytest.raises(manager.NotStartedError):
+        cluster.members.begin(force_removal("gone"), timeout_s=0)
+    assert not any("lost" in note for note in cluster.notes)
+
+
 def test_a_force_removal_proceeds_without_a_quorum_behind_another_change():
     cluster = obeying(planning(answers("n1", "n1", epoch=1 << 30), answers("n1", pending=True)))
     assert cluster.members.begin(force_removal("n2 n3"), timeout_s=1) == PLAN

@@ -51,6 +51,13 @@ def test_previously_force_removed_nodes_do_not_count_as_replicas() -> None:
     )
 
 
+@pytest.mark.parametrize("informed", ["n2", "n4"])
+def test_the_node_with_the_newest_topology_says_which_nodes_are_lost(informed: str) -> None:
+    answers = dict.fromkeys(["n2", "n4"], changes_response("n2"))
+    answers[informed] = changes_response("n2", epoch=5, lost=("n3",))
+    assert estimate_data_loss(fake_admin_client(answers), ["n1"], CONFIG).partitions == 2
+
+
 @pytest.mark.parametrize(
     ("level", "node", "warned"),
     [("local", "n1", True), ("local", "n3", False), ("quorum", "n1", False)],
