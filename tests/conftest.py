@@ -98,6 +98,8 @@ def pytest_configure(config: pytest.Config) -> None:
         settings.load_profile("long")
     else:
         config.pluginmanager.register(LeaveOutLongTests(runs_ci_tests=config.option.ci))
+    if not (config.option.ci or config.option.long):
+        config.getini("filterwarnings").remove("error")
     if config.option.markexpr == QUICK:
         settings.load_profile(QUICK)
 
