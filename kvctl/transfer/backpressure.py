@@ -16,7 +16,6 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeVar
 
-from kvctl.client import Client
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum, majority
@@ -24,7 +23,7 @@ from kvctl_node.errors import IndeterminateError, OverloadedError, StoreError, U
 from kvctl_node.protocol.status import NodeSnapshot, has_flush_backlog
 
 if TYPE_CHECKING:
-    from kvctl.client import KeyValueClient
+    from kvctl.client import Client
     from kvctl.client.request import PendingGet
 
 WAIT_MAX_S = 120.0
@@ -69,18 +68,6 @@ class Backpressure:
         """The number of writes that are repeated at once. A failure halves it."""
         self._has_timed_out = False
         """Whether the current backlog has outlasted one wait, so that no further write waits."""
-
-    @classmethod
-    def for_client(
-        cls,
-        client: KeyValueClient,
-        config: ClusterConfig,
-        *,
-        w: Quorum | None,
-        on_wait: Callable[[str], None],
-    ) -> Backpressure | None:
-        """Return an instance, or None if the client's engine does not report flush backlogs."""
-        return cls(client, config, w=w, on_wait=on_wait) if isinstance(client, Client) else None
 
     def repeat(
         self,

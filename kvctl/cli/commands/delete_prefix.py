@@ -7,6 +7,7 @@ from itertools import islice
 from os import fsdecode
 from typing import TYPE_CHECKING
 
+from kvctl.cli.backpressure import backpressure_for
 from kvctl.cli.context import Invocation
 from kvctl.engine.capabilities import Capability
 from kvctl.schemas.data import DeletePrefixDocument
@@ -90,9 +91,7 @@ def delete_prefix(
     A failure raises `IndeterminateError`, unless it is certain that no key was deleted.
     """
     has_contexts = Capability.SIBLINGS in run.engine.capabilities
-    backpressure = Backpressure.for_client(
-        client, run.engine.config, w=options["w"], on_wait=run.out.note
-    )
+    backpressure = backpressure_for(run, client, options["w"])
     deletion = PrefixDeletion(client, options, backpressure, has_contexts=has_contexts)
     scan = kvctl_command("scan", fsdecode(prefix), options=["--keys-only"])
     hint = f"run `{scan}` to list the remaining keys, or repeat this command to delete them"

@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from typing import IO, Annotated
 
+from kvctl.cli.backpressure import backpressure_for
 from kvctl.cli.commands.load_external_store import ExternalLoader, connect, ensure_schema
 from kvctl.cli.commands.load_options import InputOptions
 from kvctl.cli.commands.load_preview import LoadPreview
@@ -31,7 +32,6 @@ from kvctl.stores.client_adapter import StoreClient
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
 from kvctl.text.escaping import shell_join
-from kvctl.transfer.backpressure import Backpressure
 from kvctl.transfer.format_detection import read_entries
 from kvctl.transfer.input_stream import GZIP_SIGNATURE, PackedInputError, read_chunks
 from kvctl.transfer.loader import Loader
@@ -119,9 +119,7 @@ def load(
                 client, reporter.on_rejection, in_flight=in_flight, merge=merge
             )
         else:
-            backpressure = Backpressure.for_client(
-                client, run.engine.config, w=w, on_wait=run.out.note
-            )
+            backpressure = backpressure_for(run, client, w)
             loader = Loader(
                 reporter.on_rejection, in_flight=in_flight, w=w, backpressure=backpressure
             )

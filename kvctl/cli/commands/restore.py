@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 from typing import Annotated
 
+from kvctl.cli.backpressure import backpressure_for
 from kvctl.cli.confirm import confirm_inferred_cluster
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, check_directory_path
@@ -16,7 +17,6 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
 from kvctl.text.plural import pluralize
-from kvctl.transfer.backpressure import Backpressure
 from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, Restorer, read_manifest
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import InvalidRequestError
@@ -65,7 +65,7 @@ def restore(
         run.connect_builtin(at) as client,
         Progress("restore", enabled=not run.out.quiet) as progress,
     ):
-        backpressure = Backpressure(client, run.engine.config, on_wait=run.out.note)
+        backpressure = backpressure_for(run, client)
         restorer = Restorer(client, reporter.on_rejection, backpressure)
         with reporter.summarizing(restorer):
             deleted = restorer.restore(directory, replace=replace, on_line=progress.advance)
