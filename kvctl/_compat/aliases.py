@@ -1302,7 +1302,7 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl.stores.redis": {
         "FAILURES": "DRIVER_ERRORS",
         "RedisServers": "RedisTarget",
-        "client_of": "server_client",
+        "client_of": "kvctl.stores.redis_clients:server_client",
         "connected": "open_client",
         "is_open": "is_indeterminate",
         "unavailable": "unavailable_error",

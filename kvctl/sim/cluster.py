@@ -19,6 +19,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from kvctl.client.outcome import failure_error
 from kvctl.client.request import ScanCursor
 from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.sim.hosts import SimulatedHosts
@@ -32,7 +33,6 @@ from kvctl_node.config import (
     TracingConfig,
 )
 from kvctl_node.config.data_centers import default_dc_replicas, majority
-from kvctl_node.errors import ERROR_BY_FAILURE
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import CHANGE, AdminCommand, PlanAnswer
 from kvctl_node.protocol.client_messages import (
@@ -59,7 +59,7 @@ ReplyT = TypeVar("ReplyT")
 def expect_reply(reply: ClientReply, kind: type[ReplyT]) -> ReplyT:
     """Return `reply` narrowed to `kind`, or raise the matching `StoreError` if it is a failure."""
     if isinstance(reply, Failed):
-        raise ERROR_BY_FAILURE[reply.kind](reply.message, reply.hint)
+        raise failure_error(reply, reply.hint)
     assert isinstance(reply, kind)
     return reply
 

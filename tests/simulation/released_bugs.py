@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from kvctl.client import dispatch, replies
 from kvctl.client.request import Pending
 from kvctl.client.topology_refresh import TopologyRefresher
-from kvctl.cluster.membership import propose
+from kvctl.cluster.membership import lost_nodes, propose
 from kvctl_node.causality.dvvset import StoredObject
 from kvctl_node.causality.pruning import prune_context
 from kvctl_node.coordinator.linearizable import proposer
@@ -59,6 +59,7 @@ def hard_cap_prunes_needed_entries(patch: pytest.MonkeyPatch) -> None:
 def lost_member_serves_again(patch: pytest.MonkeyPatch) -> None:
     """Treat a member that restarts after it was declared lost like any other."""
     patch.setattr(Node, "_is_fenced", lambda self, name: False)
+    patch.setattr(lost_nodes, "block_nodes", lambda *_: None)  # Earlier releases had no block.
 
 
 def force_removal_asks_a_waiting_node(patch: pytest.MonkeyPatch) -> None:

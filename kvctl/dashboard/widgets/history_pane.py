@@ -45,7 +45,7 @@ class HistoryPane(VerticalScroll):
         is_at_end = self.is_vertical_scroll_end
         lines = [Text(f"The history can be incomplete: {note}.", DIM) for note in history.notes]
         if (omitted := len(history.entries) - ENTRIES_MAX) > 0:
-            lines.append(Text(f"Run `kvctl why` for the {omitted:,} earlier entries.", DIM))
+            lines.append(Text(f"Run `kvctl why KEY` for the {omitted:,} earlier entries.", DIM))
         for at_ms, facts in history.entries[-ENTRIES_MAX:]:
             when = format_local_time(at_ms).partition(".")[0]
             lines += self._entry(when, Text(facts.replace("\n", " ")), width)

@@ -33,10 +33,10 @@ NODE_FILES = {
     ),
 }
 SHARED_FILES = {
-    "config": ("cluster.json",),
+    "config": ("cluster.json", "removals.json"),
     "format": ("format", "version", "engine"),
     "keys": ("keys/*.key",),
-    "locks": ("lock", "faults.lock", "foreground", "../../registry.lock"),
+    "locks": ("lock", "faults.lock", "foreground", "slow-motion", "../../registry.lock"),
     "registry": ("../../registry.sqlite*", "../../registry.unreadable"),
     "sidecars": ("*gateway*", "autoscale.json", "deferred-*.log"),
     "lost+found": ("lost+found/*/*",),
@@ -315,6 +315,7 @@ def test_advice_never_replaces_a_newer_write(user: User, site: str, transfer: st
 def test_every_file_name_in_the_layout_has_a_kind() -> None:
     """Optional files, such as those of the gateways, do not occur in every case of the matrix."""
     node_files = {value for name, value in vars(node_layout).items() if name.endswith("_FILE")}
+    node_files -= directory._KVCTL_ENTRIES  # The nodes also read some of the cluster's files.
     folders = {"keys", node_layout.NODES_FOLDER, directory.REMOVED_FOLDER, "lost+found"}
     for names, kinds in ((node_files, NODE_FILES), (directory._KVCTL_ENTRIES, SHARED_FILES)):
         patterns = [pattern for group in kinds.values() for pattern in group]

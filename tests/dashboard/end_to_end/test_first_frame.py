@@ -43,7 +43,7 @@ def test_early_key_press_waits_for_the_other_pages_to_load() -> None:
             await pilot.press("2", "slash", "n")
             assert app.page.NAME == "nodes"
             assert app.focused is not None and app.focused.id == "prompt-input"
-            assert {page.NAME for page in app.query(Page)} == {*PAGES.values(), "vnodes"}
+            assert {page.NAME for page in app.query(Page)} == {*PAGES.values(), "vnodes", "key"}
 
     asyncio.run(scenario())
 
