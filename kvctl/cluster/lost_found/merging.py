@@ -19,6 +19,7 @@ from kvctl_node.causality.dvvset import StoredObject, merge_objects
 from kvctl_node.causality.expiry import without_expired
 from kvctl_node.causality.register import is_proposal, to_proposal
 from kvctl_node.replication.replica.gc_marks import newest_stamp_ms
+from kvctl_node.storage.lost_found import SPLIT_REASON
 
 
 class Saved(NamedTuple):
@@ -79,11 +80,23 @@ def _client_view(stored: StoredObject) -> StoredObject:
 def _without_superseded(copies: Sequence[Copy]) -> list[Copy]:
     """Drop each copy that is strictly older than another."""
 
-    def is_superseded(clock: CausalContext) -> bool:
-        others = (copy.stored.context for copy in copies)
+    def is_superseded(copy: Copy) -> bool:
+        clock = copy.stored.context
+        others = (other.stored.context for other in copies if not _is_across_split(copy, other))
         return any(includes(other, clock) and not includes(clock, other) for other in others)
 
-    return [copy for copy in copies if not is_superseded(copy.stored.context)]
+    return [copy for copy in copies if not is_superseded(copy)]
+
+
+def _is_across_split(copy: Copy, later: Copy) -> bool:
+    """Return True if a linearizable key was written after `copy` had lost a split.
+
+    Each side numbered its own revisions, so a higher one has not seen the copy.
+    """
+    note = copy.entry.note
+    return (
+        note.reason == SPLIT_REASON and is_proposal(copy.stored) and note.at_ms < later.written_ms
+    )
 
 
 def _without_reported_deletes(newest: Sequence[Copy], copies: Sequence[Copy]) -> list[Copy]:

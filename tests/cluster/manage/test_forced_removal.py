@@ -139,18 +139,20 @@ def test_printed_steps_restore_writes_that_only_removed_disks_have(sh: Shell) ->
 
 
 def test_key_that_both_sides_wrote_is_skipped_once(sh: Shell, tmp_path: Path) -> None:
-    sh("up -n 3; kill n1 n2")
+    sh("up -n 3 --linearizable lock; kill n1 n2")
     begin_and_die(sh, "node rm n1 n2 --lost --force")
-    sh("put k first; incr n 1; down; start n1 n2")
+    sh("put k first; incr n 1; put lock alice; down; start n1 n2")
     begin_and_die(sh, "node rm n3 --lost --force")
-    sh("put k second; incr n 2; down; start n3; node rm n1 n2 --lost --force; wait ready")
-    sh("put k third; incr n 4")
+    sh("put k second; incr n 2; put lock bob; down; start n3")
+    sh("node rm n1 n2 --lost --force; wait ready; put k third; incr n 4")
     output = sh(f"recover --export {tmp_path}/saved.jsonl", code=1)
-    assert (output.count("k\tconflict"), output.count("n\tconflict")) == (1, 1)
-    assert "skipped 2 keys" in output
+    assert sorted(re.findall(r"(\w+)\tconflict", output)) == ["k", "lock", "n"]
+    assert "skipped 3 keys" in output
     assert "2 or 1" in output
     saved = map(json.loads, (tmp_path / "saved.jsonl").read_text().splitlines())
-    assert sorted(line["value"] for line in saved if line["key"] == "k") == ["first", "second"]
+    values = sorted(line["value"] for line in saved if line["key"] != "n")
+    assert values == ["alice", "first", "second"]
+    assert sh("get lock").strip() == "bob"
     advice = sh("doctor", code=1)
     assert advice.index("recover --export") < advice.index("rm -r")
 

@@ -12,6 +12,7 @@ from kvctl.cluster.membership.lost_nodes import declare_lost
 from kvctl.engine.change_request import bootstrap_request, decommission_request, replacement_request
 from kvctl.errors import ContradictionError, WaitTimeoutError
 from kvctl_node.errors import FailureKind, UnavailableError
+from kvctl_node.protocol.client_messages import Failed
 from kvctl_node.protocol.consensus_messages import MapAccepted
 from kvctl_node.protocol.repair_messages import MerkleQuery
 from tests.scenarios.responses import failure_kind
@@ -312,3 +313,36 @@ def test_joining_node_does_not_hide_an_overruling(up):
     cluster.force_remove(["n2"])
     assert cluster.saved_nodes == ["n2"]
     assert not cluster.missing_keys()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("nodes", "joiners"), [(3, 1), (5, 0)])
+def test_older_value_of_a_removed_majority_erases_no_later_write(nodes, joiners):
+    keys = [f"lock/{number}" for number in range(8)]
+    for step in count(1):
+        cluster = InterruptibleCluster(nodes, seed=step)
+        with cluster.driver:
+            for key in keys:
+                cluster.put("n1", key, "free", w=3)
+            for _ in range(3):  # After a restart, a write gets a much higher ballot.
+                cluster.run_only(())
+                cluster.run_only(["n1", "n2"])
+                cluster.run_for(2)
+                for key in keys:
+                    cluster.put("n1", key, "free")
+            cluster.run_only(set(cluster.config.names) - {"n1", "n2"})
+            change = removal(cluster, "n1 n2")
+            if joiners:
+                one = replacement_request(cluster.config, "n1", gives_up=True, by_force=True)
+                change = replace(one, leaving=("n1", "n2"))
+            was_interrupted = cluster.interrupt(
+                partial(cluster.change, change), step, is_fatal=True
+            )
+            for key in keys:
+                if not isinstance(cluster.put("n3", key, "alice"), Failed):
+                    cluster.locks[key] = ["alice"]
+            cluster.check_recovery()
+            assert not cluster.missing_keys(), step
+        if not was_interrupted:
+            assert len(cluster.locks) == len(keys)
+            return
