@@ -112,7 +112,7 @@ def test_comparisons_stay_whole_and_beside_their_versions_at_80_columns() -> Non
 
     async def scenario(dashboard: Dashboard) -> None:
         await open_key(dashboard)
-        assert re.search(r"n1:1 .*door 1.* superseded by n3:1", dashboard.text)
+        assert len(re.findall(r"n1:1 .*door 1.* superseded by n3:1", dashboard.text)) == 2
         assert re.search(r"n2:1 .*door 2.* concurrent with n3:1", dashboard.text)
         assert re.search(r"n3:1 .*door 3.* concurrent with n2:1", dashboard.text)
         assert "lacks n2:1" in dashboard.text
