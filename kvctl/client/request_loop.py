@@ -62,7 +62,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
         self.closed = False
         """Whether `close` has been called."""
         self.refresher = TopologyRefresher(self, self._transport.seed_nodes)
-        self._detector = SlowNodeDetector(self, is_multi_dc=bool(config.replicas))
+        self._detector = SlowNodeDetector(self, config)
         self._hedges = {}
         for spec in config.nodes:
             self.add_connection(spec.name, spec.client_endpoint)

@@ -36,6 +36,7 @@ from msgspec.structs import replace
 from kvctl.client.connection import ConnectionState
 from kvctl.client.request import Pending, PendingRead
 from kvctl.client.routing import Router
+from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.client_messages import HEALTH_CHECK_PREFIX, ClientGet, ClientPut, GetDone
 
 AGE_MIN_S = 0.03
@@ -58,6 +59,8 @@ SWEEP_GAP_MAX_S = 0.15
 """After a longer gap between two sweeps, the client was not running and starts measuring again."""
 CHECK_DEADLINE_MS = 1000
 """The time for which a node works on a health check. It allows for a client's clock being off."""
+IN_FLIGHT_LIMIT_MIN = 64
+"""Nodes with a lower limit on requests get no checks, which would displace real requests."""
 _KEYS_PER_NODE_MAX = 20
 """Bounds the search for the checks' keys, since a node may be in few replica sets or in none."""
 
@@ -99,9 +102,10 @@ class _Suspect:
 class SlowNodeDetector:
     """The detector of one request loop. It needs the topology, and is inactive without it."""
 
-    def __init__(self, loop: DetectorLoop, *, is_multi_dc: bool) -> None:
+    def __init__(self, loop: DetectorLoop, config: ClusterConfig) -> None:
         self._loop = loop
-        self._is_multi_dc = is_multi_dc
+        self._is_multi_dc = bool(config.replicas)
+        self._has_room = config.limits.requests_in_flight_max >= IN_FLIGHT_LIMIT_MIN
         self._suspects: dict[str, _Suspect] = {}
         self._oldest: dict[str, tuple[int, float]] = {}
         """The ID of each node's oldest request, and the time since which it has been the oldest."""
@@ -163,7 +167,7 @@ class SlowNodeDetector:
         """Return reads in different replica sets of `node`, with the quorum of `waiting`."""
         topology, request = self._loop.router.topology, waiting.request
         assert topology is not None and isinstance(request, ClientGet | ClientPut)
-        if topology.quorum.n == 1:
+        if topology.quorum.n == 1 or not self._has_room:
             return []
         quorum = request.r if isinstance(request, ClientGet) else request.w
         if waiting.writes and not self._is_multi_dc:  # Otherwise, R and W share a default level.

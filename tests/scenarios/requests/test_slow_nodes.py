@@ -13,7 +13,7 @@ from kvctl.sim.client_links import StreamFault
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
 from kvctl.sim.network import LinkQuality
-from kvctl_node.config import QuorumConfig
+from kvctl_node.config import LimitsConfig, QuorumConfig
 from kvctl_node.protocol.client_messages import HEALTH_CHECK_PREFIX, ClientGet, ClientScan
 
 DETECTION_S = 0.3
@@ -198,6 +198,13 @@ def test_nothing_moves_if_all_nodes_are_slow(app, slow_down):
     app.batch.wait()
     assert all(len(app.readers_of(f"get{number}")) == 1 for number in range(100))
     assert app.count_health_checks() < 400
+
+
+def test_health_checks_do_not_fill_a_small_request_limit(start):
+    app = start(limits=LimitsConfig(requests_in_flight_max=2))
+    app.cluster.pause("n2")
+    app.stall_put_on("n2")
+    assert app.count_health_checks() == 0
 
 
 def test_slow_node_is_used_again_if_the_others_become_slow_too(app):
