@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from unittest import mock
 
 import pytest
 
@@ -63,6 +64,8 @@ def test_a_timeline_row_has_the_time_color_and_nodes_of_its_events() -> None:
 
         await dashboard.press("f")
         assert [row.cells[2].style for row in page.table.rows[4:]] == [BAD, BAD, DIM, PLAIN]
+        with mock.patch.object(type(dashboard.app), "is_web", True):
+            await dashboard.play(("E", None, "cannot save files"))
         dashboard.app.navigator.set_filter("nothing")
         assert page.menu(context) is None and not page.cursor_node
         await dashboard.play(("E", None, "no events"))

@@ -86,4 +86,4 @@ def test_each_state_of_a_queue_has_its_own_figures_and_actions() -> None:
             await dashboard.press("down")
         await dashboard.play(("end f", None, "no hints"))
 
-    run_dashboard(scenario, *all_up(), size=(100, 40), clock=lambda: NOW_MS)
+    run_dashboard(scenario, *all_up(), size=(100, 34), clock=lambda: NOW_MS)

@@ -57,6 +57,8 @@ def test_a_replay_lists_the_replicas_the_scanned_siblings_and_the_requests() -> 
         assert [dead in explanation.question for explanation in explanations] == [True]
         await dashboard.observe(replace(busy_cluster()[0], is_ring_placeholder=True))
         assert "no node has reported the ring" in dashboard.text
+        await dashboard.press("7")
+        assert "recordings do not include logs" in dashboard.text
 
     run_app(scenario, KvctlApp(feed, clock=lambda: NOW_MS, paints_per_s=0), (100, 30), feed=feed)
 
