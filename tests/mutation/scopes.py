@@ -166,7 +166,9 @@ SCOPES = {
         _NODE_TESTS,
     ),
     "client": Scope([Path("kvctl", name) for name in _CLIENT_CODE], _CLIENT_TESTS),
-    "dashboard": Scope([Path("kvctl", name) for name in _DASHBOARD_CODE], _DASHBOARD_TESTS),
+    "dashboard": Scope(
+        [Path("kvctl", name) for name in _DASHBOARD_CODE], _DASHBOARD_TESTS, is_offline=True
+    ),
     "stores": Scope(
         [Path("kvctl/stores", name) for name in _STORES_CODE], _STORES_TESTS, is_offline=True
     ),

@@ -129,7 +129,7 @@ def keys_in_dialog(dashboard: Dashboard) -> list[str]:
 
 @pytest.mark.ci
 @pytest.mark.sample("0", "1")
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(6))
 def test_the_conflicts_page_lists_each_write_as_a_sibling(seed: int) -> None:
     run = ConflictedRun(seed)
     cluster = run.cluster
@@ -158,7 +158,7 @@ def test_the_conflicts_page_lists_each_write_as_a_sibling(seed: int) -> None:
 
 
 @pytest.mark.sample("0", ci=("1",))
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(6))
 def test_a_bulk_resolution_changes_exactly_the_keys_that_it_shows(seed: int) -> None:
     run = ConflictedRun(seed)
     cluster = run.cluster

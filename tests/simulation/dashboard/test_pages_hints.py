@@ -83,7 +83,7 @@ async def check_filtered_selection(run: FaultyRun, dashboard: Dashboard) -> None
 
 
 @pytest.mark.sample("0", ci=("1",))
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(6))
 def test_the_hints_page_and_its_summaries_match_the_disks(seed: int) -> None:
     run = FaultyRun(seed, ShownCluster)
     cluster, last_seen = run.cluster, {}

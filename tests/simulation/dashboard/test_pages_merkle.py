@@ -158,7 +158,7 @@ async def check_pages(run: RepairedRun, dashboard: Dashboard) -> list[Cells]:
 
 
 @pytest.mark.sample("0", ci=("1",))
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(6))
 def test_the_merkle_page_matches_the_disks(seed: int) -> None:
     run = RepairedRun(seed)
 

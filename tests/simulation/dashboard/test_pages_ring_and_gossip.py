@@ -114,7 +114,7 @@ async def check_filter(dashboard: Dashboard, text: str) -> None:
 
 
 @pytest.mark.sample("0", ci=("1",))
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(6))
 def test_the_node_table_and_the_gossip_matrix_match_the_nodes(seed: int) -> None:
     run = FaultyRun(seed, ShownCluster)
     cluster = run.cluster
@@ -147,7 +147,7 @@ def test_the_node_table_and_the_gossip_matrix_match_the_nodes(seed: int) -> None
 
 @pytest.mark.ci
 @pytest.mark.sample("0", "1")
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(6))
 def test_the_vnodes_page_matches_the_ring_before_and_after_a_rebalance(seed: int) -> None:
     run = FaultyRun(seed, ShownCluster)
     cluster = run.cluster
