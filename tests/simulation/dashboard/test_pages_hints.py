@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from kvctl.dashboard.widgets.header import header_text
 from tests.dashboard.dashboard_pilot import Dashboard
 from tests.simulation.dashboard.faulty_run import FAULTS, NOTICE_S, FaultyRun
 from tests.simulation.dashboard.shown_cluster import (
@@ -61,7 +62,9 @@ def check_overview(run: FaultyRun, dashboard: Dashboard, last_seen: dict[Queue, 
     total = sum(depth for depth, _ in run.hint_queues().values())
     is_partial = len(cluster.responsive_nodes()) < len(cluster.hosts)
     expected = [f"{total}{'+' * is_partial}"] if total else []
-    assert re.findall(r"hints (\d+\+?)", dashboard.header) == expected
+    # On the screen, a long verdict can take the room of the total.
+    header = header_text(dashboard.app.painter.render_context, width=300).plain
+    assert re.findall(r"hints (\d+\+?)", header) == expected
 
 
 async def check_filtered_selection(run: FaultyRun, dashboard: Dashboard) -> None:
@@ -102,11 +105,11 @@ def test_the_hints_page_and_its_summaries_match_the_disks(seed: int) -> None:
         for faults in rounds(seed, ["partition", "crash"], [*run.rng.sample(FAULTS, 2), "recover"]):
             for fault in faults:
                 write_during(fault)
+            dashboard.app.action_show_page("overview")
             await cluster.show(dashboard)
             check_overview(run, dashboard, last_seen)
             await dashboard.press("4")
             check_table(run, read_table(dashboard, "#hint-queues"), last_seen)
             await check_filtered_selection(run, dashboard)
-            await dashboard.press("1")
 
     run_on_cluster(scenario, cluster)
