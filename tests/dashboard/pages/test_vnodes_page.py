@@ -177,3 +177,15 @@ def test_neither_an_old_rebalance_nor_a_new_first_replica_is_marked() -> None:
     reordered = replace(RING, owners=tuple(row[::-1] for row in RING.owners))
     history = [*observed(RING), *observed(reordered, BEGAN_MS + 10)]
     assert ranges_with(RangeRole.REPLICATED, "n2", *history) == list(RING.partitions_of("n2"))
+
+
+@pytest.mark.slow
+def test_a_long_list_of_nodes_leaves_room_for_the_legend_and_the_strip() -> None:
+    names = tuple(f"n{number}" for number in range(1, 21))
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("v")
+        await dashboard.settle()
+        assert "only on other nodes" in dashboard.text and "[0]" in dashboard.text
+
+    run_dashboard(scenario, cluster_observation(names), size=(80, 24))
