@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvctl.analysis.cluster_view.observation import DivergenceReport, Observation, PairDifference
-from kvctl.dashboard.model.convergence import RECENT_WRITES_MS, SyncState, convergence
+from kvctl.dashboard.model.convergence import RECENT_WRITES_MS, Convergence, SyncState, convergence
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     NAMES,
@@ -57,3 +57,11 @@ def test_a_node_that_cannot_report_its_tree_or_its_ranges_is_not_compared() -> N
         )
     )
     assert (sync.state, sync.uncompared) == (SyncState.CONVERGED, ("n1", "n3", "n4"))
+
+
+@pytest.mark.parametrize(("behind", "expected"), [(("n2",), {"n2"}), ((), {"n1", "n2"})])
+def test_the_node_to_repair_is_the_one_that_is_behind_if_that_is_known(
+    behind: tuple[str, ...], expected: set[str]
+) -> None:
+    pair = PairDifference(("n1", "n2"), (3,), behind)
+    assert Convergence(SyncState.DIVERGED, (pair,)).nodes_to_repair == expected

@@ -51,3 +51,4 @@ def test_excerpts_start_shortly_before_the_values_differ() -> None:
     assert (list(excerpts.texts.values()), excerpts.start) == (["…89 A 01…", "…89 B 01…"], 8)
     texts = excerpt_values((b"other", *values), 9).texts
     assert list(texts.values()) == ["other", "…89 A 01…", "…89 B 01…"]
+    assert excerpt_values((b"0123456789A", b"0123456789B"), 9).start == 7
