@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from kvctl.cluster.membership.blocking import open_removals, release_nodes
 from kvctl.cluster.membership.cancel import opposite_change, roll_back
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.finalize import finalize_change, resume_change, undecided_joiners
@@ -137,8 +138,11 @@ class Members:
         has_notified = False
         for _ in self._cluster.poll(timeout_s, every_s=POLL_INTERVAL_S):
             with self._cluster.lock() as cluster:
-                if self.changes().phase == "stable":
+                with cluster.admin() as nodes:
+                    responses = nodes.query_all(CHANGES, NoArguments())
+                if changes_document(responses, nodes.names).phase == "stable":
                     return self._begin_now(cluster, wanted, version, timeout_s)
+                release_nodes(cluster, responses)
             if not has_notified:
                 self._cluster.notify("waiting for another membership change to finish")
                 has_notified = True
@@ -227,6 +231,7 @@ class Members:
                         if newest.members.keys() >= set(cluster.config.names):
                             return
                         run = cluster.run
+                self._release_lapsed_blocks(responses)
         raise _rebalance_timeout_error(self._cluster, timeout_s)
 
     def _until_done(
@@ -247,6 +252,7 @@ class Members:
                 yield document
                 if not plan.alters:
                     return
+                self._release_lapsed_blocks(responses)
                 notes_due_s = _report_stragglers(self._cluster, responses, notes_due_s)
                 if document.epoch > plan.epoch and document.phase == "stable":
                     stable_s = stable_s or self._cluster.monotonic()
@@ -314,6 +320,15 @@ class Members:
         with self._cluster.admin() as nodes:
             responses = _query_changes(self._cluster, nodes)
         return responses[best_informed(responses)[0]]
+
+    def _release_lapsed_blocks(self, responses: Responses) -> None:
+        """Release the nodes whose removal came to nothing, since a rebalance may wait for them."""
+        if not any(response.blocked for response in responses.values()):
+            return
+        removals = self._cluster.removals
+        if open_removals(removals, self.config.names, responses) != removals:
+            with self._cluster.lock() as cluster, cluster.admin() as nodes:
+                release_nodes(cluster, nodes.broadcast(CHANGES))  # The record may be newer by now.
 
     def _mark_blockers_lost(self, change: MembershipChange, timeout_s: float) -> None:
         """Mark dead nodes as lost right away, because a change in progress may wait for them."""

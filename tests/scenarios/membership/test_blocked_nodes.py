@@ -7,10 +7,12 @@ from itertools import count
 
 import pytest
 
+from kvctl.cluster.membership.blocking import block_nodes
 from kvctl.cluster.membership.finalize import finalize_change
 from kvctl.cluster.membership.lost_nodes import declare_lost
 from kvctl.engine.change_request import bootstrap_request, decommission_request, replacement_request
 from kvctl.errors import ContradictionError, WaitTimeoutError
+from kvctl_node.config.forced_removals import ForcedRemoval
 from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.client_messages import Failed
 from kvctl_node.protocol.consensus_messages import MapAccepted
@@ -146,6 +148,25 @@ def test_open_vote_keeps_the_block(up):
     assert not serves(cluster, "n3")
     cluster.tap = None
     cluster.check_recovery()
+
+
+@pytest.mark.parametrize("command", ["follow", "wait_and_finalize", "begin"])
+def test_lapsed_block_does_not_stall_a_rebalance(up, command):
+    cluster = up(4)
+    members, change = cluster.members, decommission_request(cluster.config, ["n4"])
+    cluster.tap = lambda _, __, message: not isinstance(message, MerkleQuery)
+    plan = members.begin(change)
+    cluster.kill("n1")
+    block_nodes(cluster.deployment, ["n1"], ForcedRemoval(cluster.topology("n2").epoch))
+    cluster.start("n1")
+    cluster.tap = None
+    if command == "follow":
+        list(members.follow(change, plan, timeout_s=20))
+    elif command == "begin":
+        members.begin(bootstrap_request(cluster.config, ["n5"]), timeout_s=20)
+    else:
+        members.wait_and_finalize(timeout_s=20)
+    assert not cluster.removals and "n4" not in cluster.config.names
 
 
 def test_rollback_keeps_the_block(up):
