@@ -19,6 +19,7 @@ from msgspec import structs
 
 from kvctl.cluster.config.explain import update_quorum
 from kvctl.cluster.membership.finalize import resume_change
+from kvctl.cluster.membership.restore_votes import unblock_startup
 from kvctl.engine.change_request import MembershipChange, decommission_request, replacement_request
 from kvctl.errors import ClusterUnreachableError
 from kvctl.sim.tasks import Task
@@ -306,6 +307,9 @@ class Operator:
                     with self._deployment.lock() as cluster:
                         resume_change(cluster)  # as `kvctl up` does
                 members.wait_and_finalize(timeout_s=TIMEOUT_S)
+                if not world.can_decide():  # `kvctl up` keeps trying until the nodes are ready.
+                    with self._deployment.lock() as cluster, cluster.admin() as nodes:
+                        unblock_startup(cluster, nodes, nodes.names, cluster.notify)
                 return
             except StoreError as error:
                 world.record_step(f"# recovery failed: {(failure := error)!r}")
