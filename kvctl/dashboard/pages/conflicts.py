@@ -6,6 +6,7 @@ yet, because no coordinator can read all of their versions.
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Callable, Iterator
 
 from rich.text import Text
@@ -206,9 +207,10 @@ class ConflictsPage(Page):
                 del self._drafts[resolved]
             self._divergent = {item.key: item for item in unlisted_divergent_keys(context.view)}
             at_ms = max(0 if scan is None else scan.at_ms, context.view.divergent_keys.at_ms)
+            listed = heapq.merge(self._keys.items(), sorted(self._divergent.items()))
             rows = [
                 _row(conflict, at_ms, is_marked=conflict.key in self._marked)
-                for _, conflict in sorted((self._keys | self._divergent).items())
+                for _, conflict in listed
                 if context.matches(conflict.key)
             ]
             reachable = "reachable " if scan and scan.gaps else ""

@@ -93,15 +93,14 @@ class KeyPage(Page):
         yield WrappedText(id="key-verdict")
         yield panel("ring", StripPane(id="key-strip"))
         with Vertical(id="key-body"):
-            yield panel("copies", FixedTable(id="key-copies"))
+            table = FixedTable(id="key-copies")
+            table.styles.max_height = f"{self.COPIES_SHARE_MAX:.0%}"
+            yield panel("copies", table)
             yield from self.compose_history()
 
     def compose_history(self) -> ComposeResult:
         """Yield the widgets below the copies."""
         yield panel("history", HistoryPane(id="key-history"))
-
-    def on_mount(self) -> None:
-        self.table.styles.max_height = f"{self.COPIES_SHARE_MAX:.0%}"
 
     def show_key(self, key: str) -> None:
         """Follow `key`, and discard what was read earlier."""
