@@ -235,7 +235,7 @@ class ConflictsPage(Page):
         else:
             lines = self._sibling_lines(context, scan, conflict, height)
             advice = resolution_lines(conflict, self._selected_index(conflict))
-            if can_act and not self._marked and len(lines) + len(advice) <= height:
+            if can_act and not self._marked_conflicts() and len(lines) + len(advice) <= height:
                 lines += advice
         pane.border_title = "siblings" if self.divergent is None else "concurrent versions"
         pane.show(*lines)
@@ -341,15 +341,20 @@ class ConflictsPage(Page):
         self._marked = frozenset()
         return had_marks
 
+    def _marked_conflicts(self) -> list[KeyConflict]:
+        """Return the marked keys that are listed. Those that the filter hides keep their marks."""
+        if not self._marked:
+            return []
+        return [self._keys[row.key] for row in self.table.rows if row.key in self._marked]
+
     def _resolve_selection(
         self, build: Callable[[KeyConflict], Action | None], skip_reason: str
     ) -> None:
-        """Resolve the marked keys, or the key under the cursor if none are marked.
+        """Resolve the listed keys that are marked, or else the key under the cursor.
 
         `build` returns each key's action, or None to skip the key with `skip_reason`.
         """
-        conflicts = [conflict for key, conflict in self._keys.items() if key in self._marked]
-        conflicts = conflicts or [
+        conflicts = self._marked_conflicts() or [
             conflict for conflict in [self._conflict_to_resolve()] if conflict is not None
         ]
         actions = {
@@ -379,9 +384,10 @@ class ConflictsPage(Page):
 
     def action_take(self) -> None:
         """Keep the selected sibling, or the newest sibling of each marked key."""
+        is_bulk = bool(self._marked_conflicts())
 
         def take(conflict: KeyConflict) -> Action | None:
-            if self._marked:
+            if is_bulk:
                 return settling.keep_newest(conflict)
             return settling.keep_sibling(
                 conflict, conflict.versions[self._selected_index(conflict)].dot

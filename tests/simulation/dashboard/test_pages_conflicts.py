@@ -193,9 +193,11 @@ def test_a_bulk_resolution_changes_exactly_the_keys_that_it_shows(seed: int) -> 
         await resolve(dashboard, "t", newest)
         assert listed_keys(dashboard) == [key for key in run.conflicts if key not in newest]
 
+        await dashboard.press("V")
+        assert f"{first}-text" in listed_keys(dashboard, only_marked=True)
         async with filtered(dashboard, second):
-            await dashboard.press("V")
             keys = [f"{second}-{kind}" for kind in MERGEABLE]
             await resolve(dashboard, "m", {key: merged(key) for key in keys})
+        assert f"{first}-text" in listed_keys(dashboard, only_marked=True)
 
     run_on_cluster(scenario, cluster)
