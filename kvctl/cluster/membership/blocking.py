@@ -55,6 +55,7 @@ def block_nodes(
             epoch=max(removal.epoch, earlier.epoch),
             skips_vote=removal.skips_vote or earlier.skips_vote,
             is_overruled=removal.is_overruled or earlier.is_overruled,
+            informed=tuple(sorted({*removal.informed, *earlier.informed})),
         )
     if after != before:
         cluster.record_removals(after)
@@ -72,13 +73,15 @@ def open_removals(
 ) -> Removals:
     """Return the removals that must still block their nodes."""
     newest = newest_response(responses)
-    remaining = [name for name in configured if name not in removals] or configured
+    remaining = {name for name in configured if name not in removals} or set(configured)
 
     def is_over(name: str, removal: ForcedRemoval) -> bool:
         if removal.is_overruled or newest is None or name not in active_members(newest):
             return False
         is_readmitted = newest.joined_epochs.get(name, 0) > removal.epoch
-        return is_readmitted or _has_lapsed(removal, remaining, responses, newest)
+        # A later removal may have blocked the only nodes that know the result of this one.
+        informed = (set(configured) - set(newest.lost)).intersection(removal.informed)
+        return is_readmitted or _has_lapsed(removal, remaining | informed, responses, newest)
 
     return {
         name: removal

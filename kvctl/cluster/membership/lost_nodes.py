@@ -59,8 +59,10 @@ def declare_lost(
         stored_epoch = max((view.epoch for view in stored), default=0)
         rejection, started_s = "", cluster.monotonic()
 
-        def block(epoch: int, *, skips_vote: bool) -> None:
-            removal = ForcedRemoval(epoch, skips_vote, is_overruled=bool(released))
+        def block(epoch: int, informed: Responses, *, skips_vote: bool) -> None:
+            removal = ForcedRemoval(
+                epoch, skips_vote, is_overruled=bool(released), informed=tuple(informed)
+            )
             block_nodes(cluster, configured, removal, released)
 
         for _ in cluster.poll(timeout_s):
@@ -76,17 +78,17 @@ def declare_lost(
             must_force = overrules or (by_force and not can_decide(voters(newest), intact))
             disks = new_disks(responses, newest)
             if not (unmarked or is_outranked or (must_force and disks)):
-                block(newest.epoch, skips_vote=newest.epoch >= FORCED_EPOCH_GAP)
+                block(newest.epoch, responses, skips_vote=newest.epoch >= FORCED_EPOCH_GAP)
                 return
             try:
                 if must_force:
                     require_responses(cluster, names, responses, newest)
                     above = max(stored_epoch, cluster.run.forced_epoch, newest.epoch)
-                    block(forced_epoch(above), skips_vote=True)
+                    block(forced_epoch(above), responses, skips_vote=True)
                     request = LostRequest(names=unmarked, new_disks=disks, above=stored_epoch)
                     force_topology(cluster, nodes, responses, newest, request)
                 elif intact:
-                    block(newest.epoch, skips_vote=False)
+                    block(newest.epoch, responses, skips_vote=False)
                     proposer = _proposer(nodes, names, intact, cluster.monotonic() - started_s)
                     nodes.query({proposer: LostRequest(names=unmarked)}, LOST)
                 rejection = ""

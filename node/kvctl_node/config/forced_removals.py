@@ -27,6 +27,8 @@ class ForcedRemoval(msgspec.Struct, frozen=True):
     """Whether the node may have been marked as lost without a vote."""
     is_overruled: bool = False
     """Whether the node's disk is on the losing side of a split, and must move to `lost+found`."""
+    informed: tuple[str, ...] = ()
+    """The nodes that responded when the removal was proposed, and so may know its result."""
 
 
 Removals = Mapping[str, ForcedRemoval]

@@ -127,6 +127,21 @@ def test_outdated_view_of_a_blocked_node_releases_no_node(up):
     assert set(cluster.removals) == {"n1", "n2"}
 
 
+def test_failed_removal_of_the_voters_does_not_release_the_node_that_they_marked(up):
+    cluster = up(5)
+    cluster.run_only(["n2", "n3", "n4"])
+    declare_lost(cluster.deployment, ["n5"], timeout_s=5)
+    cluster.run_only(["n1"])
+    with pytest.raises(WaitTimeoutError):
+        declare_lost(cluster.deployment, ["n2", "n3", "n4"], timeout_s=5)
+    cluster.run_only(())
+    cluster.start_only(["n1", "n5"])
+    assert set(cluster.removals) == {"n5"}
+    assert not serves(cluster, "n5")
+    cluster.check_recovery()
+    assert not cluster.missing_keys()
+
+
 def test_timeout_keeps_the_block_until_a_quorum_has_no_vote_open(up):
     cluster = up(3)
     with pytest.raises(WaitTimeoutError):

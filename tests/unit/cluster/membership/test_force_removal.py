@@ -38,6 +38,13 @@ def test_no_block_is_weakened():
     assert cluster.removals == {"n1": strong, "n2": strong}
 
 
+def test_a_block_keeps_the_informed_nodes_of_every_attempt():
+    cluster = ScriptedCluster({})
+    for informed in ("n2", "n1"):
+        block_nodes(cluster, ["n3"], ForcedRemoval(4, informed=(informed,)))
+    assert cluster.removals["n3"].informed == ("n1", "n2")
+
+
 @pytest.mark.parametrize(
     ("removal", "responses", "is_open"),
     [
@@ -60,6 +67,24 @@ def test_a_block_lasts_until_the_node_rejoins_or_cannot_have_been_marked(
 ):
     still_open = open_removals({"n5": removal, "gone": removal}, FIVE.split(), responses)
     assert still_open == ({"n5": removal} if is_open else {})
+
+
+@pytest.mark.parametrize(
+    ("informed", "lost", "still_open"),
+    [
+        (("n1",), (), set()),
+        (("n1", "gone"), (), set()),
+        (("n1", "n2"), (), {"n3"}),
+        (("n1", "n2"), ("n2",), {"n2"}),
+    ],
+)
+def test_a_block_waits_for_a_blocked_member_that_may_know_its_result(informed, lost, still_open):
+    removals = {
+        "n2": ForcedRemoval(4, informed=("n1",)),
+        "n3": ForcedRemoval(GAP + 4, skips_vote=True, informed=informed),
+    }
+    responses = answers("n1", lost=lost)
+    assert open_removals(removals, ["n1", "n2", "n3"], responses).keys() == still_open
 
 
 @pytest.mark.parametrize(
@@ -102,7 +127,8 @@ def test_the_members_vote_if_they_can(by_force):
     declare_lost(cluster, ["n3", "gone"], by_force=by_force, timeout_s=1)
     assert cluster.sent(LOST) == [("n1", LostRequest(names=("n3",)))]
     assert (cluster.stopped, cluster.run.node("n3").given_up) == (["n3"], True)
-    assert (cluster.removals, cluster.run.was_split) == ({"n3": ForcedRemoval(5)}, False)
+    assert cluster.removals == {"n3": ForcedRemoval(5, informed=("n1", "n2"))}
+    assert not cluster.run.was_split
 
 
 @pytest.mark.parametrize("by_force", [False, True])
@@ -113,7 +139,7 @@ def test_the_members_take_turns_to_propose_starting_in_the_lost_nodes_data_cente
         declare_lost(cluster, ["n3"], by_force=by_force, timeout_s=4)
     assert [name for name, _ in cluster.sent(LOST)][::20] == ["n2", "n2", "n2", "n1", "n1"]
     assert ("--force" in caught.value.hint, "heal" in caught.value.hint) == (not by_force, by_force)
-    assert cluster.removals == {"n3": VOTED}
+    assert cluster.removals == {"n3": ForcedRemoval(4, informed=("n1", "n2"))}
 
 
 def test_a_timeout_does_not_repeat_a_rejection_that_has_passed():
@@ -135,7 +161,7 @@ def test_a_minority_blocks_the_rest_before_it_forces_a_topology(stored, recorded
     above = max(4, stored, recorded)
     request = LostRequest(names=("n2", "n3"), new_disks={"n1": "new"}, force_from=4, above=above)
     assert cluster.sent(LOST) == [("n1", request)]
-    removal = ForcedRemoval(above + GAP, skips_vote=True)
+    removal = ForcedRemoval(above + GAP, skips_vote=True, informed=("n1",))
     assert cluster.removals == {"n2": removal, "n3": removal}
 
 
@@ -143,7 +169,7 @@ def test_a_minority_blocks_the_rest_before_it_forces_a_topology(stored, recorded
 def test_a_node_that_is_already_lost_is_only_blocked(epoch):
     cluster = ScriptedCluster(answers("n1", lost=("n2", "n3"), epoch=epoch))
     declare_lost(cluster, ["n2", "n3"], by_force=True, timeout_s=1)
-    assert cluster.removals["n3"] == ForcedRemoval(epoch, skips_vote=epoch == GAP)
+    assert cluster.removals["n3"] == ForcedRemoval(epoch, epoch == GAP, informed=("n1",))
     assert cluster.sent(LOST) == []
 
 
@@ -192,7 +218,8 @@ def test_overruling_releases_the_blocked_nodes_and_saves_the_disks_of_the_other_
     cluster, wanted = blocked_majority(), force_removal("n1")
     assert overrule(cluster, wanted, wanted.plan_version("4-a"), timeout_s=1)
     assert cluster.stopped == cluster.saved_disks == ["n1", "n4"]
-    assert cluster.removals == dict.fromkeys(["n1", "n4"], ForcedRemoval(5, is_overruled=True))
+    removal = ForcedRemoval(5, is_overruled=True, informed=("n2", "n3"))
+    assert cluster.removals == {"n1": removal, "n4": removal}
 
 
 def test_the_plan_of_an_overruling_comes_from_the_side_that_remains():
