@@ -1,7 +1,7 @@
 """Overruling a force-removal: the blocked nodes remove the members that were to remain.
 
 This is the way out if those members are gone for good. They may have accepted writes that the
-blocked nodes have never seen, and each side numbers the revisions of a linearizable key by itself,
+blocked nodes have never seen, and each side numbers the revisions of a linearizable key separately,
 so the two sides have no correct merge. The overruled disks therefore never rejoin. They move to
 `lost+found`, where `kvctl recover` restores what is missing and reports what conflicts.
 

@@ -298,5 +298,5 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
 
 
 def has_flush_backlog(snapshot: NodeSnapshot, storage: StorageConfig) -> bool:
-    """Return True if a node has so many memtables to flush that it rejects writes."""
+    """Return True if a node rejects writes because its flush backlog is at the limit."""
     return snapshot.storage.frozen_memtables >= storage.frozen_memtables_max

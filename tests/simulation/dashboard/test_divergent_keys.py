@@ -38,7 +38,7 @@ class SearchedCluster(ObservedCluster):
         self.finder = DivergentKeyFinder(self.config, self.config.timing.replica_timeout_ms)
 
     def observe(self) -> ClusterView:
-        """Poll the nodes. A simulated disk has no commit log, so a hash stands in for its size."""
+        """Poll the nodes. A simulated disk has no commit log, so its size is set to a hash."""
         nodes = {}
         for name, node in self.poll().nodes.items():
             log_bytes = hash(tuple(self.contents(name).items()))
