@@ -54,5 +54,6 @@ def _is_deciding(responses: Responses) -> bool:
 def warn_of_blocked(state: LockedState, names: Collection[str]) -> None:
     """Warn that these nodes serve no data, and say how to go on."""
     if names:
-        hint = block_hint(state.config.names, state.removals, f"kvctl -c {state.config.name}")
+        config, running = state.config, running_nodes(state.processes())
+        hint = block_hint(config.names, state.removals, f"kvctl -c {config.name}", running)
         state.caller.warn(f"{describe_block(*names)}; {hint}")

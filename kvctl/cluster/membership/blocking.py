@@ -79,8 +79,10 @@ def open_removals(
         if removal.is_overruled or newest is None or name not in active_members(newest):
             return False
         is_readmitted = newest.joined_epochs.get(name, 0) > removal.epoch
-        # A later removal may have blocked the only nodes that know the result of this one.
-        informed = (set(configured) - set(newest.lost)).intersection(removal.informed)
+        # A later removal may have blocked the only nodes that know the result of this one. They
+        # count until they are marked as lost, which an older topology cannot show.
+        marked = newest.lost if newest.epoch >= removal.epoch else ()
+        informed = {name for name in removal.informed if name in configured and name not in marked}
         return is_readmitted or _has_lapsed(removal, remaining | informed, responses, newest)
 
     return {

@@ -83,7 +83,7 @@ def _blocked_diagnoses(cluster: LockedDeployment, responses: Responses) -> Itera
             release = partial(release_nodes, cluster, responses)
             fix = f"let {name} serve again, because the removal never took effect", release
         elif response.blocked and name in stuck:
-            fix = block_hint(config.names, removals, f"kvctl -c {config.name}"), None
+            fix = block_hint(config.names, removals, f"kvctl -c {config.name}", responses), None
         else:
             continue
         yield Diagnosis("blocked_node", name, describe_block(name), *fix)

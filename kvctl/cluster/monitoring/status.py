@@ -123,7 +123,7 @@ def run_health_check(
             snapshot = None  # a different process responded
         health, reason = _node_health(directory, name, run, state, snapshot, config.storage)
         notes = [reason, ELSEWHERE if name in elsewhere else "", losses.get(name, "")]
-        notes += [_blocked_note(directory, config, snapshot) or _lost_note(name, views)]
+        notes += [_blocked_note(directory, config, snapshot, running) or _lost_note(name, views)]
         notes += [streaming.get(name, "") if snapshot else ""]
         if name in outdated:
             notes.append(_OTHER_VERSION.format(outdated[name].version))
@@ -170,13 +170,17 @@ def _query_nodes(
 
 
 def _blocked_note(
-    directory: ClusterDirectory, config: ClusterConfig, snapshot: NodeSnapshot | None
+    directory: ClusterDirectory,
+    config: ClusterConfig,
+    snapshot: NodeSnapshot | None,
+    running: list[str],
 ) -> str:
     """Return why a force-removal keeps the node from serving and how to go on, or else ""."""
     if snapshot is None or not snapshot.blocked:
         return ""
     try:
-        hint = block_hint(config.names, read_removals(directory.path), f"kvctl -c {config.name}")
+        removals = read_removals(directory.path)
+        hint = block_hint(config.names, removals, f"kvctl -c {config.name}", running)
     except ConfigError as error:
         hint = error.message
     return f"{snapshot.blocked}; {hint}"

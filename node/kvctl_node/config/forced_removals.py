@@ -11,7 +11,7 @@ releases reject new fields in `cluster.json`. `kvctl.cluster.membership.blocking
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
@@ -41,12 +41,20 @@ def describe_block(*names: str) -> str:
     return f"{', '.join(names)} {verb} no reads or writes, because {whose} force-removal has begun"
 
 
-def block_hint(configured: Iterable[str], removals: Removals, tool: str = "kvctl") -> str:
+def block_hint(
+    configured: Sequence[str],
+    removals: Removals,
+    tool: str = "kvctl",
+    running: Collection[str] = (),
+) -> str:
     """Return how to go on with blocked nodes. `tool` is the start of each suggested command.
 
     The command omits `--force`, so that it is harmless if it is run after the nodes have rejoined.
     """
-    others = " ".join(name for name in configured if name not in removals)
+    gone = [name for name in configured if name not in removals]
+    if any(name in running for name in gone):  # The block is waiting for the nodes that are down.
+        gone = [name for name in configured if name not in running] or gone
+    others = " ".join(gone)
     return (
         f"run `{tool} up` to start the other members, and heal any partition; if they are gone for "
         f"good, run `{tool} node rm {others} --lost`, which asks for --force to overrule the "

@@ -142,6 +142,19 @@ def test_failed_removal_of_the_voters_does_not_release_the_node_that_they_marked
     assert not cluster.missing_keys()
 
 
+def test_hint_names_the_nodes_that_a_block_is_waiting_for(up):
+    cluster = up(5)
+    for names in ("n3 n4 n5", "n2 n3 n4 n5"):
+        with pytest.raises(WaitTimeoutError):
+            mark_lost(cluster, names, by_force=False)
+    cluster.start_only(["n1", "n3"])
+    finalize_change(cluster.deployment)
+    (diagnosis,) = cluster.diagnose()
+    assert "node rm n2 n4 n5 --lost`" in diagnosis.fix
+    cluster.force_remove(["n2", "n4", "n5"])
+    assert serves(cluster, "n3")
+
+
 def test_timeout_keeps_the_block_until_a_quorum_has_no_vote_open(up):
     cluster = up(3)
     with pytest.raises(WaitTimeoutError):

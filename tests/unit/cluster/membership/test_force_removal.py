@@ -70,20 +70,20 @@ def test_a_block_lasts_until_the_node_rejoins_or_cannot_have_been_marked(
 
 
 @pytest.mark.parametrize(
-    ("informed", "lost", "still_open"),
+    ("informed", "response", "still_open"),
     [
-        (("n1",), (), set()),
-        (("n1", "gone"), (), set()),
-        (("n1", "n2"), (), {"n3"}),
-        (("n1", "n2"), ("n2",), {"n2"}),
+        (("n1",), {}, set()),
+        (("n1", "gone"), {}, set()),
+        (("n1", "n2"), {}, {"n3"}),
+        (("n1", "n2"), {"lost": ("n2",), "epoch": 5}, {"n2"}),
+        (("n1", "n2"), {"lost": ("n2",), "epoch": 4}, {"n2", "n3"}),
     ],
 )
-def test_a_block_waits_for_a_blocked_member_that_may_know_its_result(informed, lost, still_open):
-    removals = {
-        "n2": ForcedRemoval(4, informed=("n1",)),
-        "n3": ForcedRemoval(GAP + 4, skips_vote=True, informed=informed),
-    }
-    responses = answers("n1", lost=lost)
+def test_a_block_waits_for_a_blocked_member_that_may_know_its_result(
+    informed, response, still_open
+):
+    removals = {"n2": ForcedRemoval(4, informed=("n1",)), "n3": ForcedRemoval(5, informed=informed)}
+    responses = answers("n1", **response)
     assert open_removals(removals, ["n1", "n2", "n3"], responses).keys() == still_open
 
 
