@@ -6,11 +6,13 @@ import re
 from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.dashboard.actions.context_menu import node_menu_items
 from kvctl.dashboard.node_queries import LogLine
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, TIMES, WARN, node_color
+from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import Dashboard, FakeLookups, run_dashboard
 from tests.dashboard.pages.readers import log_lines, sample_events
 from tests.unit.analysis.cluster_view.scripted_cluster import (
@@ -73,6 +75,38 @@ def test_a_timeline_row_has_the_time_color_and_nodes_of_its_events() -> None:
     run_dashboard(scenario, *all_up(), *sample_events(), *later, size=(100, 20))
 
 
+def test_the_details_of_an_event_tell_its_causes_and_what_is_unknown() -> None:
+    without_clock = replace(event("n5", 1, "node_started", at_ms=BEGAN_MS + 2000), clock={})
+
+    async def scenario(dashboard: Dashboard) -> None:
+        app = dashboard.app
+        await dashboard.press("6")
+        details = app.page.query_one("#event")
+        assert details.plain.splitlines()[1] == "CLOCK unknown" and "paused" not in details.plain
+        app.monitor.replace(replace(app.view, events_missed=7))
+        await dashboard.press("home", "down")
+        heading, clock, fields = details.plain.splitlines()
+        assert re.search(r"n1 member_alive +generation 1, event 1 +paused", heading)
+        assert re.search(r"AFTER n3 node_started \(event 1\) +7 events not recorded$", clock)
+        assert "n3" in fields
+        assert dashboard.style_of("paused").color == dashboard.style_of("7 events").color
+
+    run_dashboard(scenario, *all_up(), *sample_events(), without_clock, size=(100, 20))
+
+
+def test_the_timeline_names_the_node_if_there_is_no_room_for_a_diagram() -> None:
+    names = tuple(f"node{number}" for number in range(45))
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("6")
+        table = dashboard.app.page.table
+        assert table.columns[1][:2] == ("NODE", len("node44"))
+        assert table.rows[0].cells[1][:2] == ("node2", node_color(2))
+
+    started = event("node2", 1, "node_started")
+    run_dashboard(scenario, cluster_observation(names), started, size=(60, 12))
+
+
 def test_a_log_row_has_the_time_severity_and_count_of_its_entries() -> None:
     reader = FakeLookups()
     repeats = [f"2026-01-01T10:00:0{second}.000Z" for second in (4, 5, 6)]
@@ -94,7 +128,7 @@ def test_a_log_row_has_the_time_severity_and_count_of_its_entries() -> None:
         page, context = dashboard.app.page, dashboard.app.painter.render_context
         times, nodes, counts, messages = zip(*(row.cells for row in page.table.rows), strict=True)
         expected = [format_local_time(LOGGED_MS + 1000 * second) for second in (1, 2, 2, 3, 6)]
-        assert [cell.text for cell in times] == [*expected, ""]
+        assert [cell.text for cell in times] == [*expected, ""] and times[0].style == DIM
         assert [cell.style for cell in nodes] == list(map(node_color, (0, 1, 1, 0, 2, 3)))
         assert [cell.text for cell in counts] == ["", "", "", "", f"{TIMES}3", ""]
         assert [cell.style for cell in messages] == [PLAIN, WARN, WARN, BAD, PLAIN, PLAIN]
@@ -122,6 +156,8 @@ def test_a_log_row_has_the_time_severity_and_count_of_its_entries() -> None:
         dashboard.app.navigator.show_node("logs", "n4")
         await dashboard.settle()
         assert (nodes_listed(), page.selected_node) == ("4", "n4")
+        page.on_lookup_failed(UnavailableError("cannot read the logs"))
+        assert "cannot read the logs" in dashboard.notice
         page.reset_lookups()
         await dashboard.settle()
         assert not nodes_listed() and page.menu(context) is None

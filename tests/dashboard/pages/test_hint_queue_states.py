@@ -55,6 +55,7 @@ def check_rows(dashboard: Dashboard) -> None:
         ["n5", "n1", "stale 1.0s", "17", "170B", "-", "-", "-"],
         ["n1", "n2", "delivered", "0", "-", "-", "-", "-"],
     ]
+    assert [row.key for row in rows] == ["n2 n1", "n3 n5", "n4 n1", "n5 n1", "n1 n2"]
     assert [row.cells[2].style for row in rows] == [OK, BAD, f"bold {WARN}", DIM, OK]
     plots = [row.cells[-1].text.strip() for row in rows]
     assert plots[1].endswith(trend([50, 44], 2, 90)) and plots[3:] == ["", "70 in 2.0s"]
@@ -81,6 +82,9 @@ def test_each_state_of_a_queue_has_its_own_figures_and_actions() -> None:
             assert [item.command for item in menu.choices[:2]] == ["push", ("hints", verb)]
             assert menu.choices[0].key == "f"
             assert menu.choices[2:] == list(node_menu_items(context, target))
+            summary = page.query_one("#hint-queue").plain.splitlines()[0]
+            assert re.findall(r"n?\d+", summary)[:3] == [holder, count, target]
+            assert ("is sending" in summary) == (holder == "n2") != (", but" in summary)
             assert page.cursor_node == target and target in menu.title
             await dashboard.play(("f", call, holder if call else "paused"))
             await dashboard.press("down")

@@ -15,7 +15,7 @@ from kvctl.dashboard.key_reports import KeyHistory, KeyReport
 from kvctl.dashboard.pages import key as key_page
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.engine.key_copies import KeyCopies
+from kvctl.engine.key_copies import KeyCopies, Reading
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.app import LabApp
 from kvctl_node.causality.dvvset import merge_objects
@@ -138,21 +138,45 @@ def test_thirty_siblings_leave_every_node_in_view_and_scroll() -> None:
 def test_only_a_changed_copy_is_highlighted_and_not_for_long(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """The copy of n2 changes, because the cursor highlights the row of n1 in any case."""
     old = write("n1", b"old")
     reader = lookups_with(compare(*[holds(old)] * 3))
 
     async def scenario(dashboard: Dashboard) -> None:
         await open_key(dashboard)
         assert not dashboard.style_of("old").reverse
-        reader.copies = compare(holds(write("n1", b"newer", old)), holds(old), holds(old))
+        reader.copies = compare(holds(old), holds(write("n1", b"newer", old)), holds(old))
         await dashboard.look_up()
         assert dashboard.style_of("newer").reverse and not dashboard.style_of("old").reverse
-        monkeypatch.setattr(key_page, "HIGHLIGHT_S", 0.01)
-        reader.copies = compare(holds(write("n2", b"other")), holds(old), holds(old))
+        dashboard.app.page.show_key("k")
         await dashboard.look_up()
-        await dashboard.until(lambda: not dashboard.style_of("other").reverse)
+        assert not dashboard.style_of("newer").reverse, "the first copies have not changed"
+        monkeypatch.setattr(key_page, "HIGHLIGHT_S", 0.01)
+        reader.copies = compare(holds(old), holds(write("n2", b"latest")), holds(old))
+        await dashboard.look_up()
+        await dashboard.until(lambda: not dashboard.style_of("latest").reverse)
         await dashboard.play(("down K", ("kill", "n2"), "killed n2"))
         assert dashboard.app.page.NAME == "key"
+
+    run_dashboard(scenario, *busy_cluster(), reader=reader)
+
+
+def test_unread_copies_and_an_unread_history_are_not_shown_as_absent() -> None:
+    stored = write("n1", b"bread")
+    reader = lookups_with(compare(holds(stored), holds(stored), Reading("paused", None, "timeout")))
+
+    async def scenario(dashboard: Dashboard) -> None:
+        def history() -> str:
+            return page.query_one("#key-history").query_one(WrappedText).plain
+
+        await open_key(dashboard)
+        await dashboard.look_up()
+        page = dashboard.app.page
+        assert "no events" in history() and re.search("n3.*timeout", history())
+        assert page.table.border_title == "copies"
+        page.receive_lookup(KeyReport("k", reader.copies))
+        await dashboard.settle()
+        assert "no events" not in history() and "not been read" in history()
 
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 

@@ -53,6 +53,7 @@ def test_a_replay_lists_the_replicas_the_scanned_siblings_and_the_requests() -> 
         assert [BAD in row for row in styles] == [False, False, True, False, False]
         assert "recording" in page.query_one("#key-verdict").plain
         assert dashboard.text.count("coordinated a put") == 1
+        assert "a replay shows only" in dashboard.text
         explanations = filter(None, page.explanations(dashboard.app.painter.render_context))
         assert [dead in explanation.question for explanation in explanations] == [True]
         await dashboard.observe(replace(busy_cluster()[0], is_ring_placeholder=True))

@@ -9,7 +9,8 @@ from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.observation import NodeResponse, ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
-from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, TreeLevel, TreePosition
+from kvctl.analysis.diagrams.space_time import format_local_time
+from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, SubtreeDiff, TreeLevel, TreePosition
 from kvctl.dashboard.model.explanations import (
     explain_comparison,
     explain_outage,
@@ -53,7 +54,8 @@ def test_outage_explanation_names_observers_time_and_process_status() -> None:
     explanation = outage_explanation(view, "n3")
     assert explanation.startswith("Why is n3 down? n1,n2,n4,n5 lost contact with n3 at ")
     assert "(30s ago): gone quiet." in explanation
-    assert "The last heartbeat from n3 was seen at" in explanation and "(31s ago)." in explanation
+    seen_at = format_local_time(NOW_MS - 31_500)[:8]
+    assert f"The last heartbeat from n3 was seen at {seen_at} (31s ago)." in explanation
     assert "The n3 process is dead." in explanation
     assert explanation.endswith("no heartbeat from it, directly or through gossip.")
 
@@ -125,8 +127,21 @@ def test_peers_that_consider_a_node_up_are_not_said_to_have_missed_a_failure() -
     view = view_after(*all_up(), node_response("n1", NOW_MS, faults=[fault]))
     explanation = explain_outage(view, "n2", Condition.CUT, NOW_MS)
     assert explanation is not None
+    assert explanation.question == "Why is n2 cut off?"
     assert explanation.sentences[0] == "n1,n3,n4,n5 consider n2 to be up."
     assert "failure" not in " ".join(explanation.sentences)
+
+
+def test_a_single_observer_and_an_outage_without_a_reason_are_described() -> None:
+    others_silent = [*all_up(), *(no_response(name, NOW_MS) for name in NAMES[1:])]
+    assert "n1 considers n2 to be up." in outage_explanation(view_after(*others_silent), "n2")
+    view = view_after(
+        *others_silent,
+        event("n1", 1, "member_down", at_ms=NOW_MS - 4000, member="n2"),
+        node_response("n1", NOW_MS, members=liveness_view(n2="suspect")),
+    )
+    lost_at = format_local_time(NOW_MS - 4000)[:8]
+    assert f"n1 lost contact with n2 at {lost_at} (4s ago). " in outage_explanation(view, "n2")
 
 
 def test_healthy_node_has_no_outage_explanation() -> None:
@@ -145,12 +160,15 @@ def test_quorum_explanation_uses_the_active_settings() -> None:
     assert "R+W = 2 <= N = 3" in weak
     local = MultiDcQuorum(4, 2, 2, "sloppy", "local")
     assert "regardless of R and W" in explain_quorum(local).sentences[0]
+    plain = MultiDcQuorum(4, 2, 2, "sloppy", "quorum")
+    assert "N=4 nodes" in explain_quorum(plain).sentences[0]
 
 
 def test_sibling_explanation_relates_clock_entries_to_writes() -> None:
     known = " ".join(explain_siblings(CART).sentences)
     assert "cart:7 is identified by its coordinator and a counter, such as n1:4." in known
     assert "Write n1:4 had not seen n2:2. Its own clock is {n1:4, n2:1}." in known
+    assert "Write n2:2 had not seen n1:4. Its" in known
     assert "all of them had seen, is {n1:2, n2:1}." in known
     unknown = " ".join(explain_siblings(DELETED_USER).sentences)
     assert "Write n3:2 had not seen n5:1. Its own clock is unknown without its event." in unknown
@@ -172,3 +190,21 @@ def test_repair_explanation_shows_the_merkle_path_to_a_key() -> None:
     explanation = " ".join(explain_comparison(pair, ring, (diff,), None).sentences)
     assert "Key cart (root > " in explanation
     assert "has vector clock n1:2 on n1 and is missing on n2." in explanation
+
+
+def test_nodes_are_said_to_be_in_sync_only_if_their_roots_were_seen_to_match() -> None:
+    pair, ring = ("n1", "n2"), view_after(*all_up()).ring
+    root = TreePosition(pair, TreeLevel.ROOT, 0)
+    levels = (
+        LevelDiff(root, (SubtreeDiff(0, ("a", "a")),)),
+        LevelDiff(root, (SubtreeDiff(0, ("a", "b")),)),
+        LevelDiff(root, problem="n2 does not answer"),
+    )
+    sentences = [explain_comparison(pair, ring, (level,), None).sentences for level in levels]
+    assert ["in sync" in lines[-1] for lines in sentences] == [True, False, False]
+
+
+def test_a_repair_that_names_no_keys_is_explained_by_its_count() -> None:
+    repair = event("n1", 3, "keys_repaired", peer="n2", count=5)
+    explanation = explain_comparison(("n1", "n2"), view_after(*all_up()).ring, (), repair)
+    assert len(explanation.sentences) == 2 and explanation.sentences[1].startswith("5 ")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import DivergenceReport, Observation, PairDifference
 from kvctl.analysis.cluster_view.snapshot import ClusterView
@@ -17,6 +18,7 @@ from kvctl.dashboard.model.repairs import (
     recovery_duration_ms,
 )
 from kvctl_node.protocol.admin_messages import ComparisonRow, ComparisonsAnswer
+from kvctl_node.protocol.status import StreamingStatus
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
@@ -26,6 +28,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     node_response,
     view_after,
 )
+from tests.unit.cluster.membership.scripted_cluster import answer as membership_answer
 
 NOW_MS = BEGAN_MS + 60_000
 RUNNING = {"state": "repairing", "finished": False}
@@ -107,6 +110,23 @@ def test_a_recovery_lasts_as_long_as_its_longest_repair_or_its_hint_deliveries()
 def test_a_recovery_has_no_duration_until_it_has_ended(observation: Observation) -> None:
     view = view_with(exchange("n1 n2", 0, 1, trigger="background"), then=(observation,))
     assert recovery_duration_ms(view, BEGAN_MS) is None
+
+
+@pytest.mark.parametrize(("slow_motion", "rebuilding"), [(None, ""), (True, ""), (False, "wiped")])
+def test_a_comparison_updates_the_streaming_of_a_node_that_reports_it(
+    slow_motion: bool | None, rebuilding: str
+) -> None:
+    before, after = StreamingStatus(keys_done=1), StreamingStatus(keys_done=2)
+    response = node_response(
+        "n1", NOW_MS, slow_motion=slow_motion, streaming=before, unproven_partitions=7
+    )
+    changes = replace(membership_answer(), streaming=before)
+    view = view_with(then=(replace(response, changes=changes),))
+    progress = {"n1": ComparisonsAnswer(rebuilding=rebuilding, streaming=after)}
+    node = as_of_comparison(view, TreeComparison((), {}, progress=progress)).nodes["n1"]
+    expected = before if slow_motion is None else after
+    assert node.snapshot.streaming == node.answer.changes.streaming == expected
+    assert node.snapshot.unproven_partitions == (0 if slow_motion else 7)
 
 
 def test_a_comparison_updates_the_repairs_and_differences_of_the_nodes_that_respond() -> None:

@@ -1,0 +1,61 @@
+"""Tests that a page without rows says why it has none."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.dashboard.widgets.fixed_table import FixedTable
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeLookups, run_dashboard
+from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, all_up, no_response
+
+pytestmark = pytest.mark.slow
+
+
+def shown_in(dashboard: Dashboard, table: FixedTable) -> str:
+    """Return the text that is drawn inside a table's border."""
+    x, y, width, height = table.content_region
+    return "\n".join(line[x : x + width] for line in dashboard.lines[y : y + height])
+
+
+def test_each_page_tells_missing_data_from_a_filter_without_matches() -> None:
+    reasons = {
+        "overview": "no nodes",
+        "nodes": "no nodes",
+        "conflicts": "scanning",
+        "merkle": "no node pairs",
+        "timeline": "no events",
+        "logs": "loading",
+    }
+
+    async def scenario(dashboard: Dashboard) -> None:
+        app = dashboard.app
+        for name, reason in reasons.items():
+            app.action_show_page(name)
+            await dashboard.settle()
+            assert reason in shown_in(dashboard, app.page.table), name
+            app.navigator.set_filter("zebra")
+            await dashboard.settle()
+            assert "no matches for 'zebra'" in shown_in(dashboard, app.page.table), name
+            app.navigator.set_filter("")
+        for name in ("vnodes", "load"):
+            app.action_show_page(name)
+            await dashboard.settle()
+            assert "no node" in shown_in(dashboard, app.page.table), name
+
+    run_dashboard(scenario, size=(100, 24))
+
+
+def test_hints_are_absent_only_on_the_nodes_that_respond() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        def message() -> str:
+            return shown_in(dashboard, dashboard.app.page.table)
+
+        await dashboard.press("4")
+        assert "no pending hints" in message() and "responding" not in message()
+        assert "hinted handoff" in dashboard.app.page.query_one("#hint-queue").border_title
+        await dashboard.observe(no_response("n2", NOW_MS))
+        assert "on the responding nodes" in message() and "n2" in message()
+        await dashboard.observe(*(no_response(name, NOW_MS) for name in NAMES))
+        assert "unknown" in message()
+
+    run_dashboard(scenario, *all_up(), size=(100, 24), reader=FakeLookups())
