@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvctl.dashboard.widgets.fixed_table import FixedTable
+from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeLookups, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, all_up, no_response
 
@@ -45,6 +46,19 @@ def test_each_page_tells_missing_data_from_a_filter_without_matches() -> None:
     run_dashboard(scenario, size=(100, 24))
 
 
+def test_a_failed_scan_is_not_shown_as_the_absence_of_siblings() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("3")
+        page = dashboard.app.page
+        await dashboard.look_up()
+        assert "no keys have siblings" in shown_in(dashboard, page.table)
+        page.on_lookup_failed(UnavailableError("timed out"))
+        await dashboard.settle()
+        assert "no results" in shown_in(dashboard, page.table) and "timed out" in dashboard.text
+
+    run_dashboard(scenario, *all_up(), size=(80, 20), reader=FakeLookups())
+
+
 def test_hints_are_absent_only_on_the_nodes_that_respond() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         def message() -> str:
@@ -52,7 +66,8 @@ def test_hints_are_absent_only_on_the_nodes_that_respond() -> None:
 
         await dashboard.press("4")
         assert "no pending hints" in message() and "responding" not in message()
-        assert "hinted handoff" in dashboard.app.page.query_one("#hint-queue").border_title
+        introduction = dashboard.app.page.query_one("#hint-queue")
+        assert introduction.border_title == "hinted handoff" and "replica" in introduction.plain
         await dashboard.observe(no_response("n2", NOW_MS))
         assert "on the responding nodes" in message() and "n2" in message()
         await dashboard.observe(*(no_response(name, NOW_MS) for name in NAMES))

@@ -89,6 +89,11 @@ def test_long_values_differ_on_screen_and_a_dragged_row_is_copied_whole() -> Non
         await open_key(dashboard)
         assert "door 1" in dashboard.text and "door 2" in dashboard.text
         await dashboard.press(*["left"] * 6)
+        at_start = dashboard.text
+        await dashboard.press("right")
+        assert dashboard.text != at_start
+        await dashboard.press("left")
+        assert dashboard.text == at_start
         assert len(set(re.findall(r'#\d \{"user"', dashboard.text))) == 2
         table = dashboard.app.page.table
         y = table.gutter.top + 1

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import ConflictScan
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.dashboard.model.sibling_clocks import PROMPT_RESCAN_KEYS_MAX
 from kvctl.dashboard.pages import conflicts, load, overview
 from kvctl.dashboard.pages.base import Page
 from kvctl_node.errors import UnavailableError
@@ -86,5 +89,14 @@ def test_a_lookup_is_repeated_sooner_if_its_result_may_be_out_of_date() -> None:
             assert not app.navigator.lookup_requested.is_set()
             await dashboard.observe(node_response("n1", NOW_MS + changes, sibling_changes=changes))
             assert app.navigator.lookup_requested.is_set()
+        for changes, (page, excess) in enumerate(product("13", (0, 1)), 3):
+            await dashboard.press(page)
+            app.navigator.lookup_requested.clear()
+            count = PROMPT_RESCAN_KEYS_MAX + excess
+            counts = {"conflicts": count, "conflicts_of": {"n1,n2,n3": count}}
+            await dashboard.observe(
+                node_response("n1", NOW_MS + changes, sibling_changes=changes, **counts)
+            )
+            assert app.navigator.lookup_requested.is_set() == (not excess)
 
     run_dashboard(scenario, *all_up(), size=(60, 16))

@@ -32,6 +32,7 @@ def test_the_panes_follow_the_size_of_the_screen() -> None:
             await resize(dashboard, width, 40)
             assert (ring.region.right, ring.region.height) == (tables.region.x, top.region.height)
             assert details.display == has_details
+            assert all(pane.border_title for pane in (ring, gossip, details))
             assert (details if has_details else tables).region.right == width
             assert not has_details or details.region.height == top.region.height
             assert not gossip.is_wider_than(gossip.size.width) and not expandable(dashboard)

@@ -8,8 +8,11 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import Observation
+from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.model.range_map import CHANGE_SHOWN_MS, RangeRole, fit_grid, range_roles
-from kvctl.dashboard.widgets.glyphs import MARK, RANGE_SHADES
+from kvctl.dashboard.pages.vnodes import vnode_rows
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.glyphs import MARK, RANGE_SHADES, node_color
 from kvctl.dashboard.widgets.range_grid import CURSOR_MARK, RangeGrid
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.ring.partition_map import PartitionMap
@@ -189,3 +192,9 @@ def test_a_long_list_of_nodes_leaves_room_for_the_legend_and_the_strip() -> None
         assert "only on other nodes" in dashboard.text and "[0]" in dashboard.text
 
     run_dashboard(scenario, cluster_observation(names), size=(80, 24))
+
+
+def test_each_node_has_its_own_color_in_the_table() -> None:
+    context = RenderContext(view_after(*observed(RING)), NOW_MS, FeedKind.LIVE)
+    styles = [(row.cells[0].style, row.cells[-1].style) for row in vnode_rows(context, RING, 10)]
+    assert styles == [(f"bold {color}", color) for color in map(node_color, range(5))]

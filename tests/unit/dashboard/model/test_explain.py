@@ -16,8 +16,10 @@ from kvctl.dashboard.model.explanations import (
     explain_outage,
     explain_quorum,
     explain_siblings,
+    explain_versions,
     merkle_path,
 )
+from kvctl_node import VERSION
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from tests.dashboard.pages.readers import CART, DELETED_USER
@@ -147,6 +149,15 @@ def test_a_single_observer_and_an_outage_without_a_reason_are_described() -> Non
 def test_healthy_node_has_no_outage_explanation() -> None:
     view = view_after(*all_up())
     assert explain_outage(view, "n1", node_conditions(view)["n1"], NOW_MS) is None
+
+
+def test_version_skew_is_explained_only_if_a_node_runs_another_version() -> None:
+    view = view_after(*all_up())
+    assert explain_versions(view) is None
+    nodes = {**view.nodes, "n2": replace(view.nodes["n2"], version="0.9.0")}
+    fact, *_, remedy = explain_versions(replace(view, nodes=nodes)).sentences
+    assert all(text in fact for text in ("n2", "0.9.0", VERSION)) and "n1" not in fact
+    assert "kvctl restart --all --rolling" in remedy
 
 
 def test_quorum_explanation_uses_the_active_settings() -> None:

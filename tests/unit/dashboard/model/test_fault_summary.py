@@ -105,6 +105,10 @@ def test_a_node_is_marked_with_its_most_severe_fault() -> None:
     assert link_problems(view, {}) == expected
 
 
+def test_a_fault_on_all_links_of_one_node_marks_only_that_node() -> None:
+    assert link_problems(view_with(fault(between("5", "1234"), delay_ms=1)), {}) == {"n5": "slow"}
+
+
 def test_a_partition_marks_no_node_unless_a_cut_is_inside_a_side() -> None:
     partition = fault(between("12", "345"), drop=True)
     for dead in ("", "1"):
