@@ -15,8 +15,7 @@ def start_kvctl(home: Path, *arguments: str, **options: Any) -> subprocess.Popen
     `options` are passed to `Popen`.
     """
     environment = {**os.environ, "KVCTL_HOME": str(home), "TMPDIR": str(home)}
-    for name in ("KVCTL_CLUSTER", "NO_COLOR"):
-        environment.pop(name, None)
+    environment.pop("KVCTL_CLUSTER", None)
     streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     command = [sys.executable, "-m", "kvctl", *arguments]
     return subprocess.Popen(command, env=environment, text=True, **streams | options)

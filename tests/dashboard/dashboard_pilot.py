@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import threading
+from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
@@ -298,6 +300,16 @@ class Dashboard:
         """The screen's text."""
         return "\n".join(self.lines)
 
+    @property
+    def words_by_style(self) -> str:
+        """A line for each style on the screen, with the words that are drawn in it."""
+        words: dict[str, dict[str, None]] = defaultdict(dict)
+        for strip in self.app.screen._compositor.render_strips():
+            for text, style, _ in strip:
+                for word in re.findall(r"\w(?:\S*\w)?", text):
+                    words[_describe_style(style)][word] = None
+        return "\n".join(f"{style}: {' '.join(words[style])}" for style in sorted(words))
+
     def style_of(self, text: str) -> Style:
         """Return the style at the start of the lowest occurrence of `text` on the screen."""
         y, line = [(y, line) for y, line in enumerate(self.lines) if text in line][-1]
@@ -317,6 +329,11 @@ class Dashboard:
     def notice(self) -> str:
         """The latest status message."""
         return str(self.app.query_one("#notice").render())
+
+
+def _describe_style(style: Style) -> str:
+    attributes = [name for name in ("bold", "dim", "underline", "reverse") if getattr(style, name)]
+    return " ".join([*attributes, style.color.name if style.color else "default"])
 
 
 def busy_cluster() -> list[Observation]:

@@ -72,11 +72,13 @@ def degraded_cluster() -> list[Observation]:
     ]
 
 
-@pytest.mark.sample("(80, 24)", ci="all")
+@pytest.mark.sample("(80, 24)", "(120, 35)", ci="all")
 @pytest.mark.parametrize("size", [(80, 24), (120, 35), (200, 60)], ids=str)
 def test_every_page_fits_every_size(size: tuple[int, int], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TZ", "UTC")  # The timeline shows local time.
     time.tzset()
+    monkeypatch.setenv("TERM", "xterm")  # Its 16 colors have names.
+    monkeypatch.delenv("COLORTERM", raising=False)
     reader = merkle_lookups(CART, DELETED_USER)
     reader.lines = log_lines()
     reader.autoscaler = AutoscaleDocument(
@@ -101,6 +103,8 @@ def test_every_page_fits_every_size(size: tuple[int, int], monkeypatch: pytest.M
             await dashboard.look_up()
             await dashboard.settle()  # A pane that has just appeared is filled by the next paint.
             assert_snapshot(f"{name}-{size[0]}x{size[1]}", dashboard.text)
+            if size == (120, 35):
+                assert_snapshot(f"{name}-styles", dashboard.words_by_style)
         await dashboard.press("1", "X", "m")
         assert_snapshot(f"partition-{size[0]}x{size[1]}", dashboard.text)
 

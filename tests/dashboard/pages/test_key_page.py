@@ -182,6 +182,8 @@ def test_unread_copies_and_an_unread_history_are_not_shown_as_absent() -> None:
         page.receive_lookup(KeyReport("k", reader.copies))
         await dashboard.settle()
         assert "no events" not in history() and "not been read" in history()
+        page.receive_lookup(KeyReport("k", problem="no ring"))
+        assert "no ring" in page.query_one("#key-verdict").plain, "it is painted at once"
 
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 

@@ -13,6 +13,7 @@ from kvctl.dashboard.widgets.ring_pane import RingPane, RingPicture
 from kvctl.engine.node_survey import Survey
 from kvctl.schemas.cluster import UnavailableKeyspace
 from tests.dashboard.dashboard_pilot import Dashboard
+from tests.dashboard.pages.test_empty_pages import shown_in
 from tests.dashboard.pages.test_survey_pages import run, survey, view_of
 
 pytestmark = pytest.mark.slow
@@ -94,5 +95,16 @@ def test_each_page_waits_for_the_first_survey_and_then_lists_the_nodes() -> None
             page = dashboard.app.page
             assert re.search(pattern, dashboard.text), dashboard.text
             assert page.cursor_node == "n1" and page.table.border_title in ("nodes", page.SUMMARY)
+
+    run(scenario, is_local=False)
+
+
+def test_each_page_names_a_filter_that_matches_nothing() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        for key in "12458":
+            await dashboard.press(key)
+            dashboard.app.navigator.set_filter("zebra")
+            await dashboard.settle()
+            assert "no matches for 'zebra'" in shown_in(dashboard, dashboard.app.page.table), key
 
     run(scenario, is_local=False)

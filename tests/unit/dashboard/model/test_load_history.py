@@ -87,6 +87,11 @@ def test_recent_load_covers_the_last_ten_seconds() -> None:
     assert summarize_recent_load([[]], 15_000) == LoadSummary(0.0, None, None, 0)
 
 
+def test_a_bucket_keeps_a_latency_below_a_millisecond() -> None:
+    (bucket,) = bucket_load([[LoadSample(1000, 1.0, (0.25,))]], 2000, 1)
+    assert bucket.slowest_ms == 0.25
+
+
 def test_the_p99_of_recent_load_is_not_the_maximum() -> None:
     summary = summarize_recent_load([[LoadSample(1000, 1.0, tuple(range(200)))]], 2000)
     assert (summary.p50_ms, summary.p99_ms) == (100, 198)
