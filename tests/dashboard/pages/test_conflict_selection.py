@@ -59,6 +59,9 @@ async def check_marks(dashboard: Dashboard) -> None:
     assert (marked_keys(dashboard), dashboard.app.page.selected_key) == (["cart:7"], "user:1")
     await dashboard.press("V")
     assert marked_keys(dashboard) == ["blob", "cart:7", "user:1"], "basket cannot be resolved"
+    await dashboard.press("V")
+    assert not marked_keys(dashboard)
+    await dashboard.press("V")
     await dashboard.press("v")
     await dashboard.observe(replace(SCAN, at_ms=NOW_MS - 1, keys=(CART, DELETED_USER)))
     await dashboard.observe(replace(SCAN, at_ms=NOW_MS))

@@ -35,6 +35,9 @@ def test_a_divergent_key_is_marked_and_cannot_be_resolved() -> None:
         await dashboard.press("3")
         await dashboard.look_up()
         assert "n1:2     n1,n2    [b]bread" in dashboard.text and "t keep" not in dashboard.text
+        page = dashboard.app.page
+        assert [row.cells[2].text for row in page.table.rows] == ["not met", "2"]
+        assert page.query_one("#siblings").border_title == "concurrent versions"
         unwrapped = " ".join(dashboard.text.split())
         assert "7 ranges" in unwrapped and "n3 could not be read" in unwrapped
         for key in "tme":

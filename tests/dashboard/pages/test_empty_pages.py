@@ -55,6 +55,7 @@ def test_a_failed_scan_is_not_shown_as_the_absence_of_siblings() -> None:
         page.on_lookup_failed(UnavailableError("timed out"))
         await dashboard.settle()
         assert "no results" in shown_in(dashboard, page.table) and "timed out" in dashboard.text
+        assert dashboard.style_of("timed out").color != dashboard.style_of("no results").color
 
     run_dashboard(scenario, *all_up(), size=(80, 20), reader=FakeLookups())
 

@@ -66,6 +66,8 @@ def test_a_timeline_row_has_the_time_color_and_nodes_of_its_events() -> None:
 
         await dashboard.press("f")
         assert [row.cells[2].style for row in page.table.rows[4:]] == [BAD, BAD, DIM, PLAIN]
+        await dashboard.press("f")
+        assert page.table.rows == rows
         with mock.patch.object(type(dashboard.app), "is_web", True):
             await dashboard.play(("E", None, "cannot save files"))
         dashboard.app.navigator.set_filter("nothing")
@@ -142,6 +144,7 @@ def test_a_log_row_has_the_time_severity_and_count_of_its_entries() -> None:
         assert page.cursor_node == "n3" and menu.title.endswith("n3")
         assert menu.lines == [page.query_one("#log-line").plain]
         assert re.search(rf"2 left.*\b3\b.*{first}\)$", menu.lines[0])
+        filters = []
         for key, listed, selected in (
             ("f", "12213334", "n3"),
             ("v", "221", "n3"),
@@ -153,6 +156,8 @@ def test_a_log_row_has_the_time_severity_and_count_of_its_entries() -> None:
         ):
             await dashboard.press(key)
             assert (nodes_listed(), page.selected_node) == (listed, selected)
+            filters.append(page.query_one("#log-nodes").plain.endswith("only  repeats expanded"))
+        assert filters == [False, True, True, True, True, False, False]
         dashboard.app.navigator.show_node("logs", "n4")
         await dashboard.settle()
         assert (nodes_listed(), page.selected_node) == ("4", "n4")

@@ -114,7 +114,6 @@ def test_table_follows_the_newest_row_unless_scrolled_back(page: str) -> None:
     run_dashboard(scenario, *all_up(), *events(1, 60), size=(80, 24), reader=reader)
 
 
-@pytest.mark.ci
 def test_exports_go_to_new_files_and_have_no_external_resources(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -30,6 +30,7 @@ from tests.dashboard.dashboard_pilot import (
 )
 from tests.dashboard.pages.readers import CART, sample_events
 from tests.dashboard.scripted_feed import ScriptedFeed
+from tests.unit.analysis.cluster_view.scripted_cluster import put_observation
 from tests.unit.analysis.test_copy_table import compare, holds, write
 
 pytestmark = pytest.mark.slow
@@ -186,6 +187,18 @@ def test_unread_copies_and_an_unread_history_are_not_shown_as_absent() -> None:
         assert "no ring" in page.query_one("#key-verdict").plain, "it is painted at once"
 
     run_dashboard(scenario, *busy_cluster(), reader=reader)
+
+
+def test_only_the_latest_request_for_the_key_prompts_a_lookup() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await open_key(dashboard)
+        requested = dashboard.app.navigator.lookup_requested
+        for at_ms, key in enumerate(("k", "other", "k"), NOW_MS):
+            requested.clear()
+            await dashboard.observe(put_observation(key, at_ms))
+            assert requested.is_set() == (key == "k")
+
+    run_dashboard(scenario, *busy_cluster(), size=(60, 16))
 
 
 def test_copies_of_another_key_or_from_before_a_failure_are_not_shown() -> None:

@@ -7,7 +7,9 @@ import pytest
 from kvctl.dashboard.model.overview_layout import STRIP_HEIGHT
 from kvctl.dashboard.pages.overview import EXPAND_HINT
 from kvctl.dashboard.widgets.fixed_table import FixedTable
-from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
+from kvctl.dashboard.widgets.summary_panes import HintSummary
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
+from tests.unit.analysis.cluster_view.scripted_cluster import node_response
 
 pytestmark = pytest.mark.slow
 
@@ -37,11 +39,23 @@ def test_the_panes_follow_the_size_of_the_screen() -> None:
             assert not has_details or details.region.height == top.region.height
             assert not gossip.is_wider_than(gossip.size.width) and not expandable(dashboard)
 
+        await resize(dashboard, 80, 24)
+        assert "12" in dashboard.app.query_one(HintSummary).plain
+        await dashboard.observe(node_response("n4", NOW_MS, hints=[{"target": "n3", "count": 57}]))
+        assert "57" in dashboard.app.query_one(HintSummary).plain
+
         await resize(dashboard, 80, 18)
         assert ring.region.size == (80, STRIP_HEIGHT) and ring.region.bottom == tables.region.y
         assert "gossip" in expandable(dashboard) and "nodes" not in expandable(dashboard)
+        requests = dashboard.app.page.get_widget_by_id("operations")
+        assert requests.has_class("-collapsed") and requests.outer_size.height <= 1
+        assert requests.has_class("-title-only") == (requests.outer_size.height == 1)
+        await dashboard.press("down")
+        assert gossip.cursor_key == "n2", "it follows the node table"
         await dashboard.press("tab")
         assert gossip.has_focus and dashboard.text.count("self") == 5
         assert "gossip" not in expandable(dashboard)
+        await dashboard.press("down")
+        assert dashboard.app.page.get_widget_by_id("nodes").cursor_key == "n3"
 
     run_dashboard(scenario, *busy_cluster(), size=(160, 40))

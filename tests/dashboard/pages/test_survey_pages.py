@@ -184,6 +184,14 @@ def test_a_node_that_has_shut_down_has_no_heartbeat() -> None:
     assert (view.heartbeat("n3"), view.heartbeat_rates("n3")) == (None, [None])
 
 
+def test_the_heartbeat_of_a_restarted_node_outranks_an_older_and_higher_one() -> None:
+    latest = survey(0, 10)
+    n1 = latest.reports["n1"]
+    gossip = {**n1.gossip, "n2": PeerView("down", 2, 3, "NORMAL", None)}
+    latest = latest._replace(reports={**latest.reports, "n1": n1._replace(gossip=gossip)})
+    assert view_of(latest).heartbeat("n2") == 3
+
+
 def test_repair_applies_to_all_nodes_if_the_merkle_page_is_empty() -> None:
     idle = survey(0, 10)
     reports = {name: node._replace(problem=None, repairs=()) for name, node in idle.reports.items()}

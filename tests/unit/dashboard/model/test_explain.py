@@ -116,6 +116,12 @@ def test_suspect_explanation_names_the_fault_and_the_down_criterion() -> None:
     assert "marked down when two nodes have received no heartbeat" in explanation
 
 
+def test_a_fault_that_only_delays_messages_is_not_said_to_cut_links() -> None:
+    fault = cut_fault(("n1", "n2")) | {"drop": False, "delay_ms": 50}
+    seen = (node_response("n1", NOW_MS, faults=[fault]), no_response("n2", NOW_MS))
+    assert "f1" not in outage_explanation(view_after(*all_up(), *seen), "n2")
+
+
 def test_paused_node_is_explained_before_peers_detect_the_failure() -> None:
     explanation = outage_explanation(
         view_after(*all_up(), no_response("n2", NOW_MS, ProcessStatus.PAUSED)), "n2"
@@ -194,6 +200,7 @@ def test_repair_explanation_shows_the_merkle_path_to_a_key() -> None:
     assert path[0] == "root" and path[2] == f"range {partition}" and path[3].startswith("leaf ")
     repair = event("n1", 3, "keys_repaired", peer="n2", count=5, keys=["cart"])
     explanation = " ".join(explain_comparison(pair, ring, (), repair).sentences)
+    assert f"Key cart was repaired at {format_local_time(repair.at_ms)[:8]} " in explanation
     assert f"differed along {' > '.join(path)}" in explanation
     assert "4 more keys were repaired at the same time." in explanation
     position = TreePosition(pair, TreeLevel.KEYS, partition * 64)

@@ -104,8 +104,9 @@ def test_a_recovery_lasts_as_long_as_its_longest_repair_or_its_hint_deliveries()
         node_response("n5", NOW_MS, faults=[cut_fault(("n5", "n1"))]),
         node_response("n5", NOW_MS, hints=[{"target": "n1", "count": 1}]),
         node_response("n5", NOW_MS, repair=[exchange("n5 n4", 0, 1, **RUNNING)]),
+        replace(node_response("n5", NOW_MS), changes=membership_answer(pending=True)),
     ],
-    ids=["outage", "fault", "hints", "repair"],
+    ids=["outage", "fault", "hints", "repair", "rebalance"],
 )
 def test_a_recovery_has_no_duration_until_it_has_ended(observation: Observation) -> None:
     view = view_with(exchange("n1 n2", 0, 1, trigger="background"), then=(observation,))

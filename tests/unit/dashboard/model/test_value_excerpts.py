@@ -42,6 +42,7 @@ def test_scrolling_stops_where_the_end_of_the_longest_value_is_visible() -> None
     assert excerpt_values(values, 6) == ({values[0]: "01234…", values[1]: "abc"}, 0, 5)
     assert excerpt_values(values, 6, 2) == ({values[0]: "…2345…", values[1]: "abc"}, 2, 5)
     assert excerpt_values(values, 6, 9).texts[values[0]] == "…56789"
+    assert excerpt_values([b"012345"], 6, 2)[::2] == ({b"012345": "012345"}, 0)
     assert excerpt_values([], 6, 2) == ({}, 0, 0)
 
 
