@@ -26,7 +26,7 @@ _COLUMNS = {
     "HOLDER": {"HOLDER", "BYTES", "DELIVERED"},
     "BACKUP": {"BYTES"},
     "FULL COPY": {"BYTES", "FULL COPY"},
-    "COMPARISON": {"VERSION", "COMPARISON"},  # `inspect`, whose dots name the coordinator
+    "COMPARISON": {"CLOCK", "VERSION", "COMPARISON"},  # `inspect`, whose dots name the coordinator
     "GUARANTEE": {"CHECKED"},
 }
 """A heading that identifies a table, and the columns of that table whose numbers vary."""
@@ -36,6 +36,7 @@ _IN_TEXT = (
     # The coordinator is random, so the replicas that reply first and the vector clock are too.
     rf"\b(?:stored|deleted|resolved) \S+ on ({_NODES}) \(coordinator",
     rf", clock ({_DOT}(?: {_DOT})*)\)",
+    r"\{(n#:#(?: n#:#)*)\}",  # a CLOCK column, whose numbers are already masked
     rf"\b({_NODE} coordinated write {_DOT})",
     rf"\b(?:Write|one version:) ({_DOT})",
     rf"\b({_NODES}) acknowledged the write",

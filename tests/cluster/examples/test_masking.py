@@ -18,6 +18,7 @@ n1    up     12961  127.0.0.1:22453  33.3%     7      0
 n2    dead       -  127.0.0.1:22456  66.7%     -      -"""
 BACKUP = "BACKUP  KEYS  WITH SIBLINGS  BYTES\nmonday     2              0    143"
 HINTS = "HOLDER  TARGET  HINTS  BYTES  OLDEST\nn1      n3          5     47   328ms"
+COPIES = "NODE  CLOCK  VALUE  COMPARISON\nn1  {n1:1 n2:1}  bob  up to date"
 CHECK = "GUARANTEE  CHECKED  VIOLATIONS\ndurability  48  0\nsiblings  442  0"
 
 
@@ -42,6 +43,7 @@ CHECK = "GUARANTEE  CHECKED  VIOLATIONS\ndurability  48  0\nsiblings  442  0"
         (STATUS, "22453", "31437"),
         (BACKUP, "143", "1,149"),
         (HINTS, "n1", "n2"),
+        (COPIES, "{n1:1 n2:1}", "{n3:2}"),
         (CHECK, "442", "280"),
         ("taken at 2026-12-27 01:05 UTC", "2026-12-27 01:05", "2027-01-02 14:30"),
         ("set workload, seed 3190269923", "3190269923", "5"),
@@ -72,6 +74,8 @@ def test_a_value_that_varies_between_runs_may_differ(shown: str, old: str, new: 
         (BACKUP + "\n\nn1  1  2  9", "9", "8"),
         (HINTS, "n3", "n2"),
         (HINTS, "5", "6"),
+        (COPIES, "bob", "alice"),
+        (COPIES, "{n1:1 n2:1}", "-"),
         (CHECK, "442  0", "442  1"),
         ("killed n1", "n1", "n2"),
         ("restarted n1, n2, n3", ", n3", ""),
