@@ -21,6 +21,7 @@ def show(capfd):
     return run_help
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize("page", HEADINGS)
 def test_an_earlier_page_and_its_headings_still_open(page, show):
     assert show(page).startswith("# ")

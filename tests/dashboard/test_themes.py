@@ -191,7 +191,7 @@ LISTS = {
 
 
 @pytest.mark.slow
-@pytest.mark.sample(every=4)
+@pytest.mark.sample("light-truecolor", ci=("dark-standard",))
 @pytest.mark.parametrize("colors", ["truecolor", "standard", "none"])
 @pytest.mark.parametrize("theme", ["light", "dark"])
 def test_the_selected_item_of_every_list_is_marked_and_readable(

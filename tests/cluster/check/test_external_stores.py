@@ -161,6 +161,7 @@ def test_a_check_deletes_its_own_keys_and_no_others(url: str) -> None:
 RESTRICTED_REDIS_OPTIONS = "--requirepass s3cr:t --maxmemory 3mb --maxmemory-policy noeviction"
 
 
+@pytest.mark.ci
 @REDIS
 def test_single_server_redis_cluster_works_as_a_target(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path

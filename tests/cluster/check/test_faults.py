@@ -191,6 +191,7 @@ def test_invalid_arguments_are_a_usage_error_and_change_nothing(
 # ------------------------------------------------------------ Hinted handoff
 
 
+@pytest.mark.ci
 def test_held_hints_are_delivered_only_after_release(
     cluster: Cluster, client: Client, kvctl: Command
 ) -> None:

@@ -158,6 +158,7 @@ def test_both_gateways_share_counters_and_sets(gateways: Gateways) -> None:
     assert list(client.scan_iter("t/*", _type="set")) == [b"t/s"]
 
 
+@pytest.mark.ci
 def test_scripts_require_a_generated_password(gateways: Gateways) -> None:
     pytest.importorskip("lupa")
     cluster, port = gateways.cluster, gateways.cluster.gateway().port

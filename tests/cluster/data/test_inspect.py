@@ -48,6 +48,7 @@ def run(cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch) -> Command:
     return command_for(cluster, monkeypatch)
 
 
+@pytest.mark.ci
 def test_a_dead_node_is_read_from_its_files_once(cluster: kvctl.Cluster, run: Command) -> None:
     run("put", "cart", "a\tb", "-w", "all", "--via", "n1")
     engine = cluster._builtin()

@@ -75,6 +75,7 @@ def test_del_and_incr_are_explained(run: Command) -> None:
     assert run("del", "--prefix", "counted", "--explain").code == 2
 
 
+@pytest.mark.ci
 def test_put_reports_hints_even_if_it_fails(run: Command, cluster: Cluster) -> None:
     with cluster.isolate("n3"):
         failed = run("put", "hinted", "a", "--via", "n1", "-w", "3", "--explain")

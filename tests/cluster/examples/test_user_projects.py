@@ -238,6 +238,7 @@ def test_kvctl_loads_lazily_and_a_broken_install_fails_only_cluster_tests(
     assert "a broken installation" in output
 
 
+@pytest.mark.ci
 def test_worker_shares_a_cluster_and_failures_include_its_report(project: Project) -> None:
     project.write("pytest.ini", "[pytest]\nkvctl_mode = sloppy\n")
     project.write("tests/test_one.py", BREAKS_THE_SHARED_CLUSTER)

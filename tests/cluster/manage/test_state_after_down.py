@@ -51,6 +51,7 @@ def restart(tmp_path_factory):
         cluster.remove()
 
 
+@pytest.mark.ci
 def test_the_ttl_ends(restart):
     assert restart.before.expiry is not None
     assert restart.stopped.expiry is None

@@ -38,6 +38,7 @@ def kvctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Command]:
     command("-c", "default", "down", "--purge")
 
 
+@pytest.mark.ci
 def test_foreground_cluster_outlives_its_nodes_and_dies_of_sigterm(
     kvctl: Command, tmp_path: Path
 ) -> None:

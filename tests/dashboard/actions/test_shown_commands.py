@@ -153,6 +153,7 @@ def test_link_options_reach_the_cluster_and_the_preview(
     assert undo is not None and undo.words == ("heal", "f1")
 
 
+@pytest.mark.ci
 @given(argument_texts, argument_texts)
 @example("-dash", "--value")
 @example("it's", "$(touch pwned)")

@@ -122,6 +122,7 @@ launch.serve(sys.argv[1], port=int(sys.argv[2]), title="kvctl", announce=announc
 UNRESPONSIVE_TAB = "import sys; print('__GANGLION__', flush=True); sys.stdin.buffer.read()"
 
 
+@pytest.mark.ci
 def test_ctrl_c_stops_the_server_while_a_tab_is_open() -> None:
     pytest.importorskip("textual_serve")
     import aiohttp

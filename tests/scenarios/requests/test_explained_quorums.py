@@ -128,6 +128,7 @@ def test_requests_tolerate_the_stated_number_of_failures(quorum, nodes):
             assert stated in experiment.text(f"{name}_survive_a_failure").split(". ")[0]
 
 
+@pytest.mark.sample(every=4, ci="all")
 @pytest.mark.parametrize("side", [("n1",), ("n1", "n4"), ("n1", "n4", "n5")], ids=len)
 @pytest.mark.parametrize("quorum", QUORUMS)
 def test_both_sides_of_a_partition_write_only_where_stated(quorum, side):
