@@ -16,7 +16,7 @@ from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_dashboard
 from tests.dashboard.pages.readers import CART, DELETED_USER
 from tests.dashboard.pages.test_divergent_keys_shown import BASKET, BREAD, MILK
-from tests.unit.analysis.cluster_view.scripted_cluster import all_up
+from tests.unit.analysis.cluster_view.scripted_cluster import all_up, no_response
 
 pytestmark = pytest.mark.slow
 
@@ -85,3 +85,16 @@ def test_the_actions_depend_on_the_selected_key_and_marks_last_while_it_has_sibl
         await check_marks(dashboard)
 
     run_dashboard(scenario, *all_up(), size=(100, 24))
+
+
+@pytest.mark.parametrize("read_only", [False, True])
+def test_the_help_explains_an_outage_with_advice_only_if_the_user_can_act(read_only: bool) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("3")
+        app = dashboard.app
+        siblings, outage = filter(None, app.page.explanations(app.painter.render_context))
+        assert siblings == explain_siblings(CART) and "n3" in outage.question
+        assert (":start n3" in " ".join(outage.sentences)) != read_only
+
+    seen = (*all_up(), replace(SCAN, keys=(CART,)), no_response("n3", NOW_MS))
+    run_dashboard(scenario, *seen, size=(60, 16), read_only=read_only)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -10,7 +11,9 @@ from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX
 from kvctl.dashboard.model.surveyed_view import SurveyedView, with_survey
 from kvctl.engine.node_survey import Survey
 from kvctl.engine.reports import DEAD, JOINING, LEAVING, PAUSED, UNRESPONSIVE, UP
+from kvctl_node.protocol.link_fault import LinkFault
 from tests.dashboard.pages.test_survey_pages import survey, view_of
+from tests.unit.analysis.cluster_view.scripted_cluster import cut_fault
 
 
 def with_n1(original: Survey, **changes: object) -> Survey:
@@ -82,3 +85,9 @@ def test_a_silent_node_is_leaving_only_if_it_has_left_the_ring(
     name = "n1" if is_in_ring else "n9"
     view = view_of(*(with_n1(survey(0, 0), id=name, state=state) for state in states))
     assert (view.transition(name), view.transition("n2")) == (transition, None)
+
+
+def test_the_view_has_the_faults_that_kvctl_has_injected() -> None:
+    latest, fault = survey(0, 10), msgspec.convert(cut_fault(("n1", "n2")), LinkFault)
+    view = view_of(latest._replace(status=replace(latest.status, in_force=(fault,))))
+    assert list(view.faults) == ["f1"] and not view_of(latest).faults
