@@ -84,7 +84,8 @@ def test_each_state_of_a_queue_has_its_own_figures_and_actions() -> None:
             assert menu.choices[2:] == list(node_menu_items(context, target))
             summary = page.query_one("#hint-queue").plain.splitlines()[0]
             assert re.findall(r"n?\d+", summary)[:3] == [holder, count, target]
-            assert ("is sending" in summary) == (holder == "n2") != (", but" in summary)
+            assert ("is sending" in summary) == (holder == "n2")
+            assert (", but" in summary) == (holder != "n2")
             assert page.cursor_node == target and target in menu.title
             await dashboard.play(("f", call, holder if call else "paused"))
             await dashboard.press("down")

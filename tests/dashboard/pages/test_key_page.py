@@ -144,7 +144,7 @@ def test_thirty_siblings_leave_every_node_in_view_and_scroll() -> None:
 def test_only_a_changed_copy_is_highlighted_and_not_for_long(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The copy of n2 changes, because the cursor highlights the row of n1 in any case."""
+    """Change the copy on n2, because the cursor always highlights the row of n1."""
     old = write("n1", b"old")
     reader = lookups_with(compare(*[holds(old)] * 3))
 
