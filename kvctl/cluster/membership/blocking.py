@@ -17,6 +17,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
+from msgspec.structs import replace
+
 from kvctl.cluster.membership.progress import (
     active_members,
     are_voting,
@@ -46,11 +48,19 @@ def block_nodes(
     removal: ForcedRemoval,
     released: Collection[str] = (),
 ) -> None:
-    """Block stopped nodes and release others, in one write. No existing block is weakened."""
+    """Block stopped nodes and release others, in one write. No existing block is weakened.
+
+    A node that has served until now may have learned the result of any earlier removal.
+    """
     before = cluster.removals
-    after = {name: before[name] for name in before if name not in released}
+    newly_blocked = set(names) - before.keys()
+    after = {
+        name: replace(earlier, informed=tuple(sorted({*earlier.informed, *newly_blocked})))
+        for name, earlier in before.items()
+        if name not in released
+    }
     for name in names:
-        earlier = before.get(name, removal)
+        earlier = after.get(name, removal)
         after[name] = ForcedRemoval(
             epoch=max(removal.epoch, earlier.epoch),
             skips_vote=removal.skips_vote or earlier.skips_vote,

@@ -172,18 +172,34 @@ def _forget_finished_change(cluster: LockedDeployment, newest: ChangesAnswer | N
 def undecided_joiners(
     names: Sequence[str], responses: Mapping[str, ChangesAnswer], run: ClusterRun
 ) -> tuple[str, ...]:
-    """Return the joining nodes that may still become members.
+    """Return the joining nodes that may still become members, or may be members already.
 
     An unresponsive member may hold an undecided proposal to add them. A proposal applies to one
     epoch, so it expires as soon as a later topology is decided.
     """
-    newest = newest_response(responses)
-    if newest is None or newest.members.keys() - newest.lost <= responses.keys():
+    if (newest := newest_response(responses)) is None:
         return ()
+    if newest.members.keys() - newest.lost <= responses.keys():
+        return unknown_joiners(names, newest, run)
     return tuple(
         name
         for name in names
         if name not in newest.members and run.node(name).proposed_epoch > newest.epoch
+    )
+
+
+def unknown_joiners(
+    names: Sequence[str], newest: ChangesAnswer, run: ClusterRun
+) -> tuple[str, ...]:
+    """Return the nodes that were added after a forced topology that `newest` has missed.
+
+    If the other nodes of that side have lost their disks, these hold the only copies of its writes.
+    """
+    return tuple(
+        name
+        for name in names
+        if name not in newest.members
+        and run.node(name).proposed_epoch // FORCED_EPOCH_GAP > newest.epoch // FORCED_EPOCH_GAP
     )
 
 

@@ -16,6 +16,7 @@ from kvctl.cluster.membership.lost_nodes import declare_lost, lost_member_hint, 
 from kvctl.cluster.membership.overruling import (
     among_members,
     find_overruling,
+    give_up_unknown_joiners,
     overrule,
     reject_overruling,
 )
@@ -170,6 +171,7 @@ class Members:
         reject_overruling(cluster, change)
         change = among_members(change, newest, cluster.config.names)
         if leaving and not names and not change.leaving:
+            give_up_unknown_joiners(cluster, leaving, newest, by_force=change.by_force)
             _await_cleanup(cluster, leaving, timeout_s)
             return EMPTY_PLAN
         try:

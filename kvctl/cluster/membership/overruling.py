@@ -11,11 +11,14 @@ command is interrupted after it, the disks move before their nodes are started o
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
 from kvctl.cluster.membership.blocking import open_removals, release_nodes
 from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
+from kvctl.cluster.membership.finalize import unknown_joiners
+from kvctl.cluster.membership.forcing import record_split
 from kvctl.cluster.membership.lost_nodes import declare_lost, require_responses
 from kvctl.cluster.membership.progress import has_quorum, newest_response, voters
 from kvctl.cluster.membership.propose import check_version, plan_change
@@ -140,6 +143,27 @@ def reject_overruling(cluster: LockedDeployment, wanted: MembershipChange) -> No
             f"{', '.join(found.released)}, which responded late",
             hint="run the command again",
         )
+
+
+def give_up_unknown_joiners(
+    cluster: LockedDeployment, leaving: Sequence[str], newest: ChangesAnswer, *, by_force: bool
+) -> None:
+    """Let the cleanup discard nodes that joined after a force-removal which `newest` has missed.
+
+    That overrules the removal, even if those nodes are blocked. Raises `ContradictionError` without
+    `by_force`.
+    """
+    if not (names := unknown_joiners(leaving, newest, cluster.run)):
+        return
+    if not by_force:
+        raise ContradictionError(
+            f"removing {', '.join(names)} would overrule a force-removal that the responding nodes "
+            "have missed, and stop serving the writes since then",
+            hint="run `kvctl up` to start the other members; if they are gone for good, use "
+            "--lost --force (in Python, `lost=True, force=True`)",
+        )
+    record_split(cluster)
+    cluster.update_nodes(names, proposed_epoch=0)
 
 
 def _require_voter(found: Overruling, names: tuple[str, ...]) -> None:

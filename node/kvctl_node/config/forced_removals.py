@@ -28,7 +28,7 @@ class ForcedRemoval(msgspec.Struct, frozen=True):
     is_overruled: bool = False
     """Whether the node's disk is on the losing side of a split, and must move to `lost+found`."""
     informed: tuple[str, ...] = ()
-    """The nodes that responded when the removal was proposed, and so may know its result."""
+    """The nodes that may know the result: those that responded, and those blocked since then."""
 
 
 Removals = Mapping[str, ForcedRemoval]
@@ -49,14 +49,19 @@ def block_hint(
 ) -> str:
     """Return how to go on with blocked nodes. `tool` is the start of each suggested command.
 
-    The command omits `--force`, so that it is harmless if it is run after the nodes have rejoined.
+    A complete removal command is suggested only if none of the other members is `running`. It omits
+    `--force`, so that the CLI rejects it if they respond by the time it is run.
     """
-    gone = [name for name in configured if name not in removals]
-    if any(name in running for name in gone):  # The block is waiting for the nodes that are down.
-        gone = [name for name in configured if name not in running] or gone
-    others = " ".join(gone)
-    return (
-        f"run `{tool} up` to start the other members, and heal any partition; if they are gone for "
-        f"good, run `{tool} node rm {others} --lost`, which asks for --force to overrule the "
-        "removal"
-    )
+    advice = f"run `{tool} up` to start the other members, and heal any partition"
+    others = [name for name in configured if name not in removals]
+    if others and not any(name in running for name in others):
+        return (
+            f"{advice}; if they are gone for good, run `{tool} node rm {' '.join(others)} --lost`, "
+            "which asks for --force to overrule the removal"
+        )
+    if silent := [name for name in configured if name not in running]:
+        return (
+            f"{advice}; there is no response from {', '.join(silent)}, so remove any that are gone "
+            f"for good with `{tool} node rm NODE... --lost`"
+        )
+    return advice

@@ -519,7 +519,9 @@ class Node:
     ) -> list[ClientRequest]:
         """Reject the requests that need the node's data, and return the remaining requests."""
         others: list[ClientRequest] = []
-        name, hint = self._ring.name, block_hint(self._config.names, self._removals)
+        name = self._ring.name
+        running = {name, *self._liveness.connected}  # A blocked peer is never reachable.
+        hint = block_hint(self._config.names, self._removals, running=running)
         for request in requests:
             if isinstance(request, DATA_REQUESTS):
                 self.outbox.reply(client, admission_rejection(request, name, refusal, hint))

@@ -6,6 +6,7 @@ from functools import partial
 from itertools import count
 
 import pytest
+from msgspec import structs
 
 from kvctl.cluster.membership.blocking import block_nodes
 from kvctl.cluster.membership.finalize import finalize_change
@@ -142,6 +143,50 @@ def test_failed_removal_of_the_voters_does_not_release_the_node_that_they_marked
     assert not cluster.missing_keys()
 
 
+@pytest.fixture(params=["stopped", "paused", "blocked"])
+def informed_joiner(request, up, monkeypatch):
+    """A cluster in which only n0, which does not respond, knows that n1 and n2 were removed."""
+    cluster = up(3)
+    cluster.run_only(["n3"])
+    change = replacement_request(cluster.config, "n1", gives_up=True, by_force=True)
+    joiner = structs.replace(change.joining[0], name="n0")  # n3 then has no quorum without it.
+    cluster.members.begin(replace(change, leaving=("n1", "n2"), joining=(joiner,)))
+    assert cluster.run_until(lambda: not cluster.topology("n3").is_changing)
+    cluster.run_for(2)
+    assert cluster.take_lock("n0", "a")
+    if request.param == "blocked":
+        with pytest.raises(WaitTimeoutError):
+            declare_lost(cluster.deployment, ["n0"], timeout_s=5)
+    cluster.run_only(())
+    cluster.wipe("n3")
+    cluster.start_only(["n1", "n2", "n3"])
+    cluster.run_for(10)
+    with monkeypatch.context() as patch:
+        if request.param == "paused":  # kvctl does not read the disk of a live process.
+            patch.setattr(cluster.deployment, "stored_topology", lambda _: None)
+        finalize_change(cluster.deployment)
+    return cluster
+
+
+def test_joiner_that_alone_knows_of_a_removal_keeps_the_block(informed_joiner):
+    cluster = informed_joiner
+    assert not cluster.take_lock("n1", "a")
+    hint = cluster.put("n1", "k", "v").hint
+    assert "n0" in hint and "n2" not in hint
+    cluster.check_recovery()
+    assert not cluster.missing_keys()
+
+
+def test_removing_the_joiner_that_alone_knows_of_a_removal_needs_force(informed_joiner):
+    cluster = informed_joiner
+    for is_lost in (False, True):
+        with pytest.raises(ContradictionError, match="would overrule"):
+            cluster.change(decommission_request(cluster.config, ["n0"], gives_up=is_lost))
+    cluster.force_remove(["n0"])
+    cluster.check_recovery()
+    assert set(cluster.saved_nodes) == {"n0"} and not cluster.missing_keys()
+
+
 def test_hint_names_the_nodes_that_a_block_is_waiting_for(up):
     cluster = up(5)
     for names in ("n3 n4 n5", "n2 n3 n4 n5"):
@@ -150,7 +195,10 @@ def test_hint_names_the_nodes_that_a_block_is_waiting_for(up):
     cluster.start_only(["n1", "n3"])
     finalize_change(cluster.deployment)
     (diagnosis,) = cluster.diagnose()
-    assert "node rm n2 n4 n5 --lost`" in diagnosis.fix
+    cluster.run_for(5)
+    for hint in (diagnosis.fix, cluster.put("n3", "k", "v").hint):
+        assert "n2, n4, n5" in hint and "n1" not in hint
+        assert "node rm NODE... --lost`" in hint, "some of those nodes may only be paused"
     cluster.force_remove(["n2", "n4", "n5"])
     assert serves(cluster, "n3")
 

@@ -186,7 +186,9 @@ class BusyNodes:
         self._answers = answers
         self.cluster = cluster = mock_deployment(self, config=CONFIG)
         monkeypatch.setattr(members_module, "LocalDeployment", lambda *_: cluster)
-        monkeypatch.setattr(Members, "_newest", lambda _: Mock(members=cluster.config.names))
+        monkeypatch.setattr(
+            Members, "_newest", lambda _: Mock(members=cluster.config.names, epoch=1)
+        )
         self.force_removed: list[str] = []
         self.members = Members(Mock(), Caller())
         monkeypatch.setattr(members_module, "admit_new_disks", lambda *_: None)

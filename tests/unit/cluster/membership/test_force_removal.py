@@ -6,8 +6,13 @@ import pytest
 
 from kvctl.cluster.membership.blocking import block_nodes, open_removals, stuck_nodes
 from kvctl.cluster.membership.lost_nodes import declare_lost
-from kvctl.cluster.membership.overruling import among_members, find_overruling, overrule
-from kvctl.cluster.state.process_registry import ClusterRun
+from kvctl.cluster.membership.overruling import (
+    among_members,
+    find_overruling,
+    give_up_unknown_joiners,
+    overrule,
+)
+from kvctl.cluster.state.process_registry import ClusterRun, NodeRun
 from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import ContradictionError, WaitTimeoutError
 from kvctl_node.config.forced_removals import ForcedRemoval
@@ -220,6 +225,14 @@ def test_overruling_releases_the_blocked_nodes_and_saves_the_disks_of_the_other_
     assert cluster.stopped == cluster.saved_disks == ["n1", "n4"]
     removal = ForcedRemoval(5, is_overruled=True, informed=("n2", "n3"))
     assert cluster.removals == {"n1": removal, "n4": removal}
+
+
+@pytest.mark.parametrize(("epoch", "is_split"), [(GAP - 1, True), (GAP, False)])
+def test_giving_up_a_joiner_records_a_split_only_if_its_topology_was_missed(epoch, is_split):
+    cluster = ScriptedCluster({})
+    cluster.run = ClusterRun(nodes={"n4": NodeRun(proposed_epoch=GAP + 1)})
+    give_up_unknown_joiners(cluster, ["n4"], answer("n1", epoch=epoch), by_force=True)
+    assert cluster.run.was_split == is_split
 
 
 def test_the_plan_of_an_overruling_comes_from_the_side_that_remains():
