@@ -14,6 +14,7 @@ import json
 import os
 import resource
 import shutil
+import signal
 import subprocess
 import sys
 import textwrap
@@ -272,6 +273,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> None:
     arguments = parse_arguments()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stop the servers on SIGTERM too.
     others = [] if arguments.kvctl_only else [run_redis, run_etcd]
     installations = [partial(run_kvctl, program) for program in arguments.programs]
     load = os.getloadavg()[0]

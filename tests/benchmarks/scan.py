@@ -17,6 +17,7 @@ import random
 import resource
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
 import textwrap
@@ -228,6 +229,7 @@ def main() -> None:
     for program in (*programs, "etcd", "etcdctl", "redis-server"):
         if shutil.which(program) is None:
             parser.error(f"cannot find the command {program}")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stop the servers on SIGTERM too.
     load = os.getloadavg()[0]
     rows = compare(programs, arguments.nodes, arguments.keys, arguments.rounds)
     conditions = (
