@@ -36,6 +36,7 @@ from kvctl.dashboard.feeds.base import Feed
 from kvctl.dashboard.feeds.recorder import FeedRecorder
 from kvctl.dashboard.key_reports import KeyHistory, KeyReport
 from kvctl.dashboard.node_queries import LogLine, Lookups
+from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.change_request import MembershipChange
@@ -329,6 +330,12 @@ class Dashboard:
     def notice(self) -> str:
         """The latest status message."""
         return str(self.app.query_one("#notice").render())
+
+
+def shown_in(dashboard: Dashboard, table: FixedTable) -> str:
+    """Return the text that is drawn inside a table's border."""
+    x, y, width, height = table.content_region
+    return "\n".join(line[x : x + width] for line in dashboard.lines[y : y + height])
 
 
 def _describe_style(style: Style) -> str:

@@ -4,18 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl_node.errors import UnavailableError
-from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeLookups, run_dashboard
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeLookups, run_dashboard, shown_in
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, all_up, no_response
 
 pytestmark = pytest.mark.slow
-
-
-def shown_in(dashboard: Dashboard, table: FixedTable) -> str:
-    """Return the text that is drawn inside a table's border."""
-    x, y, width, height = table.content_region
-    return "\n".join(line[x : x + width] for line in dashboard.lines[y : y + height])
 
 
 def test_each_page_tells_missing_data_from_a_filter_without_matches() -> None:

@@ -12,8 +12,7 @@ from kvctl.dashboard.pages.survey import OUTAGE_LINES_MAX, RING_SLICES, WAITING
 from kvctl.dashboard.widgets.ring_pane import RingPane, RingPicture
 from kvctl.engine.node_survey import Survey
 from kvctl.schemas.cluster import UnavailableKeyspace
-from tests.dashboard.dashboard_pilot import Dashboard
-from tests.dashboard.pages.test_empty_pages import shown_in
+from tests.dashboard.dashboard_pilot import Dashboard, shown_in
 from tests.dashboard.pages.test_survey_pages import run, survey, view_of
 
 pytestmark = pytest.mark.slow
