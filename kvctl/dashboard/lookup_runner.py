@@ -51,7 +51,7 @@ class ThreadedLookupRunner:
     async def look_up(self, page: Page) -> None:
         """Run the page's lookup in a thread."""
         incarnation, open_lookups = self._monitor.view.incarnation, self._open_lookups
-        if open_lookups is None or self._monitor.frozen or not page.is_attached:
+        if open_lookups is None or self._monitor.frozen or not _is_open(page):
             return
         lookup = page.lookup(self._monitor.view)
         if lookup is None:
@@ -61,12 +61,18 @@ class ThreadedLookupRunner:
                 self._lookups = await asyncio.to_thread(open_lookups)
             result = await asyncio.to_thread(lookup, self._lookups)
         except StoreError as error:
-            page.on_lookup_failed(error)
+            if _is_open(page):
+                page.on_lookup_failed(error)
             return
-        if incarnation == self._monitor.view.incarnation:
+        if _is_open(page) and incarnation == self._monitor.view.incarnation:
             if isinstance(result, Observation):
                 self._monitor.observe(result)
             page.receive_lookup(result)
+
+
+def _is_open(page: Page) -> bool:
+    """Return False once the dashboard is closing, because a page loses its widgets first."""
+    return page.is_attached and page.app.is_running
 
 
 async def look_up_forever(runner: LookupRunner, navigator: Navigator) -> None:
