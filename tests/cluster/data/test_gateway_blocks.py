@@ -21,6 +21,8 @@ import kvctl
 pytestmark = pytest.mark.long
 
 KEYS = ("a", "b", "c")
+FAULT_ROUNDS_MAX = 3
+"""A round of faults does not always leave a write indeterminate."""
 SCRIPT = "redis.call('append', KEYS[1], ARGV[1]) return redis.call('append', KEYS[1], ARGV[1])"
 
 
@@ -78,8 +80,12 @@ def test_no_block_is_applied_in_part_or_twice() -> None:
         cluster.set_gateway(kvctl.GatewaySettings(port=0, scripts=True))
         url = cluster.environment()["REDIS_URL"]
         futures = [pool.submit(compete), *(pool.submit(work, seed) for seed in range(20))]
+        settings = kvctl.GatewaySettings(port=cluster.gateway().port, scripts=True)
         try:
-            inject_faults(cluster, kvctl.GatewaySettings(port=cluster.gateway().port, scripts=True))
+            for _ in range(FAULT_ROUNDS_MAX):
+                inject_faults(cluster, settings)
+                if "unknown" in list(outcomes.values()):
+                    break
         finally:
             stop.set()
         for future in futures:
