@@ -428,7 +428,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.analysis.key_history": {
         "Told": "WriteEffect",
-        "name_of": "format_dot",
+        "name_of": "kvctl.text.dots:format_dot",
         "other_sentence": "describe_replication_event",
         "sentence_of": "describe_write",
         "told": "trace_effects",
@@ -915,7 +915,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.dashboard.pages.overview": {
         "AWAY_EXPLAINED_MAX": "OUTAGES_EXPLAINED_MAX",
-        "clipped": "kvctl.dashboard.widgets.ring_picture:clip",
+        "clipped": "kvctl.text.width:clip",
         "replicas_text": "kvctl.dashboard.widgets.request_rows:format_replicas",
     },
     "kvctl.dashboard.pages.timeline": {"WORDS_WIDTH_MIN": "DESCRIPTION_WIDTH_MIN"},

@@ -197,11 +197,6 @@ def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:
     return f"{member} is {summary}  (reported by {reporters})"
 
 
-def join_with_and(names: Sequence[str]) -> str:
-    """Join names for use in a sentence: `n1`, `n1 and n2`, `n1, n2 and n3`."""
-    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
-
-
 def _describe_event(event: NodeEvent) -> str:
     """Describe one event, or list its raw fields if it does not match a known template.
 

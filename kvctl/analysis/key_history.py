@@ -21,8 +21,10 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from kvctl.analysis.event_format import describe_events, join_with_and
+from kvctl.analysis.event_format import describe_events
 from kvctl.analysis.write_clock import Dot, Numbering, WriteClock, clock_of_spans
+from kvctl.text.dots import format_dot
+from kvctl.text.node_names import join_with_and
 from kvctl_node.causality.causal_context import split_actor
 from kvctl_node.protocol.events import NodeEvent
 
@@ -375,11 +377,6 @@ def history_entries(events: Sequence[NodeEvent]) -> list[tuple[int, str]]:
         (event.at_ms, text) for event in events if (text := describe_replication_event(event))
     ]
     return list(heapq.merge(writes, others, key=lambda entry: entry[0]))
-
-
-def format_dot(dot: Dot) -> str:
-    """Format a dot, for example as `n1:3`."""
-    return f"{dot[0]}:{dot[1]}"
 
 
 def _format_dots(dots: Sequence[Dot]) -> str:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvctl.analysis.event_format import join_with_and
 from kvctl.engine.key_copies import KeyCopies
+from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
 
 NAMES_SHOWN_MAX = 4

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvctl.analysis.event_format import join_with_and
+from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.events import NodeEvent
 

@@ -14,6 +14,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
+from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration
 from kvctl_node.causality.causal_context import CausalContext, fold_dot, split_actor
 from kvctl_node.causality.crdt import elements_of, total_of
@@ -78,7 +79,7 @@ def _format_version(sibling: Sibling, context: CausalContext) -> str:
 
 def format_dots(dots: Sequence[tuple[str, int]]) -> str:
     """Format dots as `n1:2, n4:1`. Those beyond `DOTS_SHOWN_MAX` are only counted."""
-    listed = ", ".join(f"{node}:{counter}" for node, counter in dots[:DOTS_SHOWN_MAX])
+    listed = ", ".join(map(format_dot, dots[:DOTS_SHOWN_MAX]))
     omitted = len(dots) - DOTS_SHOWN_MAX
     return f"{listed} and {omitted} more" if omitted > 0 else listed
 

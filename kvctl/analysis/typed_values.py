@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvctl.analysis.event_format import join_with_and
-from kvctl.analysis.key_history import format_dot
 from kvctl.analysis.write_clock import Dot
 from kvctl.client import Version
+from kvctl.text.dots import format_dot
 from kvctl.text.escaping import escape_unprintable
+from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
 from kvctl.transfer.typed_records import RESTORED
 

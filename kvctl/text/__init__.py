@@ -6,7 +6,8 @@
 * `command_hints`: builds the kvctl commands that hints suggest.
 * `shell_split`: splits a command line into arguments.
 * `dashes`: recognizes an option whose hyphens were replaced with a dash.
-* `node_names`: parses, sorts and abbreviates lists of node names.
+* `node_names`: parses, sorts, joins and abbreviates lists of node names.
+* `dots`: formats the name of a version, such as `n1:3`.
 * `durations`: parses and formats durations such as `1h30m`, and parses percentages.
 * `sizes`: formats a byte count, such as `1.5 MiB`.
 * `plural`: formats a count with its noun, such as `2 keys`.

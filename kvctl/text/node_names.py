@@ -1,8 +1,8 @@
-"""Parsing, natural sorting (n9 before n10) and abbreviation of lists of node names."""
+"""Parsing, natural sorting (n9 before n10), joining and abbreviation of lists of node names."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from kvctl_node.errors import InvalidRequestError
 
@@ -51,6 +51,11 @@ def format_names(names: Iterable[str]) -> str:
         else:
             runs.append([name])
     return ",".join(f"{run[0]}..{run[-1]}" if len(run) > 2 else ",".join(run) for run in runs)
+
+
+def join_with_and(names: Sequence[str]) -> str:
+    """Join names for use in a sentence: `n1`, `n1 and n2`, `n1, n2 and n3`."""
+    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
 def summarize_list(items: Iterable[str], separator: str = ", ") -> str:

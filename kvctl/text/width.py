@@ -12,8 +12,8 @@ width-stable text, is exactly `cell_width` cells wide:
     e\u0301          a mark after a letter shares the letter's cell; a leading mark is escaped
                      because it would combine with whatever is to its left
 
-All other functions in this module expect width-stable text, and never separate a combining mark
-from its base character.
+Except for `clip`, the other functions in this module expect width-stable text. They never separate
+a combining mark from its base character.
 
 Source of the widths: Unicode Standard Annex #11, East Asian Width.
 """
@@ -97,6 +97,11 @@ def truncate_middle(text: str, width: int, mark: str = "~") -> str:
         return mark if width > 0 else ""
     head = _take_cells(text, available // 2)
     return head + mark + _take_cells(text, available - cell_width(head), from_end=True)
+
+
+def clip(text: str, width: int = 20) -> str:
+    """Escape `text` and shorten it to `width` cells with an ellipsis."""
+    return truncate_middle(stabilize_width(text), width)
 
 
 def fit_to_width(text: str, width: int, *, right: bool = False) -> str:

@@ -9,10 +9,11 @@ from kvctl.cli.options import DcOptions, Explain, Limit, Prefix, Via
 from kvctl.cli.registration import command
 from kvctl.cli.render.explain import EXPLAINED_MAX, explain_siblings
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
-from kvctl.cli.render.siblings import describe_dot, format_dot, format_sibling
+from kvctl.cli.render.siblings import describe_dot, format_sibling
 from kvctl.client import GetResult
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
+from kvctl.text.dots import format_dot
 
 TABLE_ROWS_MAX = 1000
 """Rows to buffer before printing a table, so that a long listing streams in bounded memory."""

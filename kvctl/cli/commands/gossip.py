@@ -10,7 +10,6 @@ from typing import Annotated
 import msgspec
 
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.analysis.event_format import join_with_and
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain
 from kvctl.cli.registration import command
@@ -23,7 +22,7 @@ from kvctl.processes.logs import read_events
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument
 from kvctl.terminal.output import Table
 from kvctl.text.durations import format_duration
-from kvctl.text.node_names import summarize_list
+from kvctl.text.node_names import join_with_and, summarize_list
 from kvctl_node.membership.failure_detector import window_ms
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault

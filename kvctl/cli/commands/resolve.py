@@ -17,7 +17,6 @@ from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import (
     KeyNotFoundError,
     conflict_hint,
-    format_dot,
     format_sibling,
     show_put,
     show_siblings,
@@ -27,6 +26,7 @@ from kvctl.client.observing import observe_key
 from kvctl.client.resolution import keep_version
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
+from kvctl.text.dots import format_dot
 from kvctl_node.errors import InvalidRequestError
 
 

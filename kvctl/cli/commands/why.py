@@ -9,14 +9,7 @@ from msgspec.structs import replace
 
 from kvctl.analysis.copy_table import concurrent_dots, describe_comparison, describe_rebuild
 from kvctl.analysis.diagrams.space_time import format_local_time, timeline_text
-from kvctl.analysis.event_format import join_with_and
-from kvctl.analysis.key_history import (
-    WriteEffect,
-    format_dot,
-    match_dots,
-    parse_write,
-    trace_history,
-)
+from kvctl.analysis.key_history import WriteEffect, match_dots, parse_write, trace_history
 from kvctl.analysis.key_log import KeyLog
 from kvctl.analysis.stored_records import format_dots
 from kvctl.analysis.typed_values import explain_parts
@@ -32,6 +25,8 @@ from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.processes.logs import read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
+from kvctl.text.dots import format_dot
+from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.causal_context import highest_by_actor, split_actor
 from kvctl_node.causality.dvvset import encode_object

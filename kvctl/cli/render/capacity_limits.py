@@ -11,7 +11,7 @@ from fractions import Fraction
 
 from msgspec.structs import replace
 
-from kvctl.analysis.event_format import join_with_and
+from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.ring.node_spec import RingNode

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from kvctl.analysis.event_format import join_with_and
 from kvctl.analysis.range_strip import FALLBACK_LEGEND, RangeStrip, plain_lines
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.durations import format_duration
+from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import MISSED_WRITE, describe_waits
 from kvctl_node.config import QuorumConfig

@@ -12,6 +12,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import Output, Table
 from kvctl.text.command_hints import kvctl_command
+from kvctl.text.dots import format_dot
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -151,11 +152,6 @@ def conflict_hint(result: GetResult) -> str:
         "use --value or --merge to replace all versions; "
         f"run `{kvctl_command('why', result.text)}` to see the write history"
     )
-
-
-def format_dot(dot: tuple[str, int]) -> str:
-    """Format a dot as `n1:3`, the form that `resolve --pick` accepts."""
-    return f"{dot[0]}:{dot[1]}"
 
 
 def format_clock(version: Sequence[tuple[str, int]]) -> str:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvctl.analysis.event_format import join_with_and
-from kvctl.analysis.key_history import format_dot
 from kvctl.analysis.typed_values import explain_parts
 from kvctl.cli.request_explanation.evidence import Evidence, find_tally, replicas_in_move
 from kvctl.cli.request_explanation.records import Standing, compare
 from kvctl.cli.request_explanation.rows import has_stored
 from kvctl.client import GetResult, PutResult
 from kvctl.client.results import stored_object
+from kvctl.text.dots import format_dot
+from kvctl.text.node_names import join_with_and
 from kvctl.text.write_waits import fast_write_advice
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.register import decode_proposal

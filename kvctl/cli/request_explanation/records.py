@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from enum import Enum
 
-from kvctl.analysis.event_format import join_with_and
-from kvctl.analysis.key_history import format_dot
 from kvctl.terminal.output import escape_line
+from kvctl.text.dots import format_dot
+from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.causal_context import CausalContext, fold_dot
 from kvctl_node.causality.crdt import elements_of, total_of

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kvctl.analysis.event_format import join_with_and
 from kvctl.cli.request_explanation.evidence import (
     Evidence,
     all_groups,
@@ -14,6 +13,7 @@ from kvctl.cli.request_explanation.evidence import (
 )
 from kvctl.cli.request_explanation.records import Standing, compare, describe_record
 from kvctl.cli.request_explanation.storage_paths import describe_read_path, describe_write_path
+from kvctl.text.node_names import join_with_and
 from kvctl_node.protocol.request_facts import Exchange, RequestFacts
 from kvctl_node.protocol.storage_paths import ReadPath, WritePath
 

@@ -11,8 +11,8 @@ from typing import Any
 
 import msgspec
 
-from kvctl.analysis.event_format import join_with_and
 from kvctl.client import PutResult
+from kvctl.text.node_names import join_with_and
 from kvctl_node.protocol.otlp import Span
 from kvctl_node.protocol.storage_paths import PRIMARIES_ATTRIBUTE, ReadPath, WritePath
 from kvctl_node.ring.partitioner import partition_of

@@ -22,6 +22,7 @@ from kvctl.dashboard.actions.key_requests import (
 )
 from kvctl.dashboard.model.sibling_clocks import merge_lines, newest_sibling
 from kvctl.text.command_hints import command_arguments
+from kvctl.text.dots import format_dot
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 
@@ -36,7 +37,7 @@ _TYPED_IS_FINAL = "a conflict with a counter or a set cannot be restored"
 
 def keep_sibling(conflict: KeyConflict, dot: Dot) -> Action:
     """Build an action that keeps one sibling. Keeping a tombstone deletes the key."""
-    words = _resolve_command(conflict, "--pick", f"{dot[0]}:{dot[1]}")
+    words = _resolve_command(conflict, "--pick", format_dot(dot))
     preview = [_preview_line(version, kept=version.dot == dot) for version in conflict.versions]
     if any(version.type != "value" for version in conflict.versions):
         preview.append("This cannot be undone.")
@@ -47,7 +48,7 @@ def _preview_line(version: SiblingVersion, *, kept: bool) -> str:
     value = "(deleted)" if version.value is None else abbreviate(version.value)
     if version.type != "value":
         value = f"{version.type} {value}"
-    return f"{'keep' if kept else DROP_LABEL}  {version.dot[0]}:{version.dot[1]}  {value}"
+    return f"{'keep' if kept else DROP_LABEL}  {format_dot(version.dot)}  {value}"
 
 
 def merge_siblings(conflict: KeyConflict) -> Action:

@@ -9,12 +9,13 @@ from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.analysis.key_history import format_dot, history_entries
+from kvctl.analysis.key_history import history_entries
 from kvctl.analysis.typed_values import explain_parts
 from kvctl.client import GetResult, Version
 from kvctl.dashboard.key_browser.requests import KeyDetails
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN, condition_style
 from kvctl.schemas.cluster import PlaceDocument
+from kvctl.text.dots import format_dot
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError

@@ -43,6 +43,7 @@ from kvctl.dashboard.widgets.sibling_panes import sibling_lines, summarize_value
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 from kvctl.text.command_hints import command_arguments
+from kvctl.text.dots import format_dot
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 
@@ -442,8 +443,7 @@ def _row(conflict: KeyConflict, at_ms: int, *, is_marked: bool) -> Row:
     newest = newest_sibling(conflict)
     newest_ms = 0 if newest is None else newest.written_ms
     dots = "  ".join(
-        f"{version.dot[0]}:{version.dot[1]}={summarize_value(version)}"
-        for version in conflict.versions
+        f"{format_dot(version.dot)}={summarize_value(version)}" for version in conflict.versions
     )
     return Row(
         conflict.key,

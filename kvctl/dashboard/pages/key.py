@@ -17,7 +17,6 @@ from textual.timer import Timer
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.copy_table import HEADINGS, PROPOSAL_NOTE, copy_notes, describe_problem
-from kvctl.analysis.key_history import format_dot
 from kvctl.analysis.key_verdict import describe_verdict
 from kvctl.analysis.stored_records import FormatValue
 from kvctl.dashboard.actions.context_menu import Menu
@@ -41,10 +40,11 @@ from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, ELLIPSIS, OK, WARN
 from kvctl.dashboard.widgets.history_pane import HistoryPane
 from kvctl.dashboard.widgets.key_hints import Key
-from kvctl.dashboard.widgets.ring_picture import clip
 from kvctl.dashboard.widgets.strip_pane import StripPane
 from kvctl.dashboard.widgets.wrapped_text import WrappedText, last_size
 from kvctl.engine.key_copies import KeyCopies
+from kvctl.text.dots import format_dot
+from kvctl.text.width import clip
 from kvctl_node.errors import StoreError
 
 HIGHLIGHT_S = 3.0

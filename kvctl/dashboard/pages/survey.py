@@ -27,12 +27,13 @@ from kvctl.dashboard.widgets.fixed_table import Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN
 from kvctl.dashboard.widgets.key_hints import cluster_key
 from kvctl.dashboard.widgets.ring_pane import RingOverlay, RingPane, RingPicture
-from kvctl.dashboard.widgets.ring_picture import clip, ring_labels
+from kvctl.dashboard.widgets.ring_picture import ring_labels
 from kvctl.dashboard.widgets.sorted_table import HeadTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.engine.protocols import Ring
 from kvctl.engine.reports import describe_unavailable
 from kvctl.manual.pages import section
+from kvctl.text.width import clip
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 

@@ -23,10 +23,10 @@ from kvctl.dashboard.widgets.glyphs import DIM, THICK_LINE
 from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.node_rows import full_name, is_listed, name_color
 from kvctl.dashboard.widgets.range_grid import CURSOR_MARK, KEY_MARK, MARKS, RangeGrid, legend_line
-from kvctl.dashboard.widgets.ring_picture import clip
 from kvctl.dashboard.widgets.strip_pane import StripPane
 from kvctl.dashboard.widgets.wrapped_text import WrappedText, last_size
 from kvctl.text.plural import pluralize
+from kvctl.text.width import clip
 from kvctl_node.ring.partition_map import PartitionMap
 
 COLUMNS = (

@@ -11,6 +11,7 @@ from kvctl.dashboard.actions.resolve import merged_text
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.key_hints import clickable, key_hints
 from kvctl.dashboard.widgets.sibling_panes import summarize_value
+from kvctl.text.dots import format_dot
 
 PREVIEW_LENGTH_MAX = 300
 """The length at which a merged value is cut off, which is more than a screen line can show."""
@@ -41,7 +42,7 @@ def introduction_lines(nodes: Sequence[str], *, can_act: bool) -> list[Text]:
 def resolution_lines(conflict: KeyConflict, selected: int) -> list[Text]:
     """Preview the result of each key that can resolve `conflict`."""
     version = conflict.versions[selected]
-    choices = [("t", f"keep {version.dot[0]}:{version.dot[1]}", summarize_value(version))]
+    choices = [("t", f"keep {format_dot(version.dot)}", summarize_value(version))]
     if all(sibling.is_complete_text for sibling in conflict.versions):
         merged = merged_text(conflict)[:PREVIEW_LENGTH_MAX]
         choices += [("m", "merge lines", merged), ("e", "edit", "enter a new value")]

@@ -6,11 +6,11 @@ from rich.text import Text
 
 from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.analysis.key_history import format_dot
 from kvctl.dashboard.model.value_excerpts import excerpt_values
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.sibling_panes import summarize_value
+from kvctl.text.dots import format_dot
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
 from kvctl.text.width import cell_width, fit_to_width

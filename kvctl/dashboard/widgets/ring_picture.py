@@ -27,7 +27,7 @@ from kvctl.dashboard.widgets.glyphs import (
 from kvctl.dashboard.widgets.node_rows import full_name
 from kvctl.dashboard.widgets.request_rows import OUTCOME_STYLES, format_replicas
 from kvctl.dashboard.widgets.ring_pane import Label, Line, RingOverlay, RingPicture
-from kvctl.text.width import stabilize_width, truncate_middle
+from kvctl.text.width import clip
 
 NAME_WIDTH = 6
 OPERATION_AGE_MAX_MS = 5000
@@ -168,8 +168,3 @@ def operation_marks(operation: OperationObservation) -> dict[str, Mark]:
     }
     absent = (*operation.hinted.values(), *operation.missing)
     return marks | {node: Mark(UNREACHABLE, BAD, is_reached=False) for node in absent}
-
-
-def clip(text: str, width: int = 20) -> str:
-    """Escape `text` and shorten it to `width` cells with an ellipsis."""
-    return truncate_middle(stabilize_width(text), width)

@@ -38,6 +38,7 @@ from kvctl.dashboard.widgets.glyphs import (
     WARN,
 )
 from kvctl.dashboard.widgets.node_rows import format_age, format_compact_bytes
+from kvctl.text.dots import format_dot
 from kvctl.text.width import (
     cell_width,
     fit_to_width,
@@ -177,7 +178,7 @@ def _origin_text(version: SiblingVersion, at_ms: int) -> str:
 
 def _clock_lines(conflict: KeyConflict, index: int, is_selected: bool, width: int) -> list[Pieces]:
     version = conflict.versions[index]
-    heading = stabilize_width(f" {version.dot[0]}:{version.dot[1]} ")
+    heading = stabilize_width(f" {format_dot(version.dot)} ")
     style = "bold reverse" if is_selected else "bold"
     lines: list[Pieces] = [[((">" if is_selected else " "), "bold"), (heading, style)]]
     bar_width = max(3, width - _NAME_WIDTH - _COUNTER_WIDTH - 1)

@@ -20,6 +20,7 @@ from kvctl.gateway.redis.read_modify_write import Entry, string_of, write_step
 from kvctl.gateway.redis.resp_encoder import OK, STATUS_OK, Members, Status, Value
 from kvctl.gateway.redis.resp_parser import parse_int, parse_uint
 from kvctl.gateway.redis.session import ReplySlot
+from kvctl.text.dots import format_dot
 
 # ------------------------------------------------------------------ sibling commands
 #
@@ -49,9 +50,7 @@ def _read_versions(
 
 def _siblings(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
     def to_value(result: GetResult) -> Value:
-        return [
-            [f"{sibling.dot[0]}:{sibling.dot[1]}", _content(sibling)] for sibling in result.siblings
-        ]
+        return [[format_dot(sibling.dot), _content(sibling)] for sibling in result.siblings]
 
     _read_versions(gateway, reply, arguments[1], to_value)
 

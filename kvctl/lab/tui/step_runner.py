@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvctl.analysis.key_history import format_dot
 from kvctl.dashboard.actions.action import Action, Task
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.model.outages import recovery_hint
@@ -25,6 +24,7 @@ from kvctl.lab.tui.lookups import LabLookups
 from kvctl.lab.tui.mode import LabMode
 from kvctl.lab.tui.page import LabPage
 from kvctl.lab.tui.precompute import UndoPrecomputer
+from kvctl.text.dots import format_dot
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 

@@ -11,7 +11,7 @@ from kvctl.analysis.request_model import RangeHealth
 from kvctl.dashboard.charts.ring_raster import layout_arcs
 from kvctl.dashboard.widgets.ring_legend import Rim, scale_rim
 from kvctl.dashboard.widgets.ring_pane import Label, RingOverlay, RingPane, RingPicture
-from kvctl.dashboard.widgets.ring_picture import clip
+from kvctl.text.width import clip
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
 
 SIZE = (38, 18)
