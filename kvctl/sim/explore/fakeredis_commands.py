@@ -19,6 +19,7 @@ from fakeredis._core import CommandItem
 from fakeredis._helpers import SimpleError, SimpleString, current_time
 from fakeredis._socket import FakeSocket
 from fakeredis._socket._resp import extract_command
+from fakeredis.model import is_write_command
 
 from kvctl.gateway.gateway_types import LUPA_HINT
 from kvctl.gateway.redis.atomic_commands import ATOMIC_COMMANDS, add_floats
@@ -40,6 +41,8 @@ _STRING_COMMANDS = {
 } | {"set", "getrange", "substr"}
 _INEFFECTIVE = ("client pause", "client kill", "client unblock", "client reply", "config set")
 """fakeredis accepts these commands, but they would have no effect on a simulated connection."""
+_OTHER_WRITES = ("eval", "evalsha", "fcall", "exec", "publish", "spublish")
+"""Redis does not flag these commands as writes, but their effects matter in the same way."""
 _HAS_LUA = hasattr(FakeSocket, "evalsha")
 _BLMOVE = Signature("blmove", "blmove", (bytes, bytes, bytes, bytes, Timeout))  # type: ignore[arg-type]
 _CONFIG_GET = Signature("config get", "config_get", (bytes,), (bytes,))
@@ -237,6 +240,12 @@ class CorrectedSocket(FakeSocket):
             return error("Wrong number of args calling Redis command from script")
         self._script_resp = protocol
         return encode_reply(self._run_command(function, signature, arguments, True), protocol)
+
+
+def is_write(words: list[bytes]) -> bool:
+    """Return whether a command can change data. For XGROUP, that depends on its subcommand."""
+    name, _ = extract_command(words)
+    return name in _OTHER_WRITES or is_write_command(name.encode())
 
 
 def encode_reply(value: Any, protocol: int) -> bytes:

@@ -17,21 +17,20 @@ from unittest import mock
 from fakeredis import FakeRedis, FakeServer
 from fakeredis._core import Database
 from fakeredis._helpers import NoResponse
-from fakeredis.model import ExpiringMembersSet, is_write_command
+from fakeredis.model import ExpiringMembersSet
 
 from kvctl.gateway.redis.lua_interpreter import LuaInterpreter, ScriptLimits
 from kvctl.gateway.redis.resp_encoder import OK
 from kvctl.gateway.settings import HOST, REDIS_PORT
 from kvctl.sim.explore.clocks import serving_run
 from kvctl.sim.explore.expiries import Field, KeyUse
-from kvctl.sim.explore.fakeredis_commands import CorrectedSocket, encode_reply
+from kvctl.sim.explore.fakeredis_commands import CorrectedSocket, encode_reply, is_write
 from kvctl.sim.explore.hash_fields import FieldAccess
 from kvctl.sim.explore.redis_backend import Executed, LackingFeatureError, Listener
 from kvctl.sim.explore.run import Run
 from kvctl.sim.explore.versions import install_hint, is_tested, private_api
 
 SCRIPT_LIMITS = ScriptLimits(instructions=10**8, calls=10**8, memory_bytes=1 << 30, is_local=True)
-_OTHER_WRITES = (b"EVAL", b"EVALSHA", b"FCALL", b"EXEC", b"PUBLISH", b"SPUBLISH")
 _IGNORED_SETUP = ([b"CLIENT", b"SETINFO"], [b"CLIENT", b"MAINT_NOTIFICATIONS"])
 """Commands that get an OK without being executed.
 
@@ -114,8 +113,8 @@ class FakeredisServer:
         with private_api("fakeredis"), serving_run.holding(self.run):
             return _Session(self, listener)
 
-    def is_write(self, name: bytes) -> bool:
-        return name in _OTHER_WRITES or is_write_command(name.lower())
+    def is_write(self, words: list[bytes]) -> bool:
+        return is_write(words)
 
     def submit(self, at_s: float, job: Callable[[], None]) -> None:
         def execute() -> None:

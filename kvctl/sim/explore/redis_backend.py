@@ -60,8 +60,8 @@ class Server(Protocol):
 
     def connect(self, listener: Listener) -> Session: ...
 
-    def is_write(self, name: bytes) -> bool:
-        """Return whether a command can change data."""
+    def is_write(self, words: list[bytes]) -> bool:
+        """Return whether a command, whose name is in uppercase, can change data."""
 
     def submit(self, at_s: float, job: Callable[[], None]) -> None:
         """Call `job`, which executes the commands that arrive at the time `at_s`."""

@@ -142,7 +142,7 @@ class RedisConnection:
     def _action(self, commands: Commands) -> Action:
         if commands[0][0] in (b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE"):
             return Action.SUBSCRIBE
-        writes = any(self._server.is_write(words[0]) for words in commands)
+        writes = any(map(self._server.is_write, commands))
         return Action.WRITE if writes else Action.READ
 
     def _sever(self) -> None:

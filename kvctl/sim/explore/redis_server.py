@@ -97,7 +97,8 @@ class GatewayServer(GatewayContext):
         self.sessions[session.id] = session
         return _Session(self, session)
 
-    def is_write(self, name: bytes) -> bool:
+    def is_write(self, words: list[bytes]) -> bool:
+        name = words[0]
         return name == b"EXEC" or (name in COMMANDS and COMMANDS[name].writes)
 
     def submit(self, at_s: float, job: Callable[[], None]) -> None:

@@ -47,6 +47,14 @@ def test_a_small_budget_goes_to_distinct_writes_and_its_failure_replays():
         kvctl.simulate(redis=True, runs=1, replay=replay)(flag_is_cleared)()
 
 
+def test_a_subcommand_decides_whether_a_command_is_a_write():
+    def create_group():
+        store.xgroup_create("jobs", "workers", mkstream=True)
+        store.xinfo_groups("jobs")
+
+    assert "crashed at 1 of 1 write" in coverage_of(create_group, runs=4, faults=["app-crash"])
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(100))
 def test_the_default_search_finds_a_planted_window(seed):
