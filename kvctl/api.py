@@ -58,6 +58,7 @@ from kvctl.schemas.storage import StorageDocument
 from kvctl.text.durations import parse_milliseconds, parse_offset
 from kvctl.transfer import backup as backups
 from kvctl.transfer.backpressure import Backpressure
+from kvctl.transfer.restore import Restorer
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -787,7 +788,7 @@ class Cluster:
         backups.read_manifest(Path(directory))
         failures: list[StoreError] = []
         with self._builtin().connect(timeout_s=_REQUEST_TIMEOUT_S) as client:
-            restorer = backups.Restorer(
+            restorer = Restorer(
                 client,
                 lambda _, key, error: failures.append(error),
                 Backpressure(client, self.config),

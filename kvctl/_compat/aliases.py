@@ -1362,7 +1362,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.text.wrap": {"command_rows": "wrap_command", "rows_of": "wrap_text"},
     "kvctl.transfer.backup": {
-        "LOOKED_UP": "PREFETCH_KEYS",
+        "LOOKED_UP": "kvctl.transfer.restore:PREFETCH_KEYS",
         "RECORDS": "RECORDS_FILE",
         "SUMMARY": "MANIFEST_FILE",
         "Summary": "BackupManifest",
@@ -1372,10 +1372,10 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.transfer.jsonl": {"kept_of": "to_backup_object", "parse_kept": "parse_backup_line"},
     "kvctl.transfer.loader": {
-        "DOUBTS_MORE": "FAILURE_MARGIN",
-        "Fate": "RecordProgress",
-        "OnRefusal": "OnRejection",
-        "REFUSALS_NAMED_MAX": "REPORTED_REJECTIONS_MAX",
+        "DOUBTS_MORE": "kvctl.transfer.outage:FAILURE_MARGIN",
+        "Fate": "kvctl.transfer.record_writes:RecordWrite",
+        "OnRefusal": "kvctl.transfer.load_tally:OnRejection",
+        "REFUSALS_NAMED_MAX": "kvctl.transfer.load_tally:REPORTED_REJECTIONS_MAX",
         "delete_found": "kvctl.transfer.bulk_delete:delete_scanned",
     },
     "kvctl.transfer.token_sort": {

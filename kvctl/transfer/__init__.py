@@ -9,10 +9,12 @@
 * `csv_input` reads tables, whose rows come from `quoting` (CSV and TSV, with `cassandra_csv` for
   cqlsh and DSBulk) or `text_table` (drawn with rules). `csv_layout` finds the header and columns.
   `csv_dump` defines the CSV that `dump` writes.
-* `token_sort` sorts a file's records by token. `loader` submits them and counts the outcomes,
-  with the help of `repeated_keys`. `typed_records` has the rules for counters, sets and
-  linearizable keys.
+* `token_sort` sorts a file's records by token. `loader` reads them, `record_queue` orders those
+  of each key, and `record_writer` sends and repeats the requests that `record_writes` builds.
+  `typed_records` has the rules for counters, sets and linearizable keys.
+* `load_tally` counts the outcomes, with the help of `repeated_keys`. `outage` decides when a load
+  gives up.
 * `bulk_delete` deletes the keys of a scan. `backpressure` repeats the writes of a load, a restore
   or a deletion that failed because of a flush backlog.
-* `backup` writes all records to a directory and restores them.
+* `backup` writes all records to a directory, and `restore` loads them back.
 """

@@ -39,6 +39,7 @@ _NODE_CODE = (
     "replication/tombstone_gc.py",
 )
 """The code that deletes data or counts toward a quorum."""
+_BACKUP_CODE = [Path("kvctl/transfer", name) for name in ("backup.py", "restore.py")]
 _NODE_TESTS = [
     "tests/contracts/test_consent.py",
     "tests/contracts/test_record_transfer.py",
@@ -82,8 +83,16 @@ _CLIENT_CODE = (
     "gateway/redis/block_commit.py",
     "gateway/redis/key_commands.py",
     "gateway/redis/read_modify_write.py",
+    "transfer/backpressure.py",
     "transfer/backup.py",
+    "transfer/bulk_delete.py",
+    "transfer/load_tally.py",
     "transfer/loader.py",
+    "transfer/outage.py",
+    "transfer/record_queue.py",
+    "transfer/record_writer.py",
+    "transfer/record_writes.py",
+    "transfer/restore.py",
 )
 """The code that writes or deletes data, retries a request, or decides an exit code or a verdict."""
 _CLIENT_TESTS = [
@@ -99,6 +108,7 @@ _CLIENT_TESTS = [
         f"tests/scenarios/requests/test_{name}.py"
         for name in ("backups", "client_batches", "large_reads", "sleep", "suspended_client")
     ),
+    "tests/scenarios/requests/test_backpressure.py",
     *(f"tests/unit/{name}" for name in ("check", "client", "gateway", "transfer")),
     "tests/cli/options",
     "tests/dashboard/actions/test_data_actions.py",
@@ -162,7 +172,7 @@ _DASHBOARD_TESTS = [
 
 SCOPES = {
     "node": Scope(
-        [*(Path("node/kvctl_node", name) for name in _NODE_CODE), Path("kvctl/transfer/backup.py")],
+        [*(Path("node/kvctl_node", name) for name in _NODE_CODE), *_BACKUP_CODE],
         _NODE_TESTS,
     ),
     "client": Scope([Path("kvctl", name) for name in _CLIENT_CODE], _CLIENT_TESTS),

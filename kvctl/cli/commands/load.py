@@ -34,6 +34,7 @@ from kvctl.terminal.streams import open_stdin
 from kvctl.text.escaping import shell_join
 from kvctl.transfer.format_detection import read_entries
 from kvctl.transfer.input_stream import GZIP_SIGNATURE, PackedInputError, read_chunks
+from kvctl.transfer.load_tally import LoadTally
 from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, InputReport, ReadOptions
 from kvctl.transfer.token_sort import in_ring_order
@@ -120,16 +121,15 @@ def load(
             )
         else:
             backpressure = backpressure_for(run, client, w)
-            loader = Loader(
-                reporter.on_rejection, in_flight=in_flight, w=w, backpressure=backpressure
-            )
+            tally = LoadTally(reporter.on_rejection)
+            loader = Loader(tally, in_flight=in_flight, w=w, backpressure=backpressure)
         chunks = read_chunks(stream, loader.on_idle)
         entries = reporter.announce_format(_read(run, file, chunks, options, reporter.input))
         if size is not None and not target:
             entries = in_ring_order(entries)
         with _input_progress(run, "load", stream, size) as progress, reporter.summarizing(loader):
             loader.load(client, entries, progress.advance)
-    return load_exit_code(loader)
+    return load_exit_code(loader.tally)
 
 
 def _preview(run: Invocation, file: str, options: ReadOptions, preview: LoadPreview) -> None:

@@ -19,8 +19,11 @@ from kvctl.stores.target import RequestOptions
 from kvctl.terminal.output import Table, escape_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import pluralize
-from kvctl.transfer.loader import Loader, OnRejection
+from kvctl.transfer.load_tally import LoadTally, OnRejection
+from kvctl.transfer.loader import Loader
+from kvctl.transfer.outage import OutageDetector
 from kvctl.transfer.reader_types import LoadedRecord, pack_expiry
+from kvctl.transfer.record_queue import RecordQueue
 from kvctl.transfer.typed_records import unsupported_type
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
@@ -29,7 +32,7 @@ if TYPE_CHECKING:
     from kvctl.cli.context import Invocation
     from kvctl.cli.options import DcOptions
     from kvctl.client import KeyValueClient
-    from kvctl.client.batch_protocols import BatchRequest, WriteBatch
+    from kvctl.client.batch_protocols import BatchRequest
     from kvctl.stores.client_adapter import StoreClient
 
 STALL_S = 20.0
@@ -65,36 +68,39 @@ def ensure_schema(run: Invocation, client: StoreClient, *, dry_run: bool) -> Non
         run.out.note("the target store needs no schema changes")
 
 
-class ExternalLoader(Loader):
-    """A loader that writes records to an external store and then verifies them."""
+class _ExternalOutageDetector(OutageDetector):
+    """An outage detector that also recognizes refused connections and a hung store."""
 
-    outage_errors = (IndeterminateError, UnavailableError)  # This includes refused connections.
-    outage_hint = "check that the target store is running and has free space"
+    symptoms = (IndeterminateError, UnavailableError)
+    hint = "check that the target store is running and has free space"
 
-    def __init__(
-        self, client: StoreClient, on_rejection: OnRejection, *, in_flight: int, merge: str | None
-    ) -> None:
-        """Create a loader. `merge` is a shell command that merges siblings into one value."""
-        super().__init__(on_rejection, in_flight=in_flight)
-        self._client = client
-        self._merge = merge
-        self._verifier = LoadVerifier()
+    def on_failure(self, error: StoreError) -> None:
+        super().on_failure(error)
+        if error.hint and isinstance(error, self.symptoms):
+            self.hint = error.hint  # It names the cause, such as a missing permission.
 
-    def flush(self, batch: WriteBatch) -> None:
-        """Do nothing: an external store's batch sends each write from a background thread."""
-
-    def is_stalled(self, failed: BatchRequest, consecutive_failures: int) -> bool:
+    def is_stalled(self, failed: BatchRequest) -> bool:
         """Detect a hung store, on which each connection's queued writes would time out in turn."""
         assert isinstance(failed, StorePending)
         waited_s = failed.finished_at - failed.started_at
-        return consecutive_failures > THREADS_MAX and waited_s >= STALL_S
+        return self.consecutive_failures > THREADS_MAX and waited_s >= STALL_S
 
-    def finish(self) -> None:
-        """Read all records back, which also determines the outcome of indeterminate writes."""
-        self._verifier.verify(self._client, self.in_flight)
-        self.mismatched = self._verifier.mismatched + self._verifier.unreadable
-        if not self.mismatched:
-            self.loaded, self.indeterminate = self.loaded + self.indeterminate, 0
+
+class _VerifiedTally(LoadTally):
+    """A tally that includes the results of reading the records back."""
+
+    def __init__(self, on_rejection: OnRejection, verifier: LoadVerifier) -> None:
+        super().__init__(on_rejection)
+        self._verifier = verifier
+
+    def count_failed(self, number: int, key: str, error: StoreError) -> None:
+        if key and not isinstance(error, IndeterminateError):
+            self._verifier.discard(encode_key(key))
+        super().count_failed(number, key, error)
+
+    def count_unsent(self, number: int, key: str, error: StoreError) -> None:
+        """Count a rejected record, but still verify what an earlier one has written to its key."""
+        super().count_failed(number, key, error)
 
     def counts(self) -> dict[str, int]:
         return {**super().counts(), "differing": self.mismatched}
@@ -118,30 +124,49 @@ class ExternalLoader(Loader):
             parts.append(f"{verifier.unreadable:,} could not be read back")
         return "; ".join(parts)
 
-    def submit(self, batch: WriteBatch, number: int, record: LoadedRecord) -> None:
+
+class ExternalLoader(Loader):
+    """A loader that writes records to an external store and then verifies them."""
+
+    tally: _VerifiedTally
+
+    def __init__(
+        self, client: StoreClient, on_rejection: OnRejection, *, in_flight: int, merge: str | None
+    ) -> None:
+        """Create a loader. `merge` is a shell command that merges siblings into one value."""
+        self._client = client
+        self._merge = merge
+        self._verifier = LoadVerifier()
+        tally = _VerifiedTally(on_rejection, self._verifier)
+        super().__init__(tally, in_flight=in_flight, outage=_ExternalOutageDetector(in_flight))
+
+    def flush(self, queue: RecordQueue) -> None:
+        """Do nothing: an external store's batch sends each write from a background thread."""
+
+    def finish(self) -> None:
+        """Read all records back, which also determines the outcome of indeterminate writes."""
+        tally, verifier = self.tally, self._verifier
+        verifier.verify(self._client, self.in_flight)
+        tally.mismatched = verifier.mismatched + verifier.unreadable
+        if not tally.mismatched:
+            tally.loaded, tally.indeterminate = tally.loaded + tally.indeterminate, 0
+
+    def submit(self, queue: RecordQueue, number: int, record: LoadedRecord) -> None:
         if record.types:
-            # The key stays in the verifier, because an earlier record may have written it.
-            super().reject(number, record.key, unsupported_type(record))
+            self.tally.count_unsent(number, record.key, unsupported_type(record))
             return
         try:
             value = (
                 record.versions[0] if len(record.versions) == 1 else self._merge_siblings(record)
             )
         except StoreError as error:
-            self.reject(number, record.key, error)
+            self.tally.count_failed(number, record.key, error)
             return
         # A merged value lives as long as the longest-lived value that it was merged from.
         times = [expires_ms for version, expires_ms in record.with_expiry() if version is not None]
         expires_ms = None if None in times else max(filter(None, times), default=None)
         self._verifier.record(encode_key(record.key), value, expires_ms)
-        super().submit(batch, number, LoadedRecord(record.key, (value,), pack_expiry([expires_ms])))
-
-    def reject(self, number: int, key: str, error: StoreError) -> None:
-        if error.hint and isinstance(error, self.outage_errors):
-            self.outage_hint = error.hint  # It names the cause, such as a missing permission.
-        if key and not isinstance(error, IndeterminateError):
-            self._verifier.discard(encode_key(key))
-        super().reject(number, key, error)
+        queue.add(number, LoadedRecord(record.key, (value,), pack_expiry([expires_ms])))
 
     def _merge_siblings(self, record: LoadedRecord) -> bytes:
         """Return a record's merged value. Raises `InvalidRequestError` without `--merge`."""

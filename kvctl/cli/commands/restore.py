@@ -17,7 +17,8 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.progress import Progress
 from kvctl.text.plural import pluralize
-from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, Restorer, read_manifest
+from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, read_manifest
+from kvctl.transfer.restore import Restorer
 from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import InvalidRequestError
 
@@ -69,10 +70,10 @@ def restore(
         restorer = Restorer(client, reporter.on_rejection, backpressure)
         with reporter.summarizing(restorer):
             deleted = restorer.restore(directory, replace=replace, on_line=progress.advance)
-    if code := load_exit_code(restorer):
+    if code := load_exit_code(restorer.tally):
         return code
     if replace:
-        absent = "expired or not present" if restorer.expired else "not present"
+        absent = "expired or not present" if restorer.tally.expired else "not present"
         run.out.note(f"deleted {pluralize(deleted, 'key')} {absent} in the backup")
     made_at = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(summary.made_at_s))
     run.out.note(f"restored the backup of cluster {summary.cluster!r} taken at {made_at}")

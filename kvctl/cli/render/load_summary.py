@@ -13,6 +13,7 @@ from kvctl.cli.error_handler import print_error_document
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.terminal.streams import print_error
 from kvctl.transfer.key_template import TEMPLATE_HINT
+from kvctl.transfer.load_tally import LoadTally
 from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, InputReport
 from kvctl_node.errors import StoreError
@@ -53,19 +54,19 @@ class LoadReporter:
                 yield
         except KeyboardInterrupt:
             self._out.note("interrupted")
-            self._print_summary(loader)
+            self._print_summary(loader.tally)
             raise
         except StoreError:
-            if any(loader.counts().values()):
-                self._print_summary(loader)
+            if any(loader.tally.counts().values()):
+                self._print_summary(loader.tally)
             raise
-        self._print_summary(loader)
+        self._print_summary(loader.tally)
 
-    def _print_summary(self, loader: Loader) -> None:
-        report, problems = self.input, loader.problems.lines()
+    def _print_summary(self, tally: LoadTally) -> None:
+        report, problems = self.input, tally.failures.problems.lines()
         if self._out.is_json:
             details = {
-                "replaced": loader.replaced,
+                "replaced": tally.replaced,
                 "format": report.format or None,
                 "header": report.header,
                 "key_column": report.key_column,
@@ -73,19 +74,19 @@ class LoadReporter:
                 "problems": problems or None,
             }
             present = {name: value for name, value in details.items() if value is not None}
-            self._out.json_line({**loader.counts(), "seconds": round(loader.seconds, 3), **present})
+            self._out.json_line({**tally.counts(), "seconds": round(tally.seconds, 3), **present})
         else:
             for problem in problems:
                 print_error(problem)
-            for hint in loader.hints:
+            for hint in tally.failures.hints:
                 self._out.note(f"hint: {hint}")
-        self._out.note(loader.summary())
-        if loader.replaced and report.has_key_fields:
+        self._out.note(tally.summary())
+        if tally.replaced and report.has_key_fields:
             self._out.note(
                 f"hint: {_LONGER_TEMPLATE_HINT if self._has_template else TEMPLATE_HINT}"
             )
-        if loader.repeated_keys.error:
-            self._out.warn(f"could not count repeated keys: {loader.repeated_keys.error}")
+        if tally.repeated_keys.error:
+            self._out.warn(f"could not count repeated keys: {tally.repeated_keys.error}")
         self.warn_about_input()
 
     def warn_about_input(self) -> None:
@@ -115,8 +116,8 @@ def _draining_on_interrupt(loader: Loader) -> Iterator[None]:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def load_exit_code(loader: Loader) -> ExitCode:
+def load_exit_code(tally: LoadTally) -> ExitCode:
     """Return the exit code for an import that ran to completion."""
-    if loader.rejected or loader.mismatched:
+    if tally.rejected or tally.mismatched:
         return ExitCode.NO
-    return ExitCode.INDETERMINATE if loader.indeterminate else ExitCode.DONE
+    return ExitCode.INDETERMINATE if tally.indeterminate else ExitCode.DONE

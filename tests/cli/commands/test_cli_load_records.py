@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from pathlib import Path
-from unittest.mock import Mock, create_autospec
+from unittest.mock import create_autospec
 
 import pytest
 
 from kvctl.client.batch import Batch
 from kvctl.errors import ClusterUnreachableError
-from kvctl.transfer import loader
+from kvctl.transfer import record_queue
+from kvctl.transfer.load_tally import LoadTally
 from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, LoadedRecord
 from kvctl_node.causality.dvvset import ValueType
@@ -137,12 +138,12 @@ def test_a_typed_record_without_a_quorum_is_rejected(
 def test_only_a_bounded_amount_of_typed_records_waits_to_be_written(
     simulated: SimulatedStore, monkeypatch: pytest.MonkeyPatch, in_flight: int, bytes_max: int
 ) -> None:
-    monkeypatch.setattr(loader, "BYTES_MAX", bytes_max)
+    monkeypatch.setattr(record_queue, "BYTES_MAX", bytes_max)
     restore, written = create_autospec(Batch.restore, side_effect=Batch.restore), []
     monkeypatch.setattr(Batch, "restore", restore)
     counters = [LoadedRecord(key, (b"123",), (), (ValueType.COUNTER,)) for key in "abcde"]
     entries = [InputEntry(1, 0, record) for record in counters]
-    Loader(Mock(), in_flight=in_flight).load(
+    Loader(LoadTally(), in_flight=in_flight).load(
         simulated.client, entries, lambda _: written.append(restore.call_count)
     )
     assert (written, restore.call_count) == ([0, 2, 2, 4, 4], 5)
@@ -152,12 +153,12 @@ def test_only_a_bounded_amount_of_typed_records_waits_to_be_written(
 def test_an_interrupted_load_finishes_its_writes_and_reads_no_further(
     simulated: SimulatedStore, is_input_idle: bool
 ) -> None:
-    loading = Loader(Mock(), in_flight=10)
+    loading = Loader(LoadTally(), in_flight=10)
 
     def entries() -> Iterator[InputEntry]:
         yield InputEntry(1, 0, LoadedRecord("a", (b"1",), (), (ValueType.COUNTER,)))
         loading.on_idle()
-        assert loading.loaded == 1, "a pause in the input must not hold back a record"
+        assert loading.tally.loaded == 1, "a pause in the input must not hold back a record"
         yield InputEntry(2, 0, LoadedRecord("b", (b"v",)))
         assert (loading.interrupt(), loading.interrupt()) == (True, False)
         if is_input_idle:
@@ -169,13 +170,17 @@ def test_an_interrupted_load_finishes_its_writes_and_reads_no_further(
     assert not loading.interrupt()
     with pytest.raises(KeyboardInterrupt):
         loading.load(simulated.client, entries(), lambda _: None)
-    assert (loading.loaded, loading.indeterminate, simulated.stored_keys()) == (2, 0, ["a", "b"])
+    assert (loading.tally.loaded, loading.tally.indeterminate, simulated.stored_keys()) == (
+        2,
+        0,
+        ["a", "b"],
+    )
 
 
 def test_a_load_does_not_wait_for_more_input_once_the_cluster_is_unreachable(
     simulated: SimulatedStore,
 ) -> None:
-    loading = Loader(Mock(), in_flight=10)
+    loading = Loader(LoadTally(), in_flight=10)
 
     def entries() -> Iterator[InputEntry]:
         simulated.stop(*CONFIG.names)

@@ -8,7 +8,8 @@ import pytest
 
 from kvctl.api import Cluster
 from kvctl.client import Client
-from kvctl.transfer.backup import Restorer, write_backup
+from kvctl.transfer.backup import write_backup
+from kvctl.transfer.restore import Restorer
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import OverloadedError, TooLargeError
 

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvctl.api import Cluster
+from kvctl.transfer.load_tally import LoadTally
 from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, LoadedRecord
 from tests.cluster.command_process import start_kvctl
@@ -41,7 +42,7 @@ def test_an_interrupted_load_accounts_for_every_write(
     is_repeated: bool, two_nodes: Cluster
 ) -> None:
     client, prefix = two_nodes.client(), f"interrupted:{is_repeated}:"
-    loader = Loader(lambda *_: None, in_flight=64)
+    loader = Loader(LoadTally(), in_flight=64)
 
     def entries() -> Iterator[InputEntry]:
         for number in range(200):
@@ -54,6 +55,6 @@ def test_an_interrupted_load_accounts_for_every_write(
 
     with pytest.raises(KeyboardInterrupt):
         loader.load(client, entries(), lambda _: None)
-    assert loader.loaded + loader.indeterminate == 100
-    assert bool(loader.indeterminate) == is_repeated
-    assert loader.loaded <= len(list(client.scan(prefix))) <= 100
+    assert loader.tally.loaded + loader.tally.indeterminate == 100
+    assert bool(loader.tally.indeterminate) == is_repeated
+    assert loader.tally.loaded <= len(list(client.scan(prefix))) <= 100

@@ -12,10 +12,12 @@ from kvctl.client import Batch
 from kvctl.sim.driver import Driver
 from kvctl.transfer import backpressure
 from kvctl.transfer.backpressure import WAIT_MAX_S, Backpressure
-from kvctl.transfer.backup import Restorer, write_backup
+from kvctl.transfer.backup import write_backup
 from kvctl.transfer.bulk_delete import delete_scanned
+from kvctl.transfer.load_tally import LoadTally
 from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, LoadedRecord
+from kvctl.transfer.restore import Restorer
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.errors import IndeterminateError, OverloadedError
 from tests.scenarios.linearizable.helpers import PaxosCluster
@@ -72,13 +74,13 @@ class SlowDisks:
         return Backpressure(self.client, self.cluster.config, on_wait=self.notices.append)
 
     def loader(self):
-        return Loader(lambda *_: None, in_flight=8, backpressure=self.backpressure())
+        return Loader(LoadTally(), in_flight=8, backpressure=self.backpressure())
 
     def load(self, records, loader=None):
         loader = loader or self.loader()
         entries = [InputEntry(line, 1, record) for line, record in enumerate(records, 1)]
         loader.load(self.client, entries, lambda size: None)
-        return {name: count for name, count in loader.counts().items() if count}
+        return {name: count for name, count in loader.tally.counts().items() if count}
 
     def settled_results(self):
         self.cluster.run_for(8)
@@ -143,7 +145,7 @@ def test_a_restore_reproduces_the_values_and_clocks(disks, seed, tmp_path, monke
         restorer.restore(tmp_path, replace=False)
         restored = target.settled_results()
     assert not failures
-    assert (restorer.loaded, len(target.notices)) == (len(original), 1)
+    assert (restorer.tally.loaded, len(target.notices)) == (len(original), 1)
     assert contents(restored) == contents(original)
     for before, after in zip(original, restored, strict=True):
         if before.text.startswith(("plain", "siblings")):  # Other types get a new clock.
@@ -177,10 +179,12 @@ def test_a_lock_is_deleted_again_only_after_a_rejection(disks, error_class, monk
 def test_an_interrupted_load_does_not_try_each_record_of_a_failing_key(disks):
     for name in ("n2", "n3"):
         disks.cluster.hosts[name].storage.full = True
-    loader = Loader(lambda *_: loader.interrupt(), in_flight=8, backpressure=disks.backpressure())
+    loader = Loader(
+        LoadTally(lambda *_: loader.interrupt()), in_flight=8, backpressure=disks.backpressure()
+    )
     with pytest.raises(KeyboardInterrupt):
         disks.load(plain_records(1) * 6, loader)
-    assert (loader.indeterminate, loader.rejected) == (1, 5)
+    assert (loader.tally.indeterminate, loader.tally.rejected) == (1, 5)
 
 
 def test_a_load_waits_although_one_node_is_down(disks):
@@ -224,9 +228,9 @@ def test_a_rejected_repetition_leaves_the_outcome_indeterminate(disks):
 def test_an_interrupt_ends_the_wait(disks):
     disks.add_backlog(disks.cluster.hosts, 0, math.inf)
     waiting = Backpressure(disks.client, disks.cluster.config, on_wait=lambda _: loader.interrupt())
-    loader = Loader(lambda *_: None, in_flight=8, backpressure=waiting)
+    loader = Loader(LoadTally(), in_flight=8, backpressure=waiting)
     began_s = disks.driver.monotonic()
     with pytest.raises(KeyboardInterrupt):
         disks.load(plain_records(40), loader)
-    assert loader.indeterminate == 0 < loader.rejected < 40
+    assert loader.tally.indeterminate == 0 < loader.tally.rejected < 40
     assert disks.driver.monotonic() - began_s < 1

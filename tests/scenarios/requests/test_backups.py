@@ -8,8 +8,9 @@ import pytest
 
 from kvctl.sim.driver import Driver
 from kvctl.transfer import backup, jsonl, reader_types
-from kvctl.transfer.backup import Restorer, read_manifest, write_backup
+from kvctl.transfer.backup import read_manifest, write_backup
 from kvctl.transfer.bulk_delete import delete_scanned
+from kvctl.transfer.restore import Restorer
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutDone, PutKind
@@ -37,7 +38,7 @@ def restore(client, directory, *, replace=True):
     restorer = Restorer(client, lambda line, key, _: rejections.append((line, key)))
     deleted = restorer.restore(directory, replace=replace, on_line=sizes.append)
     assert len(sizes) == read_manifest(directory).keys
-    counts = restorer.counts() | {"deleted": deleted, "converted": restorer.converted}
+    counts = restorer.tally.counts() | {"deleted": deleted, "converted": restorer.tally.converted}
     return {name: count for name, count in counts.items() if count}, rejections
 
 
@@ -247,7 +248,7 @@ def test_reads_run_a_bounded_distance_ahead_of_the_writes(up, tmp_path, monkeypa
     write_backup(client, "shop", tmp_path, r=2)
     for number in range(1, 8):
         client.put(f"k{number}", "changed")
-    monkeypatch.setattr(backup, limit, size)
+    monkeypatch.setattr(f"kvctl.transfer.restore.{limit}", size)
     client.remember(100)
     assert restore(client, tmp_path) == ({"loaded": 8}, [])
     kinds = [type(pending.request) for pending in client.remembered]

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from kvctl.transfer.backup import Restorer
+from kvctl.transfer.restore import Restorer
 from tests.simulation.options import Fault, Transfer
 from tests.simulation.world.client_oracle import OUTAGES
 from tests.simulation.world.keys import Kind

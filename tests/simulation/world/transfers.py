@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING
 from kvctl.client import Client
 from kvctl.client.scans import ScanGaps
 from kvctl.sim.hosts import WALL_START_MS
-from kvctl.transfer.backup import Restorer, overlapping_read_quorum, read_manifest, write_backup
+from kvctl.transfer.backup import overlapping_read_quorum, read_manifest, write_backup
+from kvctl.transfer.load_tally import LoadTally
 from kvctl.transfer.loader import Loader
 from kvctl.transfer.reader_types import InputEntry, LoadedRecord
+from kvctl.transfer.restore import Restorer
 from kvctl_node.causality.crdt import total_of
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.protocol.client_messages import ScanDone
@@ -97,7 +99,7 @@ def back_up(world: Simulation, client: Client) -> None:
 
 def load(client: Client, records: Iterable[LoadedRecord]) -> None:
     entries = (InputEntry(line, 0, record) for line, record in enumerate(records, 1))
-    Loader(_ignore, in_flight=client.usual_in_flight).load(client, entries, _ignore)
+    Loader(LoadTally(), in_flight=client.usual_in_flight).load(client, entries, _ignore)
 
 
 def draw_record(key: bytes, rng: random.Random, values: Iterator[bytes]) -> LoadedRecord:
