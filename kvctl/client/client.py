@@ -23,7 +23,7 @@ from kvctl.client.contract import KeyValueClient
 from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import register_for_fork
 from kvctl.client.operations import AnyOptions, Operation, wrong_type_error
-from kvctl.client.request import Page, Pending, PendingPage
+from kvctl.client.request import Pending, PendingPage
 from kvctl.client.request_builder import RequestBuilder
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult
@@ -251,10 +251,11 @@ class BaseClient:
         prefix_bytes = as_bytes(prefix, "prefix")
 
         def build(query: PageQuery) -> PendingPage:
+            page_limit = min(limit or query.limit, query.limit)
             return self._builder.page(
                 query.cursor,
                 prefix_bytes,
-                limit=min(limit or query.limit, query.limit),
+                limit=page_limit,
                 r=query.r,
                 keys_only=keys_only,
                 conflicts_only=conflicts_only,
@@ -262,6 +263,8 @@ class BaseClient:
                 complete=complete,
                 via=query.via,
                 stop_partition=query.stop_partition,
+                # With digests, a coordinator does not extend a short page to skip deleted keys.
+                digests=query.digests and page_limit == query.limit,
             )
 
         return build
@@ -373,10 +376,12 @@ class Client(BaseClient, KeyValueClient):
         )
         self.check_replicas(r=r)  # Fail now rather than on the first iteration.
 
-        def read_page(query: PageQuery) -> Page:
-            return self._send(build, query).result()
+        def send_query(query: PageQuery) -> PendingPage:
+            pending = self._send(build, query)
+            self._loop.catch_up()  # The request must leave even if the caller does not wait yet.
+            return pending
 
-        scan = Scan(read_page, self._config, r=r, via=via, gaps=gaps)
+        scan = Scan(send_query, self._config, r=r, via=via, gaps=gaps)
         if conflicts_only:
             stop = None if limit is None else min(limit, sys.maxsize)  # `islice` accepts no more.
             return islice(scan.conflicts(self.batch), stop)

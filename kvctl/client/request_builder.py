@@ -459,6 +459,7 @@ class RequestBuilder:
         complete: bool = False,
         via: str | None = None,
         stop_partition: int = 0,
+        digests: bool = False,
     ) -> PendingPage:
         """Build a request for a scan page of at most `limit` keys, starting at `cursor`."""
         partition, key = cursor
@@ -477,6 +478,7 @@ class RequestBuilder:
             with_expiry=True,
             complete=bool(complete),
             stop_partition=stop_partition,
+            digests=digests,
         )
         pending = self.generic_request(PendingPage, request, via)
         pending.quorum_name = _name_of(r)

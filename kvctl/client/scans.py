@@ -6,9 +6,11 @@ only, so that its keys and siblings are those that a `get` through the same coor
 
 The first page is small, because many callers need no more. The rest are *bulk pages*, which are
 larger and name the token range at which to stop (see `kvctl_node.coordinator.scan`). Keys are
-hashed, so the ranges that have been read predict how many more will fill a page. Each page is
-requested only when the caller needs it. Requesting it earlier would keep the nodes busy all the
-time, and slow down the requests of other clients.
+hashed, so the ranges that have been read predict how many more will fill a page.
+
+Each page is requested only when the caller needs it. The exception is `pages_of`, whose callers
+read everything: once they are past the first page, it requests one bulk page ahead, so that the
+nodes read while the caller prints.
 
 A bulk page can fail where small pages would not. It may include corrupt records of two different
 replicas, or take too long on a slow link. Its error is therefore never reported. The scan continues
@@ -25,7 +27,7 @@ from typing import NamedTuple, TypeVar, cast
 from kvctl.client.batch import Batch
 from kvctl.client.observing import observe_keys
 from kvctl.client.operations import wrong_type_error
-from kvctl.client.request import FailoverPage, Page, PendingGet, ScanCursor
+from kvctl.client.request import FailoverPage, Page, PendingGet, PendingPage, ScanCursor
 from kvctl.client.results import GetResult, KeyOnlyResult
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.node_names import summarize_list
@@ -94,6 +96,7 @@ class PageQuery(NamedTuple):
     partial: bool
     limit: int
     stop_partition: int = 0
+    digests: bool = False
 
 
 PageSteps = Generator[PageQuery, Page, Page]
@@ -115,6 +118,8 @@ class ScanState:
         self._r = r
         self._via = via
         self._gaps = gaps
+        self.allows_digests = True
+        """Whether the nodes may read one replica of a range, and compare the others by hash."""
         self._keys_read = self._bytes_read = 0
         self._may_use_bulk_pages = True
         if gaps is not None:
@@ -190,7 +195,9 @@ class ScanState:
         return query._replace(stop_partition=partition + ranges_per_page)
 
     def _query(self, cursor: ScanCursor, *, partial: bool = False) -> PageQuery:
-        return PageQuery(cursor, self._r, self._via, partial, SCAN_PAGE_KEYS)
+        return PageQuery(
+            cursor, self._r, self._via, partial, SCAN_PAGE_KEYS, digests=self.allows_digests
+        )
 
     def _small_page(self, cursor: ScanCursor) -> PageSteps:
         """Read one small page.
@@ -251,7 +258,7 @@ class Scan(ScanState):
 
     def __init__(
         self,
-        read_page: Callable[[PageQuery], Page],
+        send_query: Callable[[PageQuery], PendingPage],
         config: ClusterConfig,
         *,
         r: Quorum | None,
@@ -259,14 +266,19 @@ class Scan(ScanState):
         gaps: ScanGaps | None,
     ) -> None:
         super().__init__(config, r=r, via=via, gaps=gaps)
-        self._read_page = read_page
+        self._send_query = send_query
+        self.reads_ahead = False
+        """Whether `pages` requests the next bulk page before it yields one."""
 
     def pages(self, limit: int | None, *, keys_only: bool) -> Iterator[list[GetResult]]:
         """Yield up to `limit` keys that are not deleted, one page at a time."""
         cursor: ScanCursor | None = _START
+        ahead: PendingPage | None = None
         while cursor is not None and limit != 0:
-            page = self._run(self._page(cursor, in_bulk=True))
-            cursor = page.following
+            page = self._run(self._page(cursor, in_bulk=True), ahead)
+            cursor, ahead = page.following, None
+            if self.reads_ahead and cursor and (limit is None or limit > len(page.entries)):
+                ahead = self._request_ahead(cursor)
             results = self._live_entries(page, keys_only=keys_only)[:limit]
             if limit is not None:
                 limit -= len(results)
@@ -281,12 +293,21 @@ class Scan(ScanState):
             reads = observe_keys(open_batch, self._keys_to_reread(page), r=self._r, via=self._via)
             yield from self._confirmed_conflicts(page, reads)
 
-    def _run(self, steps: PageSteps) -> Page:
+    def _request_ahead(self, cursor: ScanCursor) -> PendingPage | None:
+        """Send the request with which `_page` will start, if that is for a bulk page."""
+        if (query := self._bulk_query(cursor)) is not None:
+            with suppress(StoreError):  # The request is repeated when its page is needed.
+                return self._send_query(query)
+        return None
+
+    def _run(self, steps: PageSteps, ahead: PendingPage | None = None) -> Page:
+        """Read one page. `ahead` is its first request, if that has already been sent."""
         try:
             query = next(steps)
             while True:
                 try:
-                    page = self._read_page(query)
+                    pending, ahead = ahead or self._send_query(query), None
+                    page = pending.result()
                 except StoreError as error:
                     query = steps.throw(error)
                 else:
@@ -299,6 +320,7 @@ class ScanResults(Iterator[GetResult]):
     """The iterator that `Client.scan` returns. `pages_of` consumes it faster."""
 
     def __init__(self, scan: Scan, limit: int | None, *, keys_only: bool) -> None:
+        self.scan = scan
         self._pages = scan.pages(limit, keys_only=keys_only)
         self._page: Iterator[GetResult] = iter(())
 
@@ -315,15 +337,19 @@ class ScanResults(Iterator[GetResult]):
         """
         for result in chain(self._page, next(self._pages, ())):
             yield [result]
+        self.scan.reads_ahead = True
         yield from self._pages
 
 
-def pages_of(results: Iterable[RecordT]) -> Iterator[Sequence[RecordT]]:
+def pages_of(
+    results: Iterable[RecordT], *, every_replica: bool = False
+) -> Iterator[Sequence[RecordT]]:
     """Group the results of any client's scan, for a caller that is going to read all of them.
 
     Each group is available without waiting. The next one may not be, so flush any output after
-    each.
+    each. With `every_replica`, each replica reads its records instead of sending only their hash.
     """
     if isinstance(results, ScanResults):
+        results.scan.allows_digests = not every_replica
         return cast("Iterator[Sequence[RecordT]]", results.remaining_pages())
     return ([result] for result in results)

@@ -138,7 +138,7 @@ def _write_records(
         path.open("wb") as file,
         gzip.GzipFile(RECORDS_FILE, "wb", _COMPRESSION, file, mtime=0) as compressed,
     ):
-        for page in pages_of(results):
+        for page in pages_of(results, every_replica=True):
             lines: list[bytes] = []
             for result in page:
                 # One plain value affects neither the sibling count nor the format.

@@ -10,7 +10,7 @@ Suggested reading order:
 5. `put`, `get`, `scan`: one coordinator per request type. Puts also use `put_states`,
    `read_before_write`, `fanout`, `put_responses`, `parked_put` and `log_trimming`. Gets use
    `read_repair`. `update` is the put of a counter or a set, and `restore` decodes the put of a
-   backup's record.
+   backup's record. `scan_digests` lets a scan read one replica of each range.
 6. `read_resolver`: merging the responses of replicas that disagree.
 7. `in_flight`: the request table, which delivers replies and deadlines to coordinators.
 8. `batch`, `put_batch`, `get_batch`: requests from one frame that share messages and a quorum.

@@ -17,6 +17,7 @@ import msgspec
 from kvctl_node.config import ClusterConfig
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.recent_operations import RequestSubject
+from kvctl_node.coordinator.scan_digests import DigestBackoff
 from kvctl_node.coordinator.tracer import RequestTracer
 from kvctl_node.errors import FailureKind, StoreError
 from kvctl_node.membership.peer_health_check import PeerLiveness
@@ -129,6 +130,7 @@ class CoordinatingNode:
         self.outbox = outbox
         self.tracer = tracer
         """The request tracer. Coordinators notify it only while it is active."""
+        self.digest_backoff = DigestBackoff()
 
 
 class RequestCoordinator(ABC):

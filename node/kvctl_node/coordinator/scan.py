@@ -21,6 +21,9 @@ response. A client therefore names a range at which it expects the page to be fu
   release 0.10.0 do. They also read at most 512 records, which only brings the horizon closer.
 * A member ignores a hint that is not beyond the page's first range, so every page makes progress.
 
+**Digest reads.** If the client allows it, one replica sends each range and the others send only its
+hash (see `scan_digests`). The rest of this description applies unchanged.
+
 R replicas of every range in the page must respond, or the scan fails with `unavailable`, so a page
 never silently omits a key. A partial scan returns the page anyway, with a list of the ranges that
 had no quorum. It also returns the readable records of a replica that has corrupt ones.
@@ -44,7 +47,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from operator import attrgetter
 
@@ -71,6 +74,7 @@ from kvctl_node.coordinator.base import (
     UnfinishedRequest,
 )
 from kvctl_node.coordinator.errors import UNREACHABLE_HINT
+from kvctl_node.coordinator.scan_digests import DIGEST_RANGES_MAX, assign_hashes, find_unmatched
 from kvctl_node.errors import CORRUPTION_HINT, CorruptRecordError, FailureKind
 from kvctl_node.ports import Instant, Position
 from kvctl_node.protocol.client_messages import ClientScan, FailureCause, ScanDone
@@ -117,7 +121,9 @@ class ScanCoordinator(RequestCoordinator):
         """The latest response of each node. Every round starts at the same position."""
         self._waiting: set[str] = set()
         self._is_reading_strays = self._reads_strays_first
-        self._stray_pages: list[ReplicaScanReply] = []
+        self._uses_digests = self._is_comparing_hashes = False
+        self._earlier_pages: list[tuple[str, ReplicaScanReply]] = []
+        """The first-round responses that a second round adds to. They do not count toward R."""
         self._missed_strays: set[str] = set()
         """The nodes that did not respond in the extra round of a complete scan."""
         self._hint = UNREACHABLE_HINT
@@ -133,13 +139,43 @@ class ScanCoordinator(RequestCoordinator):
         if not 0 <= request.partition < here.ring.map.partitions:
             self.fail(FailureKind.INVALID, f"unknown token range {request.partition}")
             return
-        nodes = self._nodes_to_query(here.ring.map.members)
-        self._query(here.liveness.filter_reachable(nodes), now)
+        nodes = here.liveness.filter_reachable(self._nodes_to_query(here.ring.map.members))
+        if self._may_use_digests(now):
+            self._uses_digests = self._is_comparing_hashes = True
+            self._query_digests(assign_hashes(here.ring, (here.name, *nodes), self._ranges), now)
+        else:
+            self._query(nodes, now)
+
+    @property
+    def _ranges(self) -> range:
+        """The token ranges that the page can include if the replicas follow its stop hint."""
+        first, stop = self._request.partition, self._request.stop_partition
+        end = self.here.ring.map.partitions
+        return range(first, stop if first < stop < end else end)
+
+    def _may_use_digests(self, now: Instant) -> bool:
+        here, request = self.here, self._request
+        return (
+            request.digests
+            and not (request.complete or request.partial or request.conflicts_only)
+            and self._read_quorum() < len(self._nodes_to_query(here.ring.map.owners[0]))
+            and len(self._ranges) <= DIGEST_RANGES_MAX
+            and request.deadline_ms >= now.wall_ms + 2 * here.timing.replica_timeout_ms
+            and not here.digest_backoff.is_paused(now)
+        )
 
     def _query(self, nodes: Iterable[str], now: Instant) -> None:
-        """Start a round: request a page from `nodes`, and read the local one."""
-        here, request = self.here, self._request
-        message = ReplicaScan(
+        """Start a round in which `nodes` and this node send all their records."""
+        self._send(dict.fromkeys((*nodes, self.here.name), self._replica_scan()), now)
+
+    def _query_digests(self, hash_only: Mapping[str, Iterable[int]], now: Instant) -> None:
+        """Start a round in which each of these nodes may omit the records of some ranges."""
+        scans = {node: self._replica_scan(tuple(ranges)) for node, ranges in hash_only.items()}
+        self._send(scans, now)
+
+    def _replica_scan(self, hash_only: tuple[int, ...] | None = None) -> ReplicaScan:
+        request = self._request
+        return ReplicaScan(
             self.id,
             request.partition,
             request.key,
@@ -151,16 +187,22 @@ class ScanCoordinator(RequestCoordinator):
             request.keys_only,
             skip_corrupt=request.partial and not request.complete,
             stop_partition=request.stop_partition,
+            hash_only=hash_only,
         )
-        for node in nodes:
+
+    def _send(self, scans: Mapping[str, ReplicaScan], now: Instant) -> None:
+        """Send each node its request, and read the local page if there is a request for it."""
+        here = self.here
+        for node, scan in scans.items():
             if node != here.name:
                 self._waiting.add(node)
-                here.outbox.send(node, message)
-        try:
-            self._pages[here.name] = read_range(here.ring, here.replica, message)
-        except CorruptRecordError as error:
-            here.outbox.record("scan_incomplete", reason=error.message)
-            self._hint = CORRUPTION_HINT
+                here.outbox.send(node, scan)
+        if here.name in scans:
+            try:
+                self._pages[here.name] = read_range(here.ring, here.replica, scans[here.name])
+            except CorruptRecordError as error:
+                here.outbox.record("scan_incomplete", reason=error.message)
+                self._hint = CORRUPTION_HINT
         self._check_progress(now)
 
     def unfinished_requests(self) -> list[UnfinishedRequest]:
@@ -186,24 +228,49 @@ class ScanCoordinator(RequestCoordinator):
         self._check_progress(now, may_retry=False)
 
     def _begin_main_round(self, now: Instant) -> None:
-        """Query the nodes that reported their strays, with a new ID and a new replica timeout.
-
-        Under the same ID, a duplicate of a reply without strays would pass for an empty page.
-        """
+        """Query the nodes that reported their strays."""
         here = self.here
         pages, self._pages, self._is_reading_strays = self._pages, {}, False
-        self._stray_pages = list(pages.values())
+        self._earlier_pages = list(pages.items())
         self._missed_strays = set(here.ring.map.members) - pages.keys()
-        self.id += NEXT_ROUND
-        latest_ms = now.wall_ms + here.timing.replica_timeout_ms
-        self.began, self.deadline_ms = now, min(self._request.deadline_ms, latest_ms)
+        self._renew_round(now)
         self._query(here.liveness.filter_reachable(tuple(pages)), now)
+
+    def _compare_hashes(self, now: Instant) -> None:
+        """Finish the page, after reading the omitted ranges whose hashes match no records."""
+        here = self.here
+        self._is_comparing_hashes = False
+        unmatched = find_unmatched(self._pages, self._horizon())
+        if not unmatched:
+            here.digest_backoff.on_match()
+            self._check_progress(now)
+            return
+        here.digest_backoff.on_mismatch(now)
+        self._earlier_pages = [(node, self._pages.pop(node)) for node in unmatched]
+        self._renew_round(now)
+        hash_only = {
+            node: [partition for partition in self._ranges if partition not in unmatched[node]]
+            for node in here.liveness.filter_reachable(tuple(unmatched))
+        }
+        self._query_digests(hash_only, now)
+
+    def _renew_round(self, now: Instant) -> None:
+        """Give the second round a new ID and a new replica timeout.
+
+        Under the same ID, a duplicate of a first reply would pass for the records that it omitted.
+        """
+        self.id += NEXT_ROUND
+        latest_ms = now.wall_ms + self.here.timing.replica_timeout_ms
+        self.began, self.deadline_ms = now, min(self._request.deadline_ms, latest_ms)
 
     def _check_progress(self, now: Instant, *, may_retry: bool = True) -> None:
         if self._waiting or self.done:
             return
         if self._is_reading_strays:
             self._begin_main_round(now)
+            return
+        if self._is_comparing_hashes:
+            self._compare_hashes(now)
             return
         entries, horizon = self._merged_page(self._horizon())
         short = None if self._request.partial else next(self._ranges_without_quorum(horizon), None)
@@ -243,7 +310,7 @@ class ScanCoordinator(RequestCoordinator):
 
     def _nodes_to_retry(self) -> list[str]:
         """Return the nodes whose responses a much larger limit would extend."""
-        if 2 * self._replica_limit > self._replica_limit_max:
+        if self._uses_digests or 2 * self._replica_limit > self._replica_limit_max:
             return []
         return [
             node
@@ -267,7 +334,19 @@ class ScanCoordinator(RequestCoordinator):
         return self.here.quorum.reads[self._request.r].count
 
     def _all_pages(self) -> list[ReplicaScanReply]:
-        return [*self._stray_pages, *self._pages.values()]
+        return [*(page for _, page in self._earlier_pages), *self._pages.values()]
+
+    def _unproven_ranges(self) -> dict[str, set[int]]:
+        """Return the ranges in which each node that counts is not authoritative.
+
+        The second round of a digest read does not repeat the ranges that the first one covered.
+        """
+        unproven = {node: set(page.unproven) for node, page in self._pages.items()}
+        if self._uses_digests:
+            for node, page in self._earlier_pages:
+                if node in unproven:
+                    unproven[node].update(page.unproven)
+        return unproven
 
     def _horizon(self) -> Position | None:
         """Return the position up to which all responses are complete (None: end of the ring)."""
@@ -276,7 +355,7 @@ class ScanCoordinator(RequestCoordinator):
 
     def _ranges_without_quorum(self, horizon: Position | None) -> Iterator[int]:
         owners, needed = self.here.ring.map.owners, self._read_quorum()
-        unproven = {node: frozenset(page.unproven) for node, page in self._pages.items()}
+        unproven = self._unproven_ranges()
         unverified = frozenset[int]().union(*unproven.values())
         last = len(owners) - 1 if horizon is None else horizon.partition
         satisfied: set[tuple[str, ...]] = set()
@@ -307,7 +386,7 @@ class ScanCoordinator(RequestCoordinator):
         silent = self._missed_strays | (set(ring.map.members) - self._pages.keys())
         if silent <= ring.lost:
             return ()
-        unproven = {node: frozenset(page.unproven) for node, page in self._pages.items()}
+        unproven = self._unproven_ranges()
         last = ring.map.partitions - 1 if horizon is None else horizon.partition
         for partition in range(self._request.partition, last + 1):
             unseen = silent.union(node for node in unproven if partition in unproven[node])

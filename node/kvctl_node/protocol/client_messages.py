@@ -205,6 +205,9 @@ class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
     """A token range before which the page may end, or 0 for none. This is only a hint, which keeps
     the nodes from reading records that the page has no room for. Always continue at the position
     in the reply."""
+    digests: bool = False
+    """Whether the coordinator may read a token range from one replica, and compare the others by
+    hash. The page has the same records, but does not detect corruption on those other replicas."""
 
 
 class ClientDescribe(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=4):

@@ -218,6 +218,11 @@ class ReplicaScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=70
     """Whether the receiver may omit corrupt records, and list their ranges as `unproven`."""
     stop_partition: int = 0
     """The range before which the receiver may end the page. Nodes up to release 0.10.0 do not."""
+    hash_only: tuple[int, ...] | None = None
+    """In a digest read, the ranges whose records the receiver may replace with their hash.
+
+    Nodes up to release 0.14.0 send all records and no hashes.
+    """
 
 
 CORRUPT_RECORDS = "corrupt records"
@@ -245,6 +250,10 @@ class ReplicaScanReply(msgspec.Struct, array_like=True, frozen=True, gc=False, t
     next_key: bytes
     unproven: tuple[int, ...] = ()
     """The partitions in the page for which the sender is not authoritative."""
+    sent_hashes: dict[int, bytes] = {}
+    """In a digest read, the Merkle hash of each range that `entries` covers, if it has one."""
+    omitted_hashes: dict[int, bytes] = {}
+    """In a digest read, the Merkle hash of each range whose records are missing from `entries`."""
 
 
 class Forward(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=72):

@@ -160,7 +160,7 @@ def test_each_replica_sends_each_record_about_once(connect):
     cluster, keys = filled_cluster(12)
     _, client = connect(cluster)
     replies = watch(cluster, ReplicaScanReply)
-    assert [result.key for result in client.scan(via="n1")] == keys
+    assert keys_of(pages_of(client.scan(via="n1"), every_replica=True)) == keys
     held = sum(
         len(host.storage.committed_positions())
         for name, host in cluster.hosts.items()
@@ -202,11 +202,11 @@ def test_page_ends_at_the_hint_only_if_that_lies_ahead(complete):
 def test_corruption_on_two_replicas_of_one_bulk_page_does_not_fail_the_scan(connect):
     cluster, keys = filled_cluster(3)
     _, client = connect(cluster)
-    results = client.scan()
-    first = next(results)
+    pages = pages_of(client.scan(), every_replica=True)
+    first = next(pages)
     corrupt_keys(cluster, "n1", keys[PAGE_KEYS + 1])
     corrupt_keys(cluster, "n2", keys[2 * PAGE_KEYS + 3])
-    assert [first.key, *(result.key for result in results)] == keys
+    assert keys_of([first, *pages]) == keys
     assert any(pending.error for pending in page_requests(client))
 
 
@@ -228,7 +228,7 @@ def test_outage_during_a_scan_fails_it_or_leaves_gaps(connect):
 # ------------------------------------------------------------ consumers
 
 
-def test_a_page_is_requested_only_when_it_is_needed(connect):
+def test_only_pages_of_reads_ahead_and_only_after_the_first_page(connect):
     cluster, _ = filled_cluster(3)
     driver, client = connect(cluster)
     replies = watch(cluster, ReplicaScanReply)
@@ -241,21 +241,25 @@ def test_a_page_is_requested_only_when_it_is_needed(connect):
 
     assert pages_read(client.scan(via="n1"), PAGE_KEYS + 1) == 2
     assert pages_read(pages_of(client.scan(via="n1")), 1) == 1
-    assert pages_read(pages_of(client.scan(via="n1")), PAGE_KEYS + 1) == 2
+    assert pages_read(pages_of(client.scan(via="n1")), PAGE_KEYS) == 1
+    assert pages_read(pages_of(client.scan(via="n1")), PAGE_KEYS + 1) == 3
     assert pages_read(pages_of(client.scan(via="n1", limit=PAGE_KEYS + 1)), PAGE_KEYS + 1) == 2
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_outage", [False, True])
-def test_slow_consumer_gets_no_timeout(connect, has_outage):
+@pytest.mark.parametrize("outage", ["", "after the reply", "before the reply"])
+def test_slow_consumer_gets_no_timeout(connect, outage):
     cluster, keys = filled_cluster(3)
     driver, client = connect(cluster)
     pages = pages_of(client.scan(via="n1"))
     first = list(islice(pages, PAGE_KEYS + 1))
-    if has_outage:
+    if outage == "after the reply":
+        driver.sleep(1)
+    if outage:
         cluster.isolate(["n1"])
     driver.sleep(30)
     cluster.heal()
     driver.sleep(10)
     assert keys_of([*first, *pages]) == keys
-    assert not any(pending.error for pending in page_requests(client))
+    errors = [pending.error for pending in page_requests(client) if pending.error]
+    assert len(errors) <= (outage == "before the reply")

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -19,7 +21,13 @@ MAJORITY = Page([(b"majority", b"")], None, (4,), ("n5", "n3", "n4"), ("n1", "n2
 
 def scan(read_page: Callable[[PageQuery], Page]) -> tuple[list[bytes], ScanGaps]:
     gaps = ScanGaps()
-    scan = Scan(read_page, CONFIG, r=None, via=None, gaps=gaps)
+    scan = Scan(
+        lambda query: SimpleNamespace(result=partial(read_page, query)),
+        CONFIG,
+        r=None,
+        via=None,
+        gaps=gaps,
+    )
     return [result.key for page in scan.pages(None, keys_only=True) for result in page], gaps
 
 

@@ -226,6 +226,10 @@ class MerkleTree:
         """Return whether each of these partitions is either built or known to be corrupt."""
         return not self._unbuilt or (self._unbuilt - self.corrupt).isdisjoint(partitions)
 
+    def is_built(self, partition: int) -> bool:
+        """Return whether the partition's hashes describe its records. A corrupt one is unbuilt."""
+        return partition not in self._unbuilt
+
     def is_empty(self, partition: int) -> bool:
         """Return whether the partition is known to have no records."""
         return partition not in self._unbuilt and not self._leaves.get(partition, _EMPTY).keys

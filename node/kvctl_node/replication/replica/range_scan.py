@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Container, Iterable, Iterator
+from itertools import groupby
+
 from msgspec.structs import replace
 
 from kvctl_node.causality.dvvset import decode_object, encode_object
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.ports import Position, ScanPage, StoredEntry
+from kvctl_node.ports import Position, Record, ScanPage, StoredEntry
 from kvctl_node.protocol.peer_messages import ReplicaScan, ReplicaScanReply, ScanEntry
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.ring.partitioner import partition_of
@@ -28,8 +31,8 @@ def read_range(ring: ActiveRing, replica: Replica, scan: ReplicaScan) -> Replica
     """Return the next page of local records that match the scan's prefix.
 
     An empty page does not imply the end of the scan. With `conflicts_only`, keys without siblings
-    may be omitted. Raise `CorruptRecordError` if a record is unreadable, unless the scan may
-    skip it.
+    may be omitted. A digest read also returns hashes (see `coordinator.scan_digests`). Raise
+    `CorruptRecordError` if a record is unreadable, unless the scan may skip it.
     """
     stop = replica.merkle.partitions
     at_stop = None
@@ -39,9 +42,18 @@ def read_range(ring: ActiveRing, replica: Replica, scan: ReplicaScan) -> Replica
         return ReplicaScanReply(scan.id, (), *(at_stop or END_OF_SCAN))
     limit = min(scan.limit, PAGE_KEYS_MAX)
     bytes_max = PAGE_BYTES_MAX * (KEYS_ONLY_READ_FACTOR if scan.keys_only else 1)
+    sent: dict[int, bytes] = {}
+    omitted: dict[int, bytes] = {}
     if scan.conflicts_only and len(replica.conflicted) <= CONFLICTS_SORTED_MAX:
         page = _read_conflicts(replica, scan, limit, bytes_max)
         after = page.next
+    elif scan.hash_only is not None:
+        ranges = range(scan.partition, stop)
+        sent = range_hashes(replica, ranges)
+        omitted = {number: sent.pop(number) for number in sent.keys() & scan.hash_only}
+        spans = _spans_to_read(replica, ranges, omitted)
+        page = _read_spans(replica, scan, spans, limit, bytes_max)
+        after = page.next or at_stop
     else:
         page = replica.storage.scan(
             Position(scan.partition, scan.key),
@@ -61,7 +73,69 @@ def read_range(ring: ActiveRing, replica: Replica, scan: ReplicaScan) -> Replica
     unverified = tuple(
         partition for partition in all_unverified if after is None or partition <= after.partition
     )
-    return ReplicaScanReply(scan.id, tuple(entries), *(after or END_OF_SCAN), unverified)
+    return ReplicaScanReply(
+        scan.id, tuple(entries), *(after or END_OF_SCAN), unverified, sent, omitted
+    )
+
+
+def range_hashes(replica: Replica, ranges: range) -> dict[int, bytes]:
+    """Return the Merkle hash of each of these ranges that has a trustworthy one.
+
+    The tree has none for a range that is unbuilt or corrupt. It may also lag behind storage while
+    an SSTable is quarantined or a range is unverified.
+    """
+    merkle, authority = replica.merkle, replica.authority
+    if authority.quarantined_tables:
+        return {}
+    unverified = authority.unverified_partitions()
+    return {
+        partition: merkle.partition_hash(partition)
+        for partition in ranges
+        if merkle.is_built(partition) and partition not in unverified
+    }
+
+
+def _spans_to_read(
+    replica: Replica, ranges: range, omitted: Container[int]
+) -> Iterator[tuple[int, int]]:
+    """Yield (first, stop) for each run of ranges that are neither omitted nor known to be empty."""
+
+    def is_skipped(partition: int) -> bool:
+        return partition in omitted or replica.merkle.is_empty(partition)
+
+    for skipped, run in groupby(ranges, is_skipped):
+        if not skipped:
+            partitions = list(run)
+            yield partitions[0], partitions[-1] + 1
+
+
+def _read_spans(
+    replica: Replica,
+    scan: ReplicaScan,
+    spans: Iterable[tuple[int, int]],
+    limit: int,
+    bytes_max: int,
+) -> ScanPage:
+    """Return one page from several spans of ranges, which share its limits."""
+    partitions: list[int] = []
+    keys: list[bytes] = []
+    records: list[Record] = []
+    for first, stop in spans:
+        start = max(Position(first, b""), Position(scan.partition, scan.key))
+        if len(keys) == limit or bytes_max <= 0:
+            return ScanPage(partitions, keys, records, start)
+        part = replica.storage.scan(
+            start, stop, prefix=scan.prefix, limit=limit - len(keys), bytes_max=bytes_max
+        )
+        bytes_max -= sum([len(record.content) for record in part.records])
+        if keys and bytes_max < 0:  # Only the first record of a page may exceed the limit.
+            return ScanPage(partitions, keys, records, start)
+        partitions += part.partitions
+        keys += part.keys
+        records += part.records
+        if part.next is not None:
+            return ScanPage(partitions, keys, records, part.next)
+    return ScanPage(partitions, keys, records, None)
 
 
 def _strip_values(
