@@ -27,7 +27,7 @@ from kvctl_node.causality.dvvset import (
 )
 from kvctl_node.causality.expiry import last_expiry_ms
 from kvctl_node.causality.idempotency import IdempotencyLog, IdempotencyRecord
-from kvctl_node.coordinator import get_batch, put_batch, replica_plan
+from kvctl_node.coordinator import get_batch, put_batch, replica_plan, scan
 from kvctl_node.coordinator.batch import RequestBatch
 from kvctl_node.coordinator.forward_filter import ForwardFilter
 from kvctl_node.coordinator.get import GetCoordinator
@@ -53,9 +53,10 @@ from kvctl_node.replication.bootstrap.witness import Witness
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.handoff.stray_cleanup import StrayCleanup
 from kvctl_node.replication.replica import local_replica as replica
-from kvctl_node.replication.replica import overwrite_fixups
+from kvctl_node.replication.replica import overwrite_fixups, range_scan
 from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.local_replica import Replica
+from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.peer_request_handlers import ReplicaService
 from kvctl_node.replication.replica.trim_policy import ProofPlan
 from kvctl_node.ring.preference_list import assign_slots
@@ -501,3 +502,32 @@ def leaving_node_drops_undelivered_records(patch: pytest.MonkeyPatch) -> None:
         "_is_handed_off",
         lambda self, stray: self._ring.is_decommissioning or is_handed_off(self, stray),
     )
+
+
+def sender_reads_only_its_first_span(patch: pytest.MonkeyPatch) -> None:
+    """Send hashes that match, but no records beyond the first range that the node omits."""
+    spans_to_read = range_scan._spans_to_read
+    patch.setattr(range_scan, "_spans_to_read", lambda *args: list(spans_to_read(*args))[:1])
+
+
+def differing_hash_counts_as_a_match(patch: pytest.MonkeyPatch) -> None:
+    """Accept any hash for a range whose records some replica has sent."""
+    range_hashes = range_scan.range_hashes
+    patch.setattr(range_scan, "range_hashes", lambda *args: dict.fromkeys(range_hashes(*args), b""))
+
+
+def unbuilt_range_has_a_hash(patch: pytest.MonkeyPatch) -> None:
+    """Let a restarted node report the zeros of an unbuilt range as its hash."""
+    patch.setattr(MerkleTree, "is_built", lambda self, partition: True)
+
+
+def hashes_replace_a_silent_sender(patch: pytest.MonkeyPatch) -> None:
+    """Compare the hashes of a range only if some of its records have arrived."""
+    find_unmatched = scan.find_unmatched
+
+    def among_sent(pages: Any, horizon: Any) -> dict[str, set[int]]:
+        sent = {entry.partition for page in pages.values() for entry in page.entries}
+        unmatched = find_unmatched(pages, horizon)
+        return {node: left for node, ranges in unmatched.items() if (left := ranges & sent)}
+
+    patch.setattr(scan, "find_unmatched", among_sent)

@@ -22,6 +22,7 @@ from tests.simulation.options import CLOCK_FAULTS, Fault
 from tests.simulation.world.drills import Drills
 from tests.simulation.world.keys import Kind, kind_of
 from tests.simulation.world.progress import check_lasting_fault, check_records_shrink
+from tests.simulation.world.scan_drill import ScanDrill
 from tests.simulation.world.sole_user import SoleUser
 from tests.simulation.world.violation import Violation
 
@@ -73,6 +74,7 @@ class Epilogue:
                 raise Violation(6, key, f"a single client's last put reads back as {values}")
         world.check_final_state()
         Drills(world, user, rng).play()
+        ScanDrill(world, user).play()
 
     def _modify_twice(self, key: bytes) -> None:
         """Check that a read-modify-write and an overwrite each leave exactly one value."""

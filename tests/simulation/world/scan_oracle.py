@@ -1,15 +1,18 @@
-"""The checker for one scan or backup.
+"""The checkers for one scan or backup.
 
 A scan is not a snapshot, so it is bound only by what held before it started: the keys that then
-stayed unchanged, and the writes that had been acknowledged.
+stayed unchanged, and the writes that had been acknowledged. If the records stay unchanged and the
+nodes that respond are known, `MergeOracle` can check the exact result.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from functools import reduce
 from typing import TYPE_CHECKING
 
 from kvctl.sim.network import PERFECT
+from kvctl_node.causality.dvvset import EMPTY_OBJECT, merge_objects
 from tests.simulation.world.history import KeyHistory, PutState, Write
 from tests.simulation.world.oracle import decode_cached, sibling_dots_of
 from tests.simulation.world.quorums import QuorumRequirement
@@ -118,3 +121,34 @@ class ScanOracle:
             for host in self._world.hosts.values()
             if not host.retired
         )
+
+
+class MergeOracle:
+    """Every node's records of some plain keys, at the start of a scan that all nodes respond to.
+
+    The `faulty` nodes are the exception, and may respond to some pages or none.
+    """
+
+    def __init__(self, world: Simulation, keys: Sequence[bytes], faulty: Collection[str]) -> None:
+        self._world, self._faulty = world, faulty
+        self._before = {key: self._contents(key) for key in keys}
+
+    def check(self, entries: Sequence[tuple[bytes, bytes]]) -> None:
+        """Check the (key, content) pairs of a finished scan, except for keys that have changed."""
+        found = dict(entries)
+        if len(found) < len(entries):
+            raise Violation(33, b"", f"a scan returned {[key for key, _ in entries]}")
+        for key, contents in self._before.items():
+            healthy = [content for name, content in contents.items() if name not in self._faulty]
+            allowed = _merged_values(healthy), _merged_values(contents.values())
+            values = _merged_values([found.get(key, b"")])
+            if values not in allowed and contents == self._contents(key):
+                raise Violation(45, key, f"the scan returned {values} instead of {allowed[0]}")
+
+    def _contents(self, key: bytes) -> dict[str, bytes]:
+        return {name: self._world.content_at(name, key) for name in self._world.members()}
+
+
+def _merged_values(contents: Iterable[bytes]) -> set[bytes]:
+    merged = reduce(merge_objects, map(decode_cached, filter(None, contents)), EMPTY_OBJECT)
+    return {sibling.value for sibling in merged.siblings if sibling.value is not None}

@@ -43,6 +43,7 @@ INVARIANTS: Final = {
     42: "a node whose disk is full still serves as the source of a transfer",
     43: "a power failure loses only unsynced commits, and a false alarm loses nothing",
     44: "a record that the stale-disk check drops is in lost+found before the drop commits",
+    45: "a scan returns the merge of the records on all nodes that respond",
 }
 
 
