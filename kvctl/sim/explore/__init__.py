@@ -6,6 +6,7 @@ shrinks a failure by replaying it with fewer.
 
 * `search`: the decorator, which repeats and checks runs.
 * `systematic`: the single faults that follow the random runs, and the summary of their coverage.
+* `vacuous_pass`: the errors and warnings for a search that has tested nothing.
 * `shrinking`: the removal of faults from a failed run.
 * `report`: the exception of a failed test, and its hints.
 * `excuses`: the failures that are only notes.
@@ -35,6 +36,7 @@ shrinks a failure by replaying it with fewer.
 * `redis_patches`: simulated sockets for redis-py and valkey-py.
 * `polling`: `select.poll` for those sockets.
 * `celery_patches`: what Celery needs in order to run as several functions.
+* `asgi_patches`: the same for anyio and Starlette's test client.
 * `versions`: the error for a library whose private names have changed.
 * `event_loop`: asyncio on simulated time.
 * `threads`, `locks`, `signals`: their simulated versions.
@@ -42,6 +44,8 @@ shrinks a failure by replaying it with fewer.
 * `finalizers`: the collection of a run's garbage, which must not reach a real server.
 * `earlier_locks`: the search for locks that were created before the test.
 * `network_guard`: detection of real network I/O.
+* `earlier_threads`: the same for the Redis clients of threads from before the test.
+* `handoffs`: which of those threads have received work from a run.
 * `timeline`: the rows of a report. `locations` and `summaries` fill its columns.
 * `clocks`: simulated time and entropy for application code.
 * `builtin_hooks`: redirection of built-in functions in place.

@@ -16,7 +16,7 @@ Line = tuple[str, int]
 """A path and a line number."""
 NO_LINE: Line = ("", 0)
 _LIBRARIES = sys.stdlib_module_names - {"test"} | {"kvctl", "kvctl_node", "_pytest", "pluggy"}
-_REDIS_CLIENTS = ("redis", "valkey")
+REDIS_CLIENTS = ("redis", "valkey")
 _OMITTED_PATH = re.compile(
     r"(?:.*/(?:site|dist)-packages/|.*/(?=[^/]+/__init__\.py$)|.*/(?!__init__))"
 )
@@ -32,7 +32,7 @@ def is_application(module: str) -> bool:
 
 def is_redis_client(module: str) -> bool:
     """Return whether a module is part of redis-py or valkey-py."""
-    return module.partition(".")[0] in _REDIS_CLIENTS
+    return module.partition(".")[0] in REDIS_CLIENTS
 
 
 @cache

@@ -189,7 +189,7 @@ def _report_sharing(actor: Actor, holder: int, caller: FrameType) -> None:
 
 def await_real_threads() -> bool:
     """Return whether a thread outside the simulator soon releases a lock that a task waits for."""
-    may_change = _waiting and any(map(_is_real, threading.enumerate()))
+    may_change = _waiting and real_threads()
     for _ in range(round(REAL_THREAD_WAIT_S / _POLL_INTERVAL_S) if may_change else 1):
         for lock in _waiting.values():
             if lock._real.acquire(False):
@@ -198,6 +198,11 @@ def await_real_threads() -> bool:
                 return True
         threading.Event().wait(_POLL_INTERVAL_S)
     return False
+
+
+def real_threads() -> list[threading.Thread]:
+    """Return the threads that are outside the simulator, except for the calling one."""
+    return list(filter(_is_real, threading.enumerate()))
 
 
 def _is_real(thread: threading.Thread) -> bool:

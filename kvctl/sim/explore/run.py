@@ -88,7 +88,11 @@ class Run:
         self.failure: Failure | None = None
         self.escapes: dict[str, Escape] = {}
         """The first escape of each kind."""
-        self.has_requests = self.has_read_wall_clock = False
+        self.has_requests = self.has_function_requests = self.has_read_wall_clock = False
+        self.unstruck_requests = 0
+        """The number of requests that the test's own threads have sent during `sim.run`."""
+        self.bystander = ""
+        """The first thread outside the functions that seems to have sent a request for them."""
         self.pauses = 0
         """The number of functions that are paused now."""
         self.prepare_thread: Callable[[], None] = lambda: None
@@ -122,6 +126,23 @@ class Run:
         if not isinstance(self.scheduler, Driver):
             actor_of(self).abort(ClusterNeededError("the test uses kvctl's own client"))
         return self.scheduler
+
+    @property
+    def has_running_functions(self) -> bool:
+        return any(actor.process.number and not actor.task.done for actor in self.actors)
+
+    def count_request(self, actor: Actor) -> None:
+        """Record whether a fault can strike a request."""
+        self.has_requests = True
+        if actor.process.number:
+            self.has_function_requests = True
+            return
+        is_concurrent = self.has_running_functions
+        self.unstruck_requests += is_concurrent
+        # A thread can also do a function's work after `sim.run` has returned.
+        if is_concurrent or (actor.number and any(a.process.number for a in self.actors)):
+            place = f" ({actor.location})" if actor.location else ""
+            self.bystander = self.bystander or f"the test's thread {actor.task.name}{place}"
 
     def _hurry(self) -> Callable[[], object]:
         """Lower the network's latency. Return a function that restores it."""

@@ -19,11 +19,14 @@ from kvctl.cluster.argument_types import with_checked_arguments
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import SimulationError
+from kvctl.sim.explore.asgi_patches import simulated_asgi
 from kvctl.sim.explore.clocks import simulated_clocks
+from kvctl.sim.explore.earlier_threads import EarlierThreads
 from kvctl.sim.explore.excuses import describe, has_crashed, has_outage
 from kvctl.sim.explore.execution import execute
 from kvctl.sim.explore.faults import NODE_FAULTS, Kind, parse_kinds
 from kvctl.sim.explore.finalizers import finalize_garbage, manual_collections
+from kvctl.sim.explore.handoffs import context_sender
 from kvctl.sim.explore.locks import await_real_threads
 from kvctl.sim.explore.network_guard import NetworkPolicy, guard_network, reject_network_only
 from kvctl.sim.explore.patches import simulated_stdlib
@@ -37,7 +40,7 @@ from kvctl.sim.explore.replay_check import (
     keyless_requests,
 )
 from kvctl.sim.explore.report import report
-from kvctl.sim.explore.run import ClusterNeededError, Limits, Run, current_actor
+from kvctl.sim.explore.run import ClusterNeededError, Limits, Run, actor_of, current_actor
 from kvctl.sim.explore.runners import failing_subtests, is_failure, output_marker, wrap_test
 from kvctl.sim.explore.schedule import Schedule, parse_schedule
 from kvctl.sim.explore.shrinking import reruns, shrink, symptom
@@ -47,8 +50,8 @@ from kvctl.sim.explore.step_log import StepLog
 from kvctl.sim.explore.systematic import SystematicSearch
 from kvctl.sim.explore.threads import simulated_threads
 from kvctl.sim.explore.traced_async_client import TracedAsyncClient
+from kvctl.sim.explore.vacuous_pass import Evidence
 from kvctl.sim.notes import publish_coverage, publish_note
-from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError
@@ -140,7 +143,7 @@ def simulate(
         server = partial(simulated_redis, gateway_reason, has_node_faults=has_node_faults)
         with (
             server() if redis else nullcontext() as serve_redis,
-            _patched(network or ("deny" if redis else "warn"), has_redis=bool(redis)) as hooks,
+            _patched(network or ("deny" if redis else "warn"), stall_s, bool(redis)) as hooks,
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
             cluster = None if redis and not gateway_reason else config
@@ -163,21 +166,24 @@ def simulate(
 
 @contextmanager
 def _patched(
-    network: NetworkPolicy, *, has_redis: bool
-) -> Iterator[tuple[Callable[[], None], Callable[[], None], Callable[[str], None]]]:
-    """Patch the process. Yield the `collect_garbage`, `reset_clocks` and `mark_output` hooks."""
+    network: NetworkPolicy, stall_s: float, has_redis: bool
+) -> Iterator[tuple[Callable[[], None], Callable[[], None], Callable[[str], None], EarlierThreads]]:
+    """Patch the process. Yield the fields of `Search` from `collect_garbage` on."""
+    earlier_threads = EarlierThreads(network, stall_s)
     with (
         simulated_stdlib(),
         guard_network(network, has_redis=has_redis),
         failing_subtests(),
         simulated_clocks() as reset_clocks,
+        simulated_asgi(),
         simulated_threads(),
+        earlier_threads.guarding(),
         simulated_signals(),
         simulated_process_ids(),
         output_marker() as mark_output,
         manual_collections() as collect_garbage,
     ):
-        yield collect_garbage, reset_clocks, mark_output
+        yield collect_garbage, reset_clocks, mark_output, earlier_threads
 
 
 def _has_node_faults(kinds: Iterable[str], pinned: Schedule | None) -> bool:
@@ -225,6 +231,7 @@ class Search:
     collect_garbage: Callable[[], None]
     reset_clocks: Callable[[], None]
     mark_output: Callable[[str], None]
+    earlier_threads: EarlierThreads
     serve_redis: ServeRedis | None
     has_separate_pids: bool
     excuses_outages: bool
@@ -238,10 +245,7 @@ class Search:
     _cold_failure: BaseException | None = field(default=None, init=False)
     """A failure during a warm-up. It cannot be replayed, so any other failure is preferred."""
     _last_passed: Schedule | None = field(default=None, init=False)
-    _returned: set[str] = field(default_factory=set, init=False)
-    _errors: dict[str, BaseException] = field(default_factory=dict, init=False)
-    """The errors of functions in runs without faults."""
-    _has_requests: bool = field(default=False, init=False)
+    _evidence: Evidence = field(default_factory=Evidence, init=False)
     _reported_escapes: set[str] = field(default_factory=set, init=False)
 
     @contextmanager
@@ -286,7 +290,11 @@ class Search:
         if self._cold_failure:
             raise self._cold_failure
         self._warm_ups.check()
-        self._reject_vacuous_pass(runs)
+        busy_threads = self.earlier_threads.finish()
+        self._evidence.check(runs, has_redis=self.serve_redis is not None)
+        if kinds:
+            self._evidence.check_faults(busy_threads)
+            coverage += self._evidence.describe_unstruck()
         publish_coverage(coverage)
 
     def _try_random(self, plan: SearchPlan, number: int, runs: int) -> tuple[Schedule, StepLog]:
@@ -329,20 +337,8 @@ class Search:
             self._note(first, plan, number, has_expiry=False)
         elif first.failure:
             self._cold_failure = report(first, f"Run {number}", in_full=False)
-        self._record_outcomes(run)
+        self._evidence.record_outcomes(run)
         return run
-
-    def _record_outcomes(self, run: Run) -> None:
-        """Record which functions returned or raised an error, for `_reject_vacuous_pass`."""
-        for actor in run.actors[1:]:
-            task = actor.task
-            is_main_thread = actor.number == actor.process.number
-            if not is_main_thread or task.crashed:
-                continue
-            if task.error is None:
-                self._returned.add(task.name)
-            elif not run.schedule.faults:
-                self._errors[task.name] = task.error
 
     def _has_skipped_cleanup(self) -> bool:
         """Return whether a failed run has left state behind that would break the later runs.
@@ -400,23 +396,6 @@ class Search:
         if run.failure:
             raise report(run, "The replayed run", in_full=True)
 
-    def _reject_vacuous_pass(self, runs: int) -> None:
-        """Report a search that passed vacuously."""
-        returned, errors = self._returned, self._errors
-        if not returned:
-            raise SimulationError(
-                f"no function completed in {pluralize(runs, 'run')}",
-                hint="pass the code under test to `sim.run`, and check that it can succeed",
-            ) from next(iter(errors.values()), None)
-        if self.serve_redis and not self._has_requests:
-            raise SimulationError(
-                "the test sent no Redis command, so it checked nothing",
-                hint="check that the test settings do not replace Redis with an in-memory backend",
-            )
-        for name in sorted(errors.keys() - returned):
-            message = f"{name} never returned; even without faults, it raised {errors[name]!r}"
-            warnings.warn(message, RuntimeWarning, stacklevel=1)
-
     def _execute(self, schedule: Schedule, *, separate_pids: bool = False) -> Run:
         self.collect_garbage()
         self.reset_clocks()
@@ -424,7 +403,9 @@ class Search:
         run = Run(
             self.config, self.limits, schedule, self.relied_on_s, has_separate_pids=separate_pids
         )
+        self.earlier_threads.run = run
         self._run_test(run)
+        self.earlier_threads.check()
         if run.failure and isinstance(run.failure.error, ClusterNeededError):
             raise run.failure.error
         if run.failure and not is_failure(run.failure.error):
@@ -437,6 +418,7 @@ class Search:
         sim = Simulation(run, has_redis=self.serve_redis is not None)
 
         def prepare_thread() -> None:
+            context_sender.set(actor_of(run).task.name)
             simulated_connect.set(sim.client)
             simulated_connect_async.set(partial(TracedAsyncClient, run))
 
@@ -450,8 +432,8 @@ class Search:
 
     def _report_escapes(self, run: Run) -> None:
         """Warn outside the run, where the application cannot catch a warning that is an error."""
-        self._has_requests |= run.has_requests
-        if not self._has_requests:
+        self._evidence.record_requests(run)
+        if not self._evidence.has_requests:
             reject_network_only(run)
         for kind, (message, hint, line) in run.escapes.items():
             if kind not in self._reported_escapes:

@@ -39,7 +39,8 @@ def take_step(
     innermost = locate_caller()
     actor.site_location = innermost or actor.site_location
     actor.location = locate_caller(skips_wrappers=True) or innermost or actor.location
-    run.has_requests |= key is not None
+    if key is not None:
+        run.count_request(actor)
     actor.count_wait(wait_s)
     run.start_gate.on_step()
     fault = None

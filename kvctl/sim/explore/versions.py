@@ -21,6 +21,8 @@ TESTED_VERSIONS = {
     "redis": ("8.2.1",),
     "valkey": ("6.2.0",),
     "kombu": ("5.7.0",),
+    "anyio": ("4.16.0", "4.17.0"),
+    "starlette": ("1.11.2",),
 }
 
 
