@@ -73,9 +73,9 @@ class Handoffs:
             (asyncio.BaseEventLoop, "_call_soon", self._call_soon),
             (Thread, "start", self._start),
         ]
-        for owner in queue.Queue, _queue.SimpleQueue:
-            hooks += [(owner, name, self._put) for name in ("put", "put_nowait")]
-            hooks += [(owner, name, self._get) for name in ("get", "get_nowait")]
+        for kind in queue.Queue, _queue.SimpleQueue:
+            hooks += [(kind, name, self._put) for name in ("put", "put_nowait")]
+            hooks += [(kind, name, self._get) for name in ("get", "get_nowait")]
         with ExitStack() as stack:
             stack.enter_context(observe(threading.Condition, "notify", self._on_notify))
             for owner, name, hook in hooks:
