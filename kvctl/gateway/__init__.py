@@ -2,5 +2,6 @@
 
 The `redis` and `http` packages are the two gateways. `gateway_types` describes both to
 `kvctl.cluster.lifecycle.sidecars`, which starts and stops their processes. `settings` holds the
-Redis gateway's configuration, and the code that stores either gateway's settings.
+Redis gateway's configuration, and the code that stores either gateway's settings. `error_log` keeps
+the latest error replies of both.
 """

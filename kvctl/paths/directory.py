@@ -46,7 +46,14 @@ _KVCTL_ENTRIES = frozenset(
     | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER, SLOW_MOTION_FILE}
     | {REMOVALS_FILE}
 )
-_KVCTL_ENTRY_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-", "gateway-faults")
+_KVCTL_ENTRY_PREFIXES = (
+    ".cluster.json.",
+    ".format.",
+    ".version.",
+    "deferred-",
+    "gateway-errors",
+    "gateway-faults",
+)
 """The prefixes of the other files that kvctl creates in a cluster directory.
 
 kvctl never deletes an incomplete cluster directory that contains anything else.

@@ -22,7 +22,7 @@
 * `options`: the command-line options and configuration settings.
 * `checks`: implements `kvctl_check`.
 * `environment`: implements `kvctl_env`.
-* `failure_report`: adds events, faults and recent requests to the report of a failed test.
+* `failure_report`: adds requests, gateway errors, faults and events to a failed test's report.
 * `simulation_report`: shows the notes of `kvctl.simulate`, and shortens its captured output.
 
 pytest loads every installed plugin in every project, so the rest of kvctl is not imported until a

@@ -1,7 +1,7 @@
 """The report sections that describe a cluster's state after a test fails.
 
-The three sections show the test's last requests and responses, the nodes that are not up and the
-active faults with their hit counts, and the node events since the test started.
+The sections show the last requests of the test's clients, the error replies of the gateways, the
+nodes that are not up, the active faults with their hit counts, and the node events.
 """
 
 from __future__ import annotations
@@ -9,13 +9,18 @@ from __future__ import annotations
 import heapq
 from collections import deque
 from collections.abc import Iterator, Sequence
+from itertools import groupby
+from operator import attrgetter
 
+from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.api import Cluster
 from kvctl.cli.commands.events import format_event
 from kvctl.cli.commands.faults import FAULT_COLUMNS
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult, Version
 from kvctl.engine.reports import UP
+from kvctl.gateway.error_log import read_errors
+from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.processes.logs import read_events
 from kvctl.terminal.output import format_row
 from kvctl.text.escaping import escape_unprintable
@@ -29,6 +34,7 @@ from kvctl_node.protocol.client_messages import (
 )
 
 REQUESTS_MAX = 100
+GATEWAY_ERRORS_MAX = 40
 EVENTS_MAX = 40
 ELEMENTS_MAX = 5
 VALUE_CHARS_MAX = 40
@@ -42,11 +48,11 @@ def report_sections(
     `since_ms` is the wall-clock time at which the test started. `obtained_s` is the monotonic time
     at which it obtained the cluster, so any earlier request belongs to another test.
     """
-    sections = {
-        "last requests": _requests(cluster, obtained_s),
-        "faults": _faults(cluster),
-        "events": _events(cluster, since_ms),
-    }
+    sections = {"last requests": _requests(cluster, obtained_s)}
+    for gateway in GATEWAYS:
+        if lines := _gateway_errors(cluster, gateway.name, since_ms):
+            sections[f"errors from the {gateway.label}"] = iter(lines)
+    sections |= {"faults": _faults(cluster), "events": _events(cluster, since_ms)}
     return [(f"{name}: {title}", _section_text(lines)) for title, lines in sections.items()]
 
 
@@ -77,6 +83,22 @@ def _requests(cluster: Cluster, since_s: float) -> Iterator[str]:
     for number, pending in deque(merged, maxlen=REQUESTS_MAX):
         label = f"client {number}: " if len(histories) > 1 else ""
         yield label + format_request(pending)
+
+
+def _gateway_errors(cluster: Cluster, gateway: str, since_ms: int) -> list[str]:
+    """Return a line for each of the latest error replies, or for a series of equal ones."""
+    try:
+        errors = [
+            entry for entry in read_errors(cluster.directory, gateway) if entry.at_ms >= since_ms
+        ]
+    except StoreError:
+        return []  # The section on events says why the cluster is unavailable.
+    lines = []
+    for (request, error), series in groupby(errors, attrgetter("request", "error")):
+        first, *repeats = series
+        count = f" ({len(repeats) + 1} times)" if repeats else ""
+        lines.append(f"{format_local_time(first.at_ms)}  {request}: {error}{count}")
+    return list(map(escape_unprintable, lines[-GATEWAY_ERRORS_MAX:]))
 
 
 def _events(cluster: Cluster, since_ms: int) -> Iterator[str]:

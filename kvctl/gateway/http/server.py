@@ -17,7 +17,8 @@ from typing import Final
 from aiohttp import web
 from aiohttp.http_exceptions import LineTooLong
 
-from kvctl.errors import ClusterNotFoundError, ExitCode
+from kvctl.errors import ClusterNotFoundError, ExitCode, exit_code_of
+from kvctl.gateway.error_log import ErrorLog
 from kvctl.gateway.gateway_types import HTTP
 from kvctl.gateway.http.responses import HttpError, error_response
 from kvctl.gateway.http.routes import MANAGEMENT_PATHS, HttpApi, PagingClient
@@ -55,6 +56,7 @@ async def _run(directory: ClusterDirectory) -> None:
         client = await stack.enter_async_context(PagingClient(config, directory.keys))
         api = HttpApi(client, config, token=settings.token())
         connections = _Connections(SharedCounts(directory.path).claim)
+        connections.error_log = ErrorLog(directory, HTTP.name)
         plan = PlanFollower(directory, HTTP.name, connections.discard_requests)
         connections.follow(plan)
         server = await start_server(
@@ -83,6 +85,13 @@ class _Connections:
         self.interceptors = Interceptors(claim)
         self.handlers: set[asyncio.Task[None]] = set()
         """The tasks that are running a request, even if its client has disconnected."""
+        self.error_log: ErrorLog | None = None
+
+    def log_error(self, request: web.BaseRequest, error: StoreError, status: int) -> None:
+        """Log an error response, unless it only reports a missing key or an unmet condition."""
+        if self.error_log is not None and exit_code_of(error) != ExitCode.NO:
+            summary = f"{request.method} {request.rel_url.raw_path}"
+            self.error_log.add(summary, f"{status} {error.message}")
 
     def discard_requests(self) -> None:
         """Abandon the delayed and running requests, and close their connections."""
@@ -122,6 +131,7 @@ async def _handle(
             response = await api.respond(request)
         except StoreError as error:
             response = error_response(error)
+            connections.log_error(request, error, response.status)
         if is_counted:
             await _count_message(request, lambda: faults.replies)
     finally:
@@ -228,5 +238,6 @@ class _Connection(web.RequestHandler):
             hint = f"see deferred-{HTTP.sidecar}.log in the cluster's directory"
             error = HttpError(500, "defect", "internal error", hint=hint, exit_code=ExitCode.FAILED)
         response = error_response(error)
+        self._connections.log_error(request, error, response.status)
         response.force_close()
         return response

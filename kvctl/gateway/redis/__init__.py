@@ -26,4 +26,5 @@ All commands share the state in `command_context`, and those that write what the
 `read_modify_write`. `key_batch` is the interface that the cluster and a snapshot both implement.
 
 `server` also contains the process's main loop, and `counted_faults` applies `link --first N`.
+`error_replies` describes each refused command for the gateway's error log.
 """

@@ -53,7 +53,7 @@ def dispatch(gateway: GatewayContext, session: RedisSession, arguments: list[byt
     if command is None:
         name = name.upper()
         command = COMMANDS.get(name)
-    reply = session.reserve_reply()
+    reply = session.reserve_reply(arguments)
     if not session.authenticated and name not in NO_AUTH_COMMANDS:
         reply.set_error("Authentication required.", "NOAUTH")
         return

@@ -18,18 +18,21 @@ import math
 import selectors
 import socket
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack
+from functools import partial
 from typing import Final
 
 from kvctl.client.batch import Batch
 from kvctl.client.client import ExemptClient
 from kvctl.client.clock import monotonic
 from kvctl.errors import ClusterNotFoundError
+from kvctl.gateway.error_log import ErrorLog
 from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.redis.command_context import GatewayContext
 from kvctl.gateway.redis.counted_faults import NOT_YET, apply_counted_faults
 from kvctl.gateway.redis.dispatch import COMMANDS, dispatch
+from kvctl.gateway.redis.error_replies import log_error_reply
 from kvctl.gateway.redis.key_scheduler import OPERATION_TIMEOUT_S
 from kvctl.gateway.redis.resp_encoder import error
 from kvctl.gateway.redis.resp_parser import FrameError
@@ -90,6 +93,7 @@ def run_gateway(directory: ClusterDirectory) -> None:
         if settings.scripts:
             gateway.scripts, gateway.script_worker = {}, script_worker
         server = GatewayServer(gateway, listener, selector, connections_max=connections_max)
+        server.on_error = partial(log_error_reply, ErrorLog(directory, REDIS.name))
         server.faults = ClientFaults(SharedCounts(directory.path).claim)
         plan = PlanFollower(directory, REDIS.name, discard_requests)
         server.set_faults(plan.poll())
@@ -152,6 +156,8 @@ class GatewayServer:
         """Open connections by session ID."""
         self._busy: dict[int, RedisConnection] = {}
         """Connections that have incomplete or unsent replies."""
+        self.on_error: Callable[[list[bytes] | None, bytes], None] | None = None
+        """The `on_error` of each new connection."""
         self.faults = ClientFaults()
         self._faulty: dict[int, RedisConnection] = {}
         """Connections that have a `FaultySocket`."""
@@ -264,6 +270,7 @@ class GatewayServer:
         connection = RedisConnection(
             sock, number, f"{host}:{port}", authenticated=needs_no_password
         )
+        connection.on_error = self.on_error
         self._connections[number] = self._gateway.sessions[number] = connection
         self._selector.register(sock, _READ, connection)
         if self.faults:

@@ -92,6 +92,8 @@ class RedisSession:
         self._start_exclusive: Callable[[], None] | None = None
         """The function that starts the exclusive command, if it has not started yet."""
         self.parser = RespParser()
+        self.on_error: Callable[[list[bytes] | None, bytes], None] | None = None
+        """Called with a command and its error reply, before that reply is sent."""
         self.set_authenticated(authenticated=authenticated)
 
     def reset(self) -> None:
@@ -122,9 +124,9 @@ class RedisSession:
         replies_max = 1 if self._is_exclusive else PENDING_REPLIES_MAX
         return len(self.replies) >= replies_max or len(self.unsent) >= UNSENT_BYTES_MAX
 
-    def reserve_reply(self) -> ReplySlot:
+    def reserve_reply(self, arguments: list[bytes] | None = None) -> ReplySlot:
         """Reserve a slot for the reply to the next command."""
-        reply = ReplySlot(self, self.protocol)
+        reply = ReplySlot(self, self.protocol, arguments)
         self.replies.append(reply)
         self._is_exclusive = False
         return reply
@@ -141,7 +143,11 @@ class RedisSession:
             if len(unsent) >= UNSENT_BYTES_MAX:
                 return
             unsent += data
-            if (rest := replies[0].rest) is None or (part := next(rest, None)) is None:
+            if (rest := replies[0].rest) is None:
+                reply = replies.popleft()
+                if data[:1] == b"-" and self.on_error is not None:
+                    self.on_error(reply.arguments, data)
+            elif (part := next(rest, None)) is None:
                 replies.popleft()
             else:
                 replies[0].data = part
@@ -156,6 +162,8 @@ class ReplySlot(msgspec.Struct, eq=False):
     session: RedisSession
     protocol: int
     """The protocol version when the command arrived. A later HELLO or RESET does not affect it."""
+    arguments: list[bytes] | None = None
+    """The command, or None if the input could not be parsed."""
     data: bytes | None = None
     """The encoded reply, or None until the command completes."""
     rest: Iterator[bytes] | None = None

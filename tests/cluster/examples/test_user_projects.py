@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 import tomllib
@@ -258,6 +259,53 @@ def test_worker_shares_a_cluster_and_failures_include_its_report(project: Projec
     assert "client 1: put first 'x'" in output
     assert "client 2: put second 'x'" in output
     assert "put earlier" not in output
+
+
+HIDES_GATEWAY_ERRORS = """
+import contextlib, os, urllib.request
+import pytest, redis
+
+@pytest.fixture
+def send(kvctl_env):
+    def send(*words):
+        with contextlib.suppress(redis.RedisError):
+            store.execute_command(*words)
+
+    with redis.from_url(os.environ["REDIS_URL"]) as store:
+        yield send
+
+def test_earlier(send):
+    send("LPUSH", "earlier", "x")
+
+def test_application(send):
+    secret = "-hunter" + "2"
+    for _ in range(3):
+        send("HSET", "user:1", "password", secret)
+    send("SET", "user:2", secret, "NX")
+    send("SET", "user:3", secret * 1000)
+    send("GET", "user:3")
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    for path, body in ("/kv/missing", None), ("/kv/user:4?ttl=never", secret.encode()):
+        url = os.environ["KVCTL_HTTP_URL"] + path
+        with contextlib.suppress(OSError):
+            direct.open(urllib.request.Request(url, body, method="PUT" if body else "GET"))
+    assert False
+"""
+
+
+@pytest.mark.ci
+def test_failure_report_lists_the_errors_that_the_application_hid(project: Project) -> None:
+    project.write("tests/test_app.py", HIDES_GATEWAY_ERRORS)
+    _, output = project.pytest("--kvctl-nodes", "1", "--tb", "short")
+    assert "1 failed, 1 passed" in output, output
+    report = output.partition("errors from the Redis gateway")[2].partition(": faults")[0]
+    requests = re.findall(r"(?m)^[\d:.]+  (.*?): (\w+) .*?( \(3 times\))?$", report)
+    assert requests == [
+        ("HSET", "ERR", " (3 times)"),
+        ("SET user:2", "ERR", ""),
+        ("PUT /kv/user:4", "400", ""),
+    ], output
+    assert "hunter2" not in output
 
 
 def test_failure_report_works_without_a_running_cluster() -> None:
