@@ -1,12 +1,14 @@
 """FastAPI's test client, wherever it was opened, against a handler with a one-crash bug."""
 
 import asyncio
+import re
 from contextlib import asynccontextmanager, contextmanager
 
 import pytest
 import redis.asyncio
 
 import kvctl
+from kvctl.manual.catalog import topic_text
 from kvctl.sim import notes
 from tests.support.redis_stand_in import redis_stand_in
 
@@ -206,3 +208,21 @@ def test_the_client_of_a_fixture_still_works_after_the_search():
         test(lambda sim: sim.run(lambda: client.get("/background")))()
         assert server.connections == 0
         assert client.get("/health").json() == "ok"
+
+
+@pytest.mark.ci
+def test_the_example_in_the_guide_passes_and_fails_as_it_says(server):
+    section = topic_text("simulate").partition("## Web frameworks")[2]
+    example = re.search(r"```python\n(.*?)```", section, re.DOTALL)[1]
+    example = example.replace("redis.Redis()", "server.client()").replace("runs=50", "runs=6")
+    handler = re.search(r"With `(.+)` as the handler", section)[1]
+
+    def run(source):
+        names = {"server": server, "__name__": "example"}
+        exec(source, names)
+        with contextmanager(names["client"].__wrapped__)() as client:
+            names["test_the_counter_always_expires"](client)
+
+    run(example)
+    with pytest.raises(AssertionError, match="crashes"):
+        run(re.sub(r"store\.pipeline.*", handler, example))

@@ -150,6 +150,10 @@ def sync_to_async(**options):
     return awaiting(lambda job: adapt(job, **options)())
 
 
+def anyio_to_thread():
+    return awaiting(pytest.importorskip("anyio.to_thread").run_sync)
+
+
 @contextmanager
 def django_client(sync_view):
     """Django's asyncio test client, with a view that runs the job."""
@@ -184,6 +188,7 @@ WAYS = {
     "to_thread": (partial(awaiting, lambda job: asyncio.to_thread(job)), OWN_THREAD),  # noqa: PLW0108
     "sync_to_async": (sync_to_async, OWN_THREAD),
     "sync_to_async_pool": (partial(sync_to_async, thread_sensitive=False), OWN_THREAD),
+    "anyio": (anyio_to_thread, OWN_THREAD),
     "django_sync_view": (partial(django_client, sync_view=True), OWN_THREAD),
     "django_async_view": (partial(django_client, sync_view=False), OWN_THREAD),
     "loop": (loop_thread, SHARED_THREAD),
@@ -224,9 +229,8 @@ def search(way, place, store, **options):
 @pytest.mark.sample("queue-test", "queue-before", ci="all")
 @pytest.mark.parametrize(("way", "place", "result"), CELLS)
 def test_no_way_passes_silently_or_reaches_the_server(server, way, place, result):
-    if "django" in repr(way) or "sync_to_async" in repr(way):
-        with way():  # Skip the test, or import the library, before the search.
-            pass
+    with way():  # Import any library before the search, or else skip the test.
+        pass
     expected = {
         FOUND: pytest.raises(AssertionError, match="the counter never expires"),
         WARNED: pytest.warns(RuntimeWarning, match="no fault struck the code under test"),
