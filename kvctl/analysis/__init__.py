@@ -3,7 +3,7 @@
 * `cluster_view`: the immutable view, the observations, and the reducer that applies them.
 * `availability`: which ranges can still be read and written. `impairments` interprets the faults,
   and `request_model` predicts the requests for one range.
-* `range_strip`: a stretch of the ring in token order, which shows a range's preference list.
+* `range_strip`: a stretch of the table of replicas, which shows a range's preference list.
 * `quorum_health`: whether every range has its quorums, for a health check.
 * `quorum_summary`: the quorum sizes at a consistency level.
 * `verdict`: one sentence about what is wrong with a cluster.
@@ -13,6 +13,7 @@
 * `typed_values`: how the parts of a counter or a set combine.
 * `stored_records`: a record as one node stores it. `copy_table` compares a key's records,
   and `key_verdict` sums up that comparison.
+* `hinted_keys`: the keys in one hint queue.
 * `merkle_diff`: where the Merkle trees of two nodes differ. `merkle_lookup` fetches the levels.
 * `divergence`: the ranges in which replicas differ, apart from writes in flight.
 * `divergent_keys`: the keys whose concurrent versions have not met. `record_sweep` reads the

@@ -1,4 +1,4 @@
-"""The strip: a stretch of the ring in token order, with the replicas of each range.
+"""The strip: a stretch of the table that gives each range's replicas, in token order.
 
     range      165    [166]  167    168    169
     replicas   n2     n1     n4     n2*    n3
@@ -21,7 +21,9 @@ from kvctl.text.width import cell_width, fit_to_width
 from kvctl_node.topology.active_ring import ActiveRing
 
 FALLBACK_MARK = "*"
-FALLBACK_LEGEND = f"{FALLBACK_MARK} fallbacks, in the order met"
+FALLBACK_LEGEND = f"If a replica is down, fallbacks ({FALLBACK_MARK}) are found clockwise"
+DYNAMO_NOTE = "Dynamo takes the next N nodes clockwise instead. The table keeps shares even."
+"""How the placement differs from the one in textbooks. It fits on a line of 80 columns."""
 _LABEL_WIDTH = 10
 _GAP = 1
 
@@ -66,14 +68,22 @@ class RangeStrip(NamedTuple):
         }
         return cls(owners, subject, ring.preference_list(subject).fallbacks, incoming)
 
-    def lines(self, width: int, label: Callable[[str], str] = str) -> list[list[StripCell]]:
-        """Draw as many ranges as fit in `width`, starting with the one before the subject.
+    def lines(
+        self, width: int, label: Callable[[str], str] = str, *, with_neighbors: bool = False
+    ) -> list[list[StripCell]]:
+        """Draw the ranges from the subject to its last fallback node, or as many as fit in `width`.
 
+        `with_neighbors` fills the width instead, starting with the range before the subject.
         `label` returns the width-stable text for a node.
         """
         ranges = len(self.owners)
+        if with_neighbors:
+            steps = range(-1, ranges - 1)
+        else:
+            distances = ((index - self.subject) % ranges for index in self._first_met().values())
+            steps = range(max(distances, default=0) + 1)
         # A column is never narrower than a number, so `width` ranges are more than enough.
-        nearby = [(self.subject + step) % ranges for step in range(-1, min(ranges - 1, width))]
+        nearby = [(self.subject + step) % ranges for step in steps[:width]]
         names = {name for index in nearby for name in self._nodes(index)}
         widest = max((cell_width(label(name)) for name in names), default=0)
         column = max(widest + len(FALLBACK_MARK), len(f"[{ranges - 1}]")) + _GAP

@@ -13,6 +13,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.analysis.cluster_view.observation import AutoscaleReport, ConflictScan, KeyConflict
+from kvctl.analysis.hinted_keys import HintedKeys, fetch_hinted_keys
 from kvctl.analysis.key_conflict import to_key_conflict
 from kvctl.analysis.key_history import Write
 from kvctl.analysis.merkle_diff import TreeComparison, TreePosition
@@ -120,6 +121,12 @@ class Lookups:
         except StoreError as error:
             return KeyReport(key, problem=error.message, history=history)
         return KeyReport(key, copies, history=history)
+
+    def hinted_keys(self, holder: str, target: str) -> HintedKeys:
+        """Fetch the first keys in the queue that `holder` has for `target`."""
+        assert isinstance(self._engine, BuiltinEngine), "no other engine lists hinted keys"
+        with self._engine.admin_client() as nodes:
+            return fetch_hinted_keys(nodes, holder, target)
 
     def autoscale(self) -> AutoscaleReport | None:
         """Return the autoscaler's state, or None if the engine has no autoscaler."""

@@ -27,6 +27,7 @@ from kvctl.analysis.cluster_view.observation import (
     KeyConflict,
     Observation,
 )
+from kvctl.analysis.hinted_keys import HintedKeys
 from kvctl.analysis.merkle_diff import LevelDiff, TreeComparison, TreePosition, trace_path
 from kvctl.client.results import make_version
 from kvctl.cluster.state.autoscale import AutoscaleDocument
@@ -45,7 +46,7 @@ from kvctl.engine.key_copies import KeyCopies
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
-from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
+from kvctl_node.protocol.admin_messages import HintKeyRow, HintKeysAnswer, PlanAnswer, ShareChange
 from tests.dashboard.scripted_feed import ScriptedFeed
 from tests.support.outdated import fail_as_outdated
 from tests.support.waiting import DEADLINE_S, async_attempts
@@ -176,9 +177,16 @@ class FakeLookups:
         self.copies: KeyCopies | None = None
         """The copies of any key."""
         self.history = KeyHistory()
+        self.hinted = [b"cart:7", b"user:2"]
+        """The first keys in any hint queue."""
+        self.hint_count = 40
 
     def key_report(self, key: str, *, with_history: bool) -> KeyReport:
         return KeyReport(key, self.copies, history=self.history if with_history else None)
+
+    def hinted_keys(self, holder: str, target: str) -> HintedKeys:
+        rows = tuple(HintKeyRow(key, 40) for key in self.hinted)
+        return HintedKeys(holder, target, HintKeysAnswer(keys=rows, count=self.hint_count))
 
     def conflicts(self) -> ConflictScan:
         self.queries.append("conflicts")

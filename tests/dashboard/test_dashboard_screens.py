@@ -156,7 +156,7 @@ def test_view_follows_the_cluster_and_repaints_only_on_changes() -> None:
             replace(node_response(name, now_ms[0]), version="0.2.0") for name in ("n1", "n2")
         ]
         await dashboard.observe(*responses)
-        assert not pane.picture.overlay.lines and pane.picture.marked is None
+        assert not pane.picture.overlay.lines
         assert "user:1" in dashboard.text, "the request stays in the list"
         assert "n1,n2 still run kvctl 0.2.0" in dashboard.notice
         assert "kvctl restart --all" in dashboard.notice

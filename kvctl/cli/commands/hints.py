@@ -31,7 +31,7 @@ def hints(
 
     In each row, the HOLDER node stores writes that the TARGET node missed, with one hint per key.
     If you pause delivery with `hold`, it stays paused until you use `release` or the holder
-    restarts.
+    restarts. To see the hinted keys, run `kvctl inspect --node HOLDER`.
 
     STATE is `delivering`, or what blocks the queue: `held`, `target down` (it is not responding),
     `unreachable` (from the holder), `target full` or `holder full` (a full disk), `target busy` or
@@ -56,6 +56,11 @@ def hints(
         for reason, queues in by_reason(blocked).items():
             count = pluralize(sum(queue.count for queue in queues), "hint is", "hints are")
             run.out.note_if_table(f"{count} waiting: {reason}")
+        if document.queues:
+            holder = document.queues[0].holder
+            run.out.note_if_table(
+                f"run `kvctl inspect --node {holder}` to list {holder}'s records and their hints"
+            )
     if isinstance(document, HintFilesDocument) and not all(row.files for row in document.queues):
         run.out.note_if_table(
             "Cassandra does not list the newest hints for an unreachable node until it is back"

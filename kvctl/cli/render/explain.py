@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from kvctl.analysis.range_strip import FALLBACK_LEGEND, RangeStrip, plain_lines
+from kvctl.analysis.range_strip import DYNAMO_NOTE, FALLBACK_LEGEND, RangeStrip, plain_lines
 from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
@@ -57,18 +57,17 @@ def explain_placement(
     ring = active.map
     name, position, partition = key.decode(), hash_of(key)[0], ring.partition_of(key)
     primaries, fallbacks = active.preference_list(partition)
-    others = f", then {', '.join(fallbacks)}" if fallbacks else ""
     yield f"1. Key {name!r} hashes to token {position:#018x} (MurmurHash3, on a ring of 2^64)."
     yield f"2. The token falls in range {partition}, one of {ring.partitions} equal token ranges."
-    yield f"3. The preference list for range {partition} is {', '.join(primaries)}{others}."
-    yield f"   The key belongs on the first N={ring.n} nodes on the list (its primary replicas)."
+    yield f"3. A table gives that range's primary replicas (N={ring.n}): {', '.join(primaries)}."
     yield from _draw_strip(RangeStrip.from_ring(active, partition), dcs, width)
-    yield "4. Ranges are assigned in advance to give each node a fair share (see `kvctl ring`)."
+    yield f"4. {DYNAMO_NOTE}"
+    yield "   It is computed in advance, and `kvctl ring` shows each node's share."
     yield (
         "   The replicas of a range are on different nodes, and in different zones if there are "
         "enough zones."
     )
-    yield "   Nodes share the preference lists by gossip, so any node can accept a request."
+    yield "   Nodes share the table by gossip, so any node can accept a request."
     if is_linearizable:
         yield (
             f"5. The key is linearizable, so every request waits for a majority of its primary "
@@ -95,10 +94,10 @@ def _draw_strip(strip: RangeStrip, dcs: Mapping[str, str], width: int) -> Iterat
 
     indent = " " * 5
     lines = plain_lines(strip.lines(min(width, STRIP_WIDTH_MAX) - len(indent), label))
-    yield "   This is the ring around that range, clockwise from left to right:"
     yield from (indent + line for line in lines)
     if strip.fallbacks:
-        yield indent + FALLBACK_LEGEND
+        yield f"   {FALLBACK_LEGEND}: {', '.join(strip.fallbacks)}."
+    yield "   The primary replicas and any fallback nodes form the key's preference list."
 
 
 def _explain_move(
@@ -154,7 +153,6 @@ def _explain_fallbacks(
             f"6. If a primary replica is unreachable, the first reachable fallback node{where}, if "
             "there is one, takes its place and stores a hint."
         )
-        yield "   Fallback nodes are chosen in the order they appear clockwise around the ring."
 
 
 def explain_ring(document: RingDocument, n: int, limits: Sequence[str] = ()) -> Iterator[str]:

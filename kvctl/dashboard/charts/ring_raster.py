@@ -137,10 +137,13 @@ class Arcs(NamedTuple):
     """For each range, the node in whose arc the range is drawn."""
     order: tuple[int, ...]
     """The ranges in clockwise drawing order."""
-    positions: tuple[float, ...]
-    """The ring position of each range."""
-    midpoints: Mapping[str, float]
-    """The ring position of the middle of each node's arc."""
+    extents: Mapping[str, tuple[float, float]]
+    """The ring positions at which each node's arc starts and ends."""
+
+    @property
+    def midpoints(self) -> dict[str, float]:
+        """The ring position of the middle of each node's arc."""
+        return {node: (start + end) / 2 for node, (start, end) in self.extents.items()}
 
 
 @lru_cache(maxsize=8)
@@ -163,9 +166,11 @@ def layout_arcs(
         arc_owners.append(owner)
         sort_keys.append((sector, ranks[owner], partition in moving, other_ranks, partition))
     order = tuple(key[-1] for key in sorted(sort_keys))
-    positions, arcs = [0.0] * ring.partitions, defaultdict[str, list[float]](list)
+    indexes = defaultdict[str, list[int]](list)
     for index, partition in enumerate(order):
-        positions[partition] = (index + 0.5) / ring.partitions
-        arcs[arc_owners[partition]].append(positions[partition])
-    midpoints = {node: (arc[0] + arc[-1]) / 2 for node, arc in arcs.items()}
-    return Arcs(tuple(arc_owners), order, tuple(positions), midpoints)
+        indexes[arc_owners[partition]].append(index)
+    extents = {
+        node: (arc[0] / ring.partitions, (arc[-1] + 1) / ring.partitions)
+        for node, arc in indexes.items()
+    }
+    return Arcs(tuple(arc_owners), order, extents)

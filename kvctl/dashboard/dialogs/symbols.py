@@ -17,7 +17,6 @@ from kvctl.dashboard.widgets.glyphs import (
     ELLIPSIS,
     EMPTY,
     FULL,
-    MARK,
     NOT_COUNTED,
     OK,
     UNREACHABLE,
@@ -44,9 +43,11 @@ _STATES = Symbol(
 )
 _AT_LEAST = Symbol("28+", "at least 28; a node that is not responding may have more", WARN)
 _NOT_MET = Symbol(NOT_MET, "concurrent versions that no node holds together yet", WARN)
-_ARC = Symbol("arc", "a node's share, with its ranges grouped together")
-_RANGE = Symbol("[166]", "the selected range; the ranges to its right are clockwise")
-_STRIP = (_RANGE, Symbol("n5*", "a fallback node, where the clockwise walk first meets it"))
+_ARC = Symbol("arc", "a node's share of the data; neighboring arcs are unrelated")
+_STRIP = (
+    Symbol("[166]", "the selected range, with its replicas below it"),
+    Symbol("n5*", "a fallback node: the next other node in the ranges that follow"),
+)
 _BY_PAGE: Mapping[str, Sequence[Symbol]] = {
     "overview": (
         Symbol(
@@ -55,7 +56,7 @@ _BY_PAGE: Mapping[str, Sequence[Symbol]] = {
         ),
         Symbol("n3 for n1", "n3 is the fallback node for n1, and stores a hint for it", WARN),
         _ARC,
-        Symbol("white mark", "the range of the located key or of the latest request", MARK),
+        Symbol("n4(2)", "n4 is the second of the nodes that store the located key", OK),
         _NOT_MET,
     ),
     "vnodes": _STRIP,
@@ -87,7 +88,7 @@ _BY_PAGE: Mapping[str, Sequence[Symbol]] = {
         Symbol(f"●──{UNREACHABLE}", "a message that was lost", BAD),
     ),
 }
-_BY_SURVEY_PAGE: Mapping[str, Sequence[Symbol]] = {"overview": (_ARC,), "key": (_RANGE,)}
+_BY_SURVEY_PAGE: Mapping[str, Sequence[Symbol]] = {"overview": (_ARC,)}
 _WITH_STATES = ("overview", "nodes", "lab")
 
 

@@ -17,43 +17,40 @@ from kvctl_node.ring.partitioner import hash_of
 class KeyPlace(NamedTuple):
     """A key's place on the ring."""
 
-    description: str
-    """The key's token and range, or the reason why they are unknown."""
-    replicas: tuple[str, ...] = ()
-    strip: RangeStrip | None = None
+    token: str
+    strip: RangeStrip
+    """The table of replicas, whose subject is the key's range."""
+
+    @property
+    def replicas(self) -> tuple[str, ...]:
+        return self.strip.owners[self.strip.subject]
 
 
-_UNKNOWN = KeyPlace("no node has reported the ring yet")
+_NO_RING = "no node has reported the ring yet"
 
 
-def place_key(view: ClusterView, key: str) -> KeyPlace:
-    """Locate `key` on the ring of either engine."""
+def place_key(view: ClusterView, key: str) -> KeyPlace | str:
+    """Locate `key` on the ring of either engine, or return the reason why its place is unknown."""
     if view.ring is None or view.is_ring_placeholder:
-        return _UNKNOWN
+        return _NO_RING
     if isinstance(view, SurveyedView):
         return _place_in_survey(view, key)
     index, digits = view.ring.partition_of(key.encode()), f"{hash_of(key.encode())[0]:016x}"
-    description = _describe(f"0x{digits[:4]}…{digits[-4:]}", index, view.ring.partitions)
-    return KeyPlace(description, view.ring.owners[index], strip_around(view, index))
+    return KeyPlace(f"0x{digits[:4]}…{digits[-4:]}", strip_around(view, index))
 
 
-def _place_in_survey(view: SurveyedView, key: str) -> KeyPlace:
+def _place_in_survey(view: SurveyedView, key: str) -> KeyPlace | str:
     survey = view.surveys[-1]
     if survey.ring is None:
-        return _UNKNOWN
+        return _NO_RING
     try:
         place = survey.ring.locate(key.encode())
     except InvalidRequestError as error:  # The key does not fit the keyspace's tables.
-        return KeyPlace(error.message)
+        return error.message
     if not place.primaries:
-        return KeyPlace(f"token {place.token} has no replicas")
+        return f"token {place.token} has no replicas"
     owners = [token_range.replicas for token_range in survey.ranges]
-    description = _describe(str(place.token), place.partition, len(owners))
-    return KeyPlace(description, tuple(place.primaries), RangeStrip(owners, place.partition))
-
-
-def _describe(token: str, index: int, ranges: int) -> str:
-    return f"token {token} is in range {index} of {ranges:,}"
+    return KeyPlace(str(place.token), RangeStrip(owners, place.partition))
 
 
 def scanned_conflict(view: ClusterView, key: str) -> KeyConflict | None:

@@ -1,29 +1,33 @@
-"""The hints page, which shows each hinted handoff queue and its drain rate."""
+"""The hints page, which shows each hinted handoff queue, and the keys in the selected one."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rich.text import Text
 from textual.app import ComposeResult
 from textual.containers import Container
 
-from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX
+from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX, ClusterView
+from kvctl.analysis.hinted_keys import HintedKeys
 from kvctl.cluster.hint_states import HintState
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem, node_menu_items
+from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.model.hint_queues import QueueStatus, hint_queues
-from kvctl.dashboard.pages.base import Page, panel
+from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.activity_pane import ActivityPane
 from kvctl.dashboard.widgets.convergence_text import describe_silence
 from kvctl.dashboard.widgets.fixed_table import Cell, Column, Row, column_widths
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
-from kvctl.dashboard.widgets.key_hints import cluster_key
-from kvctl.dashboard.widgets.load_chart import SCALE_WIDTH, peak_of, titled_chart, trend
+from kvctl.dashboard.widgets.hinted_key_table import HintedKeyTable
+from kvctl.dashboard.widgets.key_hints import Key, cluster_key
+from kvctl.dashboard.widgets.load_chart import peak_of, trend
 from kvctl.dashboard.widgets.node_rows import format_age, format_compact_bytes, format_count
 from kvctl.dashboard.widgets.sorted_table import SortedTable
-from kvctl.dashboard.widgets.wrapped_text import TextPane
+from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.plural import pluralize
+from kvctl_node.errors import StoreError
+from kvctl_node.protocol.admin_messages import HintKeysAnswer
 
 COLUMNS = (
     Column("HOLDER", 6),
@@ -39,6 +43,10 @@ COLUMNS = (
 _HOLD = MenuItem("h", "pause all hint delivery", ("hints", "hold"))
 _RELEASE = MenuItem("r", "resume all hint delivery", ("hints", "release"))
 _EVENT_KINDS = ("hint_stored", "hint_delivered", "hint_dropped")
+_LIST_KEY = Key(
+    "tab", "key list", about="Move between the queues and the keys in the selected one."
+)
+_OPEN_KEY = Key("enter", "open key", about="In the list of keys, open the selected key's page.")
 _INTRODUCTION = (
     "When a replica is unreachable, another node stores a hint",
     "for each key whose writes the replica misses, and delivers",
@@ -59,6 +67,8 @@ class HintsPage(Page):
     NAME = "hints"
     SUMMARY = "hinted handoff queues"
     KEYS = (
+        _OPEN_KEY,
+        _LIST_KEY,
         cluster_key(
             "f", "deliver now", "push", "Deliver the hints stored on the selected node now."
         ),
@@ -67,7 +77,8 @@ class HintsPage(Page):
     DEFAULT_CSS = """
     HintsPage #hint-queues { height: auto; min-height: 3; max-height: 50%; }
     HintsPage #hint-details { height: 1fr; }
-    HintsPage #hint-queue { height: 2fr; }
+    HintsPage #hint-queue { height: auto; }
+    HintsPage #hint-keys { height: 2fr; }
     .-low HintsPage #hint-details { display: none; }
     .-low HintsPage #hint-queues { max-height: 100%; }
     """
@@ -75,11 +86,13 @@ class HintsPage(Page):
     def __init__(self) -> None:
         super().__init__()
         self._queues: dict[str, QueueStatus] = {}
+        self._listing: HintedKeys | None = None
 
     def compose(self) -> ComposeResult:
         yield panel("hinted handoff queues", SortedTable(id="hint-queues"))
         with Container(id="hint-details"):
-            yield panel("selected queue", TextPane(id="hint-queue"))
+            yield panel("selected queue", WrappedText(id="hint-queue"))
+            yield panel("keys", HintedKeyTable(id="hint-keys"))
             yield panel("recent hint events", ActivityPane(_EVENT_KINDS, id="hint-events"))
 
     @property
@@ -90,6 +103,54 @@ class HintsPage(Page):
     def row_nodes(self, key: str) -> Sequence[str]:
         """Return the target node of a queue."""
         return [self._queues[key].target] if key in self._queues else []
+
+    @property
+    def selected_key(self) -> str:
+        """The key under the cursor of the list of keys."""
+        return self.query_one(HintedKeyTable).cursor_key
+
+    @property
+    def offered_keys(self) -> tuple[Key, ...]:
+        keys = self.query_one(HintedKeyTable)
+        if not keys.rows:
+            return tuple(key for key in self.KEYS if key not in (_OPEN_KEY, _LIST_KEY))
+        hidden = _LIST_KEY if keys.has_focus else _OPEN_KEY
+        return tuple(key for key in self.KEYS if key != hidden)
+
+    def on_descendant_focus(self) -> None:
+        """Repaint, because the keys on offer depend on the focus."""
+        self.revision += 1
+        self.host.paint()
+
+    # ------------------------------------------------------------ lookups
+
+    def lookup(self, view: ClusterView) -> Lookup | None:
+        """List the keys in the selected queue, if it has any and its holder is responding."""
+        queue = self.queue
+        if queue is None or not queue.pending or queue.state == HintState.STALE:
+            return None
+        return lambda reader: reader.hinted_keys(queue.holder, queue.target)
+
+    @property
+    def awaits_recovery(self) -> bool:
+        """Always true, because a lookup is slow only while it waits for a node."""
+        return True
+
+    def receive_lookup(self, result: object) -> None:
+        assert isinstance(result, HintedKeys)
+        self._listing = result
+        self.revision += 1
+        self.host.paint()
+
+    def on_lookup_failed(self, error: StoreError) -> None:
+        """Show the failure in place of the keys, which are no longer known."""
+        if (queue := self.queue) is not None:
+            self.receive_lookup(HintedKeys(queue.holder, queue.target, problem=error.message))
+
+    def reset_lookups(self) -> None:
+        self._listing = None
+
+    # ------------------------------------------------------------ painting
 
     def paint(self, context: RenderContext) -> None:
         self._queues = {
@@ -108,13 +169,50 @@ class HintsPage(Page):
             for key, queue in self._queues.items()
         ]
         self.table.show(COLUMNS, rows, context.empty_message(describe_no_hints(context)))
-        pane, queue = self.query_one("#hint-queue", TextPane), self.queue
+        pane, queue = self.query_one("#hint-queue", WrappedText), self.queue
         pane.border_title = "hinted handoff" if queue is None else "selected queue"
         if queue is None:
             pane.show(*_INTRODUCTION, *(() if context.read_only else _EXERCISE))
         else:
-            pane.show(*_queue_lines(context, queue, *pane.size))
+            pane.show(_describe_queue(queue) + _describe_other_holders(context, queue))
+        self._paint_keys(context, queue)
         self.query_one(ActivityPane).paint(context)
+
+    def _paint_keys(self, context: RenderContext, queue: QueueStatus | None) -> None:
+        table = self.query_one(HintedKeyTable)
+        if queue is None and table.has_focus:
+            self.focus_main_widget()
+        table.display = queue is not None
+        if queue is None:
+            table.paint(None, "")
+            return
+        self.hasten_lookup((queue.holder, queue.target, queue.pending))
+        head, problem = self._keys_of(context, queue)
+        table.paint(head, problem or "none")
+        title = f"keys whose writes {queue.target} missed"
+        if head is not None and head.count > len(head.keys):
+            title += f" (the first {len(head.keys)}; {head.count - len(head.keys):,} not shown)"
+        if title != table.border_title:
+            table.border_title = title
+
+    def _keys_of(
+        self, context: RenderContext, queue: QueueStatus
+    ) -> tuple[HintKeysAnswer | None, str]:
+        """Return the head of the queue, or else the reason why its keys are unknown."""
+        if not queue.pending:
+            self._listing = None
+            return None, ""
+        if context.kind is FeedKind.REPLAY:
+            return None, "a recording contains only counts"
+        if queue.state == HintState.STALE:
+            self._listing = None
+            return None, f"unknown, because {queue.holder} is not responding"
+        listing = self._listing
+        if listing is None or (listing.holder, listing.target) != (queue.holder, queue.target):
+            return None, "press Space to unfreeze the display" if context.frozen else "loading..."
+        return listing.head, listing.problem
+
+    # ------------------------------------------------------------ actions
 
     def action_push(self) -> None:
         """Deliver the hints of the holder under the cursor."""
@@ -190,26 +288,15 @@ def _state_style(queue: QueueStatus) -> str:
     return BAD if queue.is_blocked else OK
 
 
-def _queue_lines(context: RenderContext, queue: QueueStatus, width: int, height: int) -> list[Text]:
-    """Say what a queue is waiting for, and chart its length if there is room."""
-    lines = [Text(_describe_queue(queue))]
-    plot_height = height - 3
-    if plot_height < 2 or width <= SCALE_WIDTH:
-        return lines
-    counts = [row.count for _, row in queue.history.told]
-    lines += titled_chart(
-        "pending hints", counts, lambda n: format_count(round(n)), WARN, (width, plot_height)
-    )
-    first, last = (
-        f"{format_age(max(0, context.now_ms - at_ms))} ago"
-        for at_ms in (queue.history.told[0][0], queue.history.at_ms)
-    )
-    times = " " * SCALE_WIDTH + first + last.rjust(width - SCALE_WIDTH - len(first))
-    return [*lines, Text(times, DIM)]
-
-
 def _describe_queue(queue: QueueStatus) -> str:
     if not queue.pending:
         return f"{queue.holder} has no more hints for {queue.target}."
     summary = f"{queue.holder} has {pluralize(queue.pending, 'hint')} for {queue.target}"
     return summary + (f", but {queue.reason}." if queue.is_blocked else " and is sending them.")
+
+
+def _describe_other_holders(context: RenderContext, queue: QueueStatus) -> str:
+    """Point out that the selected queue is only a part of what its target has missed."""
+    queues = hint_queues(context.view)
+    total = sum(other.pending for other in queues if other.target == queue.target)
+    return f" Other holders have {total - queue.pending:,} more." if total > queue.pending else ""

@@ -40,7 +40,7 @@ from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, ELLIPSIS, OK, WARN
 from kvctl.dashboard.widgets.history_pane import HistoryPane
 from kvctl.dashboard.widgets.key_hints import Key
-from kvctl.dashboard.widgets.strip_pane import StripPane
+from kvctl.dashboard.widgets.placement_panes import PlacementPane
 from kvctl.dashboard.widgets.wrapped_text import WrappedText, last_size
 from kvctl.engine.key_copies import KeyCopies
 from kvctl.text.dots import format_dot
@@ -51,7 +51,7 @@ HIGHLIGHT_S = 3.0
 SCROLL_STEP = 10
 """The number of characters by which an arrow key scrolls the values."""
 MENU_VALUE_MAX = 20_000
-STRIP_LINES_MIN = 5
+STRIP_LINES_MIN = 6
 _BELOW_STRIP_LINES = 14
 """The lines that the verdict, the copies, the history and their borders need."""
 _VERDICT_STYLES = {"converged": OK, "absent": DIM, "unknown": BAD}
@@ -91,7 +91,7 @@ class KeyPage(Page):
 
     def compose(self) -> ComposeResult:
         yield WrappedText(id="key-verdict")
-        yield panel("ring", StripPane(id="key-strip"))
+        yield panel("how the key finds its replicas", PlacementPane(id="key-strip"))
         with Vertical(id="key-body"):
             table = FixedTable(id="key-copies")
             table.styles.max_height = f"{self.COPIES_SHARE_MAX:.0%}"
@@ -194,7 +194,7 @@ class KeyPage(Page):
         verdict = self.query_one("#key-verdict", WrappedText)
         self.query_one("#key-body").display = bool(self.key)
         if not self.key:
-            self.query_one(StripPane).display = False
+            self.query_one(PlacementPane).display = False
             verdict.show(Text("no key is selected; press w to enter one", DIM))
             return
         self.hasten_lookup(self.change_fingerprint(context.view))
@@ -202,7 +202,7 @@ class KeyPage(Page):
         name = clip(self.key, max(20, self.app.size.width // 3))
         verdict.show(Text.assemble((name, "bold"), "  ", self._verdict(context)))
         self._paint_strip(context, place)
-        self._paint_copies(context, place)
+        self._paint_copies(context, () if isinstance(place, str) else place.replicas)
         self._paint_history(context)
 
     @property
@@ -220,24 +220,18 @@ class KeyPage(Page):
             return "a recording does not contain the nodes' copies", DIM
         return "press Space to unfreeze the display" if context.frozen else "loading...", DIM
 
-    def _paint_strip(self, context: RenderContext, place: KeyPlace) -> None:
-        pane, height = (
-            self.query_one(StripPane),
-            self.query_ancestor("#pages", Container).size.height,
-        )
+    def _paint_strip(self, context: RenderContext, place: KeyPlace | str) -> None:
+        pane = self.query_one(PlacementPane)
+        height = self.query_ancestor("#pages", Container).size.height
         pane.display = height >= self.STRIP_PAGE_HEIGHT_MIN
-        if place.strip is None:
-            pane.show_problem(place.description)
-            return
         pane.paint(
             context,
-            place.strip,
-            place.description,
+            place,
             lines_max=max(STRIP_LINES_MIN, height - _BELOW_STRIP_LINES),
             is_linearizable=self.key.startswith(context.view.linearizable),
         )
 
-    def _paint_copies(self, context: RenderContext, place: KeyPlace) -> None:
+    def _paint_copies(self, context: RenderContext, replicas: Sequence[str]) -> None:
         table, copies = self.table, self._copies
         width = last_size(table).width or self.app.size.width
         if context.side_names:
@@ -245,7 +239,7 @@ class KeyPage(Page):
         inputs = (copies or context, self.key, width, self._value_start)
         if self._copy_table is None or inputs != self._layout_inputs:
             if copies is None:
-                groups = partial(_observed_groups, context, self.key, place.replicas)
+                groups = partial(_observed_groups, context, self.key, replicas)
             else:
                 groups = partial(copy_groups, copies)
             self._layout_inputs = inputs

@@ -32,8 +32,9 @@ from kvctl.dashboard.widgets.fixed_table import Column, FixedTable, Row
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.node_detail import NodeDetail
 from kvctl.dashboard.widgets.node_rows import NODE_COLUMNS, gossip_table, node_rows
+from kvctl.dashboard.widgets.placement_panes import MarkedKeyPane
 from kvctl.dashboard.widgets.request_rows import OPERATION_COLUMNS, operation_key, operation_rows
-from kvctl.dashboard.widgets.ring_pane import RingPane
+from kvctl.dashboard.widgets.ring_pane import RING_TITLE, RingPane
 from kvctl.dashboard.widgets.ring_picture import ring_picture
 from kvctl.dashboard.widgets.sorted_table import HeadTable, SortedTable
 from kvctl.dashboard.widgets.summary_panes import (
@@ -54,7 +55,6 @@ OUTAGES_EXPLAINED_MAX = 2
 """The maximum number of node outages that this page's help explains."""
 NO_REQUESTS = "no requests since the dashboard started"
 NO_REQUESTS_SINCE_RESET = "no requests since the reset"
-RING_TITLE = "each node's share (ranges grouped)"
 STATES_TITLE = "gossip state (h: heartbeat counters)"
 COUNTERS_TITLE = "newest heartbeat counter that each observer has received"
 EXPAND_HINT = " (press Tab to expand)"
@@ -70,7 +70,7 @@ class OverviewPage(Page):
     SUMMARY = "ring, gossip, conflicts, hints and repair"
     KEYS = (
         # `keymap` binds `w` and `c` for all pages.
-        Key("w", "locate", about="Open a key's page, and mark the key on the ring."),
+        Key("w", "locate", about="Open a key's page, and mark its replicas here."),
         Key("v", "vnodes", "app.show_page('vnodes')", about="Show each node's virtual nodes."),
         Key(
             "h",
@@ -102,9 +102,10 @@ class OverviewPage(Page):
         """Whether the gossip matrix shows heartbeat counters instead of states."""
 
     def compose(self) -> ComposeResult:
+        yield MarkedKeyPane()
         with Container(id="overview-top"):
             ring = panel(RING_TITLE, RingPane(id="ring"))
-            ring.border_subtitle = "v: ranges in token order"
+            ring.border_subtitle = "v: the ring in token order"
             yield ring
             with Container(id="overview-tables"):
                 yield panel("nodes", SortedTable(id="nodes"))
@@ -142,7 +143,7 @@ class OverviewPage(Page):
 
     @property
     def selected_key(self) -> str:
-        """The key of the selected request, or else the key that is marked on the ring."""
+        """The key of the selected request, or else the located key."""
         operation = self._selected_request(self.host.view)
         return self.located_key if operation is None else operation.key
 
@@ -261,6 +262,7 @@ class OverviewPage(Page):
         """
         details = self.query(NodeDetail)
         page_height = self.query_ancestor("#pages", Container).size.height
+        page_height -= self.query_one(MarkedKeyPane).line_count
         layout = OverviewLayout(*self.app.size, page_height, has_details=bool(details))
         columns, ring = layout.columns, self.query_one(RingPane)
         if columns != self._columns:
@@ -277,6 +279,7 @@ class OverviewPage(Page):
 
     def lay_out(self, context: RenderContext) -> int:
         """List the active faults, and size all panes. Return the height of the summaries."""
+        self.query_one(MarkedKeyPane).paint(context, self.located_key)
         layout = self._arrange_columns()
         used = self.query_one(FaultPane).paint(context, self.selected_node, layout.fault_lines_max)
         stack = self.query_one("#overview-tables").query_children(FixedTable)

@@ -19,22 +19,20 @@ from kvctl.dashboard.model.explanations import Explanation
 from kvctl.dashboard.model.overview_layout import SUMMARIES, SUMMARY_LINES
 from kvctl.dashboard.model.surveyed_view import SurveyedView
 from kvctl.dashboard.pages.base import Page, panel
-from kvctl.dashboard.pages.overview import RING_TITLE, OverviewPage
+from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets import survey_rows as rows
 from kvctl.dashboard.widgets.fault_pane import FaultPane
 from kvctl.dashboard.widgets.fixed_table import Column, FixedTable, Row
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN
+from kvctl.dashboard.widgets.glyphs import BAD
 from kvctl.dashboard.widgets.key_hints import cluster_key
-from kvctl.dashboard.widgets.ring_pane import RingOverlay, RingPane, RingPicture
+from kvctl.dashboard.widgets.placement_panes import MarkedKeyPane
+from kvctl.dashboard.widgets.ring_pane import RING_TITLE, RingOverlay, RingPane, RingPicture
 from kvctl.dashboard.widgets.ring_picture import ring_labels
 from kvctl.dashboard.widgets.sorted_table import HeadTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.engine.protocols import Ring
 from kvctl.engine.reports import describe_unavailable
 from kvctl.manual.pages import section
-from kvctl.text.width import clip
-from kvctl_node.errors import InvalidRequestError
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 
 RING_SLICES = 512
@@ -60,6 +58,7 @@ class SurveyOverviewPage(_ManualHelp, OverviewPage):
     DEFAULT_CSS = "SurveyOverviewPage #summaries FixedTable { height: 100%; }"
 
     def compose(self) -> ComposeResult:
+        yield MarkedKeyPane()
         with Container(id="overview-top"):
             yield panel(RING_TITLE, RingPane(id="ring"))
             with Container(id="overview-tables"):
@@ -104,7 +103,6 @@ class SurveyOverviewPage(_ManualHelp, OverviewPage):
         indexes = [bisect_left(ends, position * ends[-1]) for position in ring_strip(RING_SLICES)]
         owners = tuple(view.ring.owners[index] for index in indexes)
         arcs = layout_arcs(PartitionMap(1, NO_PREVIOUS, view.ring.members, owners))
-        caption = _key_caption(survey.ring, self.located_key) if self.located_key else ()
         labels = ring_labels(context, arcs.midpoints, {}, self.selected_node)
         health = context.health(self.selected_node)
         return RingPicture(
@@ -112,7 +110,7 @@ class SurveyOverviewPage(_ManualHelp, OverviewPage):
             context.node_indexes,
             context.use_symbols,
             tuple(health[index] for index in indexes),
-            overlay=RingOverlay(caption, labels),
+            overlay=RingOverlay(labels=labels),
             offline=context.offline,
             sides=context.side_names,
             rim_side=context.side_name(self.selected_node),
@@ -128,15 +126,6 @@ def _caveats(view: SurveyedView) -> list[Text]:
         more = len(lines) - OUTAGE_LINES_MAX + 1
         lines[-more:] = [Text(f"{more} more keyspaces are unavailable; see `kvctl status`", BAD)]
     return [*lines, *([Text(survey.caveat)] if survey.caveat else [])]
-
-
-def _key_caption(ring: Ring, key: str) -> tuple[tuple[str, str], ...]:
-    title = clip(key, 14), "bold"
-    try:
-        replicas = ring.locate(key.encode()).primaries
-    except InvalidRequestError:  # The key does not fit the keyspace's tables.
-        return title, ("key type does", DIM), ("not match", DIM)
-    return title, ("replicas:", DIM), *((name, WARN) for name in replicas)
 
 
 class TablePage(_ManualHelp, Page):

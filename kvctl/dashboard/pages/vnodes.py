@@ -22,6 +22,7 @@ from kvctl.dashboard.widgets.fixed_table import Cell, Column, FixedTable, Row, c
 from kvctl.dashboard.widgets.glyphs import DIM, THICK_LINE
 from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.node_rows import full_name, is_listed, name_color
+from kvctl.dashboard.widgets.placement_panes import MarkedKeyPane
 from kvctl.dashboard.widgets.range_grid import CURSOR_MARK, KEY_MARK, MARKS, RangeGrid, legend_line
 from kvctl.dashboard.widgets.strip_pane import StripPane
 from kvctl.dashboard.widgets.wrapped_text import WrappedText, last_size
@@ -119,6 +120,7 @@ class VnodesPage(Page):
         """The located key at the last paint. The cursor jumps to a key's range only once."""
 
     def compose(self) -> ComposeResult:
+        yield MarkedKeyPane()
         with Horizontal():
             yield panel("token ranges", RangeGrid(id="range-grid"))
             with Vertical(id="vnode-notes"):
@@ -130,6 +132,10 @@ class VnodesPage(Page):
     @property
     def uses_arrow_keys(self) -> bool:
         return self.query_one(RangeGrid).has_focus
+
+    @property
+    def _located_key(self) -> str:
+        return self.app.query_one(OverviewPage).located_key
 
     def action_move(self, by: int) -> None:
         self.query_one(RangeGrid).move(by)
@@ -144,6 +150,7 @@ class VnodesPage(Page):
 
     def paint(self, context: RenderContext) -> None:
         view, table = context.view, self.table
+        self.query_one(MarkedKeyPane).paint(context, self._located_key)
         if view.ring is None or view.is_ring_placeholder:
             table.show(COLUMNS, [], "no node has reported the ring yet")
             self.query_one(RangeGrid).show()
@@ -160,7 +167,7 @@ class VnodesPage(Page):
         roles = range_roles(context.view, node, context.now_ms)
         marks = [MARKS[role] for role in roles]
         legend = role_legend(context, node, Counter(roles))
-        grid, key = self.query_one(RangeGrid), self.app.query_one(OverviewPage).located_key
+        grid, key = self.query_one(RangeGrid), self._located_key
         located = ring.partition_of(key.encode("utf-8")) if key else None
         if located is not None and key != self._shown_key:
             grid.cursor = located
@@ -188,7 +195,7 @@ class VnodesPage(Page):
         beside.display = not below.display and height >= STRIP_HEIGHT_MIN
         self.set_class(beside.display, "-side-strip")
         pane = below if below.display else beside
-        pane.paint(context, strip, f"around range {index}", lines_max=height // 4)
+        pane.paint(context, strip, lines_max=height // 4)
 
     def _paint_legend(self, legend: list[Text], replicas: int) -> None:
         """Show the legend, followed by the longest definition that fits."""

@@ -10,12 +10,14 @@ Building blocks:
 
 Page content:
 
-* `ring_pane`: the token ring. `ring_picture` chooses its content, and `ring_legend` has its legend.
+* `ring_pane`: the nodes' shares. `ring_picture` chooses its content, and `ring_legend` explains it.
 * `range_grid`: the token ranges in token order. `strip_pane` shows the replicas of a few.
+* `placement_panes`: the steps from a key to its replicas.
 * `copy_rows`: each node's copy of one key. `history_pane` shows the key's history.
 * `summary_panes`: the overview's conflicts, hint queues and repairs.
 * `convergence_text`: whether the replicas agree, and what repairs them.
 * `request_rows`: rows for the recent requests.
+* `hinted_key_table`: the keys in one hint queue.
 * `activity_pane`: the latest events about one topic.
 * `node_rows`: rows for the node table and the gossip matrix.
 * `survey_rows`: rows for the tables of an engine that is polled through surveys.

@@ -40,15 +40,15 @@ def chart_lines(
     buckets = buckets[-BUCKETS_MIN * max(1, -((unused - len(buckets)) // BUCKETS_MIN)) :]
     rates, slowest = [item.rate for item in buckets], [item.slowest_ms for item in buckets]
     size = (width, plot_height)
-    latency = titled_chart("max latency", slowest, format_latency, LATENCY_COLOR, size)
+    latency = _titled_chart("max latency", slowest, format_latency, LATENCY_COLOR, size)
     return [
-        *titled_chart("throughput", rates, _format_rate, OK, size),
+        *_titled_chart("throughput", rates, _format_rate, OK, size),
         *(latency if has_latency else ()),
         *_time_axis(buckets, plot_width),
     ]
 
 
-def titled_chart(
+def _titled_chart(
     title: str,
     values: Sequence[float | None],
     format_value: Callable[[float], str],

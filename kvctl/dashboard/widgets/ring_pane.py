@@ -1,4 +1,4 @@
-"""The token ring, with one arc per node in the node's color, and a rim that shows range health.
+"""The nodes' shares of the token ring, with one arc per node, and a rim that shows range health.
 
 The length of an arc is the share of the ring that the node owns. The rim is dim next to healthy
 ranges, amber next to degraded ones, red where requests fail, and pale where ranges are being
@@ -6,14 +6,17 @@ streamed. Each character cell has two pixels. Without colors, an arc shows its n
 the rim shows the symbols of `Rim`. The arc of a node that is not responding is dark gray. During
 a network partition, an arc has the color of its side.
 
-The center names the located key or the latest request. The key's range is white, and lines lead
-from that range or from the coordinator to the nodes involved.
+The arcs are not positions on the ring, and a key's replicas are not neighboring arcs. Gaps
+therefore separate the arcs, and no key is drawn on one. The center names the located key or the
+latest request, and lines lead from the request's coordinator to the nodes involved.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
+from operator import itemgetter
 from typing import NamedTuple
 
 from rich.segment import Segment
@@ -39,7 +42,6 @@ from kvctl.dashboard.widgets.glyphs import (
     DIM,
     FULL,
     INK,
-    MARK,
     OFFLINE,
     node_color,
     node_symbol,
@@ -58,8 +60,9 @@ from kvctl.text.width import cell_width, stabilize_width, truncate, truncate_mid
 
 STRIP_HEIGHT_MAX = 3
 """The height below which the ring is drawn as a horizontal strip."""
-MARK_HALF_WIDTH = 0.006
-"""How far the highlight extends to each side of its range, as a fraction of the ring."""
+RING_TITLE = "node shares, not ring positions"
+GAP_PIXELS, GAP_SHARE_MAX = 2.5, 0.2
+"""The width of the gap at the end of an arc, and the largest part of the arc that it may take."""
 
 LEGEND_HEIGHT = 2
 LEGEND_PANE_HEIGHT_MIN = 14
@@ -105,9 +108,6 @@ class RingPicture(NamedTuple):
     """The health of each range."""
     moving: frozenset[int] = frozenset()
     """The ranges that are still being streamed to new replicas."""
-
-    marked: int | None = None
-    """The range of the displayed key or request."""
     overlay: RingOverlay = RingOverlay()
     route: str = ""
     """A text version of the overlay's lines, shown below a strip."""
@@ -117,8 +117,8 @@ class RingPicture(NamedTuple):
     """Each node's side of a network partition, if there is one."""
     rim_side: str = ""
     """The side of the network partition that `health` describes."""
-    title: str = "each node's share, its ranges grouped together"
-    """The text below a strip that has no caption."""
+    key_hint: str = ""
+    """The text that follows the title below a strip, if there is room."""
 
 
 class RingPane(Widget):
@@ -176,8 +176,8 @@ class RingPane(Widget):
         # In a network partition, the rim cannot be read without knowing which side it describes.
         reserved = legend.cell_len if title and 2 * legend.cell_len <= width else 0
         segments, remaining = list[Segment](), width - reserved
-        name, *others = picture.overlay.caption or ((picture.title, DIM),)
-        for text, style in (name, (picture.route, ""), *others):
+        name, *others = picture.overlay.caption or ((RING_TITLE, DIM), (picture.key_hint, DIM))
+        for text, style in filter(itemgetter(0), (name, (picture.route, ""), *others)):
             visible = truncate(stabilize_width(text), remaining - 2)
             if segments and visible != stabilize_width(text) and reserved:
                 break
@@ -209,16 +209,15 @@ class RingPane(Widget):
 
     def _pixel_color(self, arc: float | None, rim: float | None) -> str | None:
         if arc is not None:
-            return self._arc_color(arc)
+            return None if self._is_gap(arc) else self._owner_color(arc)
         return None if rim is None else self._rim(rim).color
 
     def _owner_symbol(self, position: float) -> Segment:
-        """Return the owner's symbol at `position`, in reverse video if it is highlighted."""
+        if self._is_gap(position):
+            return Segment(" ")
         if self._is_offline(position):
-            return Segment(OFFLINE_SYMBOL, Style(color=DIM, reverse=self._is_marked(position)))
-        index = self._owner_index(position)
-        style = Style(color=self._owner_color(position), reverse=self._is_marked(position))
-        return Segment(node_symbol(index), style)
+            return _block(OFFLINE_SYMBOL, DIM)
+        return _block(node_symbol(self._owner_index(position)), self._owner_color(position))
 
     def _strip_line(self, width: int) -> list[Segment]:
         """Draw the ring as one row, with the rim along its lower edge."""
@@ -232,11 +231,8 @@ class RingPane(Widget):
                 else self._owner_symbol(position)
                 for x, (position, state) in enumerate(zip(positions, states, strict=True))
             ]
-        colors = [self._arc_color(position) for position in positions]
-        cells = [
-            _block(FULL, color, color) if state is Rim.OK else _block(RIM_BLOCK, state.color, color)
-            for color, state in zip(colors, states, strict=True)
-        ]
+        colors = [self._pixel_color(position, None) for position in positions]
+        cells = list(map(_strip_cell, colors, states))
         occupied = set[int]()
         for position, label, label_style in self.picture.overlay.labels:
             text = stabilize_width(label)
@@ -255,15 +251,15 @@ class RingPane(Widget):
 
     # ------------------------------------------------------------ pixel lookup
 
-    def _is_marked(self, position: float) -> bool:
-        arcs, marked = self._frame_picture.arcs, self._frame_picture.marked
-        if arcs is None or marked is None:
-            return False
-        distance = abs(position - arcs.positions[marked])
-        reach = max(
-            MARK_HALF_WIDTH, 0.4 / max(1, 2 * self._frame_size.height, self._frame_size.width)
-        )
-        return min(distance, 1 - distance) <= reach
+    def _is_gap(self, position: float) -> bool:
+        arcs, (width, height) = self._frame_picture.arcs, self._frame_size
+        assert arcs is not None
+        start, end = arcs.extents[self._owner(position)]
+        if height < STRIP_HEIGHT_MAX:
+            gap = 1 / width
+        else:
+            gap = GAP_PIXELS / (math.pi * min(width, 2 * height))
+        return position > end - min(gap, GAP_SHARE_MAX * (end - start))
 
     def _owner(self, position: float) -> str:
         arcs = self._frame_picture.arcs
@@ -285,9 +281,6 @@ class RingPane(Widget):
         )
         return side_color(side, shaded=index % 2 == 1) if side else node_color(index)
 
-    def _arc_color(self, position: float) -> str:
-        return MARK if self._is_marked(position) else self._owner_color(position)
-
     def _rim(self, position: float) -> Rim:
         return self._rim_pixels[partition_at(position, len(self._rim_pixels))]
 
@@ -302,6 +295,13 @@ class RingPane(Widget):
         # A circumference has about pi pixels per column, so each of these is drawn at least once.
         pixels = width if height < STRIP_HEIGHT_MAX else 2 * min(width, 2 * height)
         return scale_rim(states, max(1, pixels))
+
+
+def _strip_cell(color: str | None, state: Rim) -> Segment:
+    """Draw one cell of the unrolled ring. `color` is None in the gap between two arcs."""
+    if state is not Rim.OK:
+        return _block(RIM_BLOCK, state.color, color)
+    return Segment(" ") if color is None else _block(FULL, color, color)
 
 
 @lru_cache(maxsize=512)

@@ -44,7 +44,7 @@ class Mark(NamedTuple):
 
 
 def ring_picture(context: RenderContext, selected: str, located_key: str) -> RingPicture:
-    """Return the ring, overlaid with the route of the located key or the latest request."""
+    """Return the ring, with the replicas of the located key or the route of the latest request."""
     view, rebalance, quorum = context.view, context.rebalance, context.view.quorum
     if view.ring is None:
         return RingPicture()
@@ -53,42 +53,33 @@ def ring_picture(context: RenderContext, selected: str, located_key: str) -> Rin
     arcs = layout_arcs(view.ring, moving, dcs)
     marks: Mapping[str, Mark] = {}
     caption: tuple[tuple[str, str], ...] = ()
-    marked, origin, route = None, 0.0, ""
+    midpoints, route = arcs.midpoints, ""
+    lines: tuple[Line, ...] = ()
     last = view.operations[-1] if view.operations else None
     walk = walk_key(view, located_key) if located_key else None
     if walk is not None:
-        marks, caption, marked = _walk_marks(walk), _walk_lines(walk), walk.partition
-        origin = arcs.positions[walk.partition]
+        marks, caption = _walk_marks(walk), _walk_lines(walk)
         route = " ".join(f"{name}{mark.symbol}" for name, mark in marks.items())
     elif last is not None and _is_current(context, last):
-        marks, caption, marked = (
-            operation_marks(last),
-            operation_lines(last),
-            last.partition,
+        marks, caption, route = operation_marks(last), operation_lines(last), format_replicas(last)
+        lines = tuple(
+            Line(midpoints.get(last.coordinator, 0.0), midpoints[name], mark.style)
+            for name, mark in marks.items()
+            if mark.is_reached and name in midpoints
         )
-        origin = arcs.midpoints.get(last.coordinator, origin)
-        route = format_replicas(last)
-    lines = (
-        Line(origin, arcs.midpoints[name], mark.style)
-        for name, mark in marks.items()
-        if mark.is_reached and name in arcs.midpoints
-    )
-    overlay = RingOverlay(
-        caption, ring_labels(context, arcs.midpoints, marks, selected), tuple(lines)
-    )
+    overlay = RingOverlay(caption, ring_labels(context, midpoints, marks, selected), lines)
     return RingPicture(
         arcs,
         context.node_indexes,
         context.use_symbols,
         context.health(selected),
         moving,
-        marked,
         overlay,
         route,
         context.offline,
         context.side_names,
         context.side_name(selected),
-        "each node's share, its ranges grouped (v: in order)",
+        "(v: the ring)",
     )
 
 
@@ -139,15 +130,13 @@ def _walk_marks(walk: KeyWalk) -> dict[str, Mark]:
 
 
 def _walk_lines(walk: KeyWalk) -> tuple[tuple[str, str], ...]:
-    """Summarize a key's range and fallback nodes in a few short lines."""
-    lines = [(shorten_key(walk.key, 14), "bold"), (f"range {walk.partition}", DIM)]
+    """Summarize the fallback nodes that a write of a key would use, in a few short lines."""
+    lines = [(shorten_key(walk.key, 14), "bold")]
     for slot in walk.slots:
         if slot.node is None:
             lines.append((clip(f"{slot.primary} unreachable"), BAD))
         elif slot.hinted:
             lines.append((clip(f"{slot.node} for {slot.primary}"), WARN))
-    if walk.fallbacks:
-        lines.append((clip(f"next: {' '.join(walk.fallbacks)}", 14), DIM))
     return tuple(lines)
 
 

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict
 from kvctl.analysis.event_format import describe_events
+from kvctl.analysis.hinted_keys import HintedKeys, fetch_hinted_keys
 from kvctl.analysis.key_conflict import to_key_conflict
 from kvctl.analysis.key_history import parse_write
 from kvctl.analysis.key_log import KeyLog
@@ -61,6 +62,10 @@ class LabLookups(Lookups):
             return KeyReport(key, read_copies(self._run.cluster, key.encode()), history=history)
         except StoreError as error:
             return KeyReport(key, problem=error.message, history=history)
+
+    def hinted_keys(self, holder: str, target: str) -> HintedKeys:
+        """Return the first keys in the queue that `holder` has for `target`."""
+        return fetch_hinted_keys(LabAdminClient(self._run.cluster), holder, target)
 
     def autoscale(self) -> None:
         """Return None, because the lab has no autoscaler."""

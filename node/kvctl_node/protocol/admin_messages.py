@@ -107,6 +107,33 @@ class HintsAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """Number of hints dropped since the node started. Anti-entropy repairs those writes."""
 
 
+HINT_KEYS_MAX = 200
+HINT_KEYS_BYTES = 256 * 1024
+"""The number of keys, and their total size, at which a list of hinted keys ends."""
+
+
+class HintKeysRequest(msgspec.Struct, frozen=True):
+    """Arguments for listing the first keys in one hint queue."""
+
+    target: str
+
+
+class HintKeyRow(msgspec.Struct, frozen=True):
+    """A key whose latest write the target has missed."""
+
+    key: bytes
+    size_bytes: int
+    """The size of the hinted object."""
+
+
+class HintKeysAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """The head of a hint queue, in the order of delivery."""
+
+    keys: tuple[HintKeyRow, ...] = ()
+    count: int = 0
+    """Number of hints in the queue, including those that are not listed."""
+
+
 # ------------------------------------------------------------------ anti-entropy
 
 
@@ -526,6 +553,8 @@ class PlanAnswer(msgspec.Struct, frozen=True, kw_only=True):
 GOSSIP = AdminCommand("gossip", NoArguments, dict[str, MemberBelief])
 """Return the node's view of each member's liveness."""
 HINTS = AdminCommand("hints", NoArguments, HintsAnswer)
+HINT_KEYS = AdminCommand("hint_keys", HintKeysRequest, HintKeysAnswer)
+"""List the head of one hint queue. Releases before 0.15.0 reject the command."""
 HINTS_HOLD = AdminCommand("hints_hold", HoldHints, HintsAnswer)
 HANDOFF = AdminCommand("handoff", NoArguments, HintsAnswer)
 """Start delivering hints now instead of at the next interval."""

@@ -82,12 +82,10 @@ def test_where_explains_the_preference_list(kvctl: Command) -> None:
     document = kvctl("where", "user:1", "-o", "json").document
     stderr = kvctl("where", "user:1", "--explain").stderr
     primaries, fallbacks = ", ".join(document["primaries"]), ", ".join(document["fallbacks"])
-    assert (
-        f"preference list for range {document['partition']} is {primaries}, then {fallbacks}."
-        in stderr
-    )
-    assert "the first N=3 nodes on the list (its primary replicas)" in stderr
-    assert "Ranges are assigned in advance" in stderr
+    token, token_range, table = stderr.splitlines()[:3]
+    assert "token 0x" in token and f"range {document['partition']}," in token_range
+    assert "table" in table and table.endswith(f": {primaries}.")
+    assert f"clockwise: {fallbacks}." in stderr and "Dynamo takes the next N nodes" in stderr
 
 
 def test_where_explains_what_requests_for_this_key_wait_for(kvctl: Command) -> None:

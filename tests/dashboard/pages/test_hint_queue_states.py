@@ -9,8 +9,10 @@ import pytest
 from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.dashboard.actions.context_menu import node_menu_items
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
+from kvctl.dashboard.widgets.hinted_key_table import HintedKeyTable
 from kvctl.dashboard.widgets.load_chart import trend
-from tests.dashboard.dashboard_pilot import Dashboard, run_dashboard
+from tests.dashboard.dashboard_pilot import Dashboard, FakeLookups, run_dashboard
+from tests.dashboard.pages.hostile_text import KEYS, misrendered_lines
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
@@ -69,8 +71,6 @@ def test_each_state_of_a_queue_has_its_own_figures_and_actions() -> None:
         await dashboard.observe(*QUEUES)
         await dashboard.press("home")
         check_rows(dashboard)
-        times = page.query_one("#hint-queue").plain.splitlines()[-1]
-        assert re.findall(r"(\S+) ago", times) == ["3.0s", "1.0s"]
         for holder, count, target, verb, call in (
             ("n2", "60", "n1", "hold", ("push_hints", "n2")),
             ("n3", "44", "n5", "hold", ("push_hints", "n3")),
@@ -92,3 +92,28 @@ def test_each_state_of_a_queue_has_its_own_figures_and_actions() -> None:
         await dashboard.play(("end f", None, "no hints"))
 
     run_dashboard(scenario, *all_up(), size=(100, 34), clock=lambda: NOW_MS)
+
+
+def test_keys_are_listed_safely_and_only_for_the_queue_that_they_were_read_from() -> None:
+    reader = FakeLookups()
+    reader.hinted, reader.hint_count = [b"\xff", *(key.encode() for key in KEYS)], 100_000
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("4", "home")
+        await dashboard.look_up()
+        table = dashboard.app.page.query_one(HintedKeyTable)
+        assert r"\xff" in dashboard.text
+        assert f"{100_000 - len(reader.hinted):,} not shown" in dashboard.text
+        await dashboard.play(("tab enter", None, "valid UTF-8"))
+        for _ in KEYS:
+            await dashboard.press("down")
+            assert misrendered_lines(dashboard.lines, 80) == []
+        await dashboard.press("enter")
+        assert dashboard.app.page.key == KEYS[-1]
+        await dashboard.press("escape", "down")
+        assert not table.rows and "not shown" not in dashboard.text
+        await dashboard.press("down", "down")
+        await dashboard.look_up()
+        assert not table.rows and "unknown, because n5 is not responding" in dashboard.text
+
+    run_dashboard(scenario, *all_up(), *QUEUES, size=(80, 24), clock=lambda: NOW_MS, reader=reader)

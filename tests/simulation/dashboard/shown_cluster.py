@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from kvctl.analysis.cluster_view.connectivity import broken_links, serving_nodes
 from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, Observation
 from kvctl.analysis.divergence import DivergenceDetector
+from kvctl.analysis.hinted_keys import HintedKeys, fetch_hinted_keys
 from kvctl.analysis.key_conflict import to_key_conflict
 from kvctl.analysis.key_history import parse_write
 from kvctl.analysis.merkle_diff import TreeComparison, TreePosition
@@ -135,6 +136,9 @@ class _SimulatedLookups(Lookups):
             writes = [parse_write(event) for event in events if event.fields["key"] == result.text]
             conflicts.append(to_key_conflict(result, writes, cluster.config.cluster_id))
         return conflicts
+
+    def hinted_keys(self, holder: str, target: str) -> HintedKeys:
+        return fetch_hinted_keys(self._cluster.admin, holder, target)
 
     def merkle_trees(self, target: TreePosition, serving: Collection[str]) -> TreeComparison:
         return fetch_comparison(self._cluster.admin, target, serving)

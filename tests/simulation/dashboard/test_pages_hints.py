@@ -67,6 +67,22 @@ def check_overview(run: FaultyRun, dashboard: Dashboard, last_seen: dict[Queue, 
     assert re.findall(r"hints (\d+\+?)", header) == expected
 
 
+async def check_keys(run: FaultyRun, dashboard: Dashboard) -> None:
+    """Check the keys of the first few queues against their holders' disks."""
+    cluster, queues = run.cluster, list(pending_rows(read_table(dashboard, "#hint-queues")))
+    await dashboard.press("home")
+    for holder, target in queues[:3]:
+        await dashboard.look_up()
+        expected = []
+        if holder in cluster.responsive_nodes():
+            stored = sorted(cluster.hosts[holder].storage.hints.committed.items())
+            expected = [
+                hint.hinted_key.key.decode() for (name, _), hint in stored if name == target
+            ]
+        assert [row["KEY"] for row in read_table(dashboard, "#hint-keys")] == expected
+        await dashboard.press("down")
+
+
 async def check_filtered_selection(run: FaultyRun, dashboard: Dashboard) -> None:
     """Check that the details and `f` refer to the last row that a filter leaves."""
     name, rows = run.rng.choice(list(run.cluster.hosts)), read_table(dashboard, "#hint-queues")
@@ -110,6 +126,7 @@ def test_the_hints_page_and_its_summaries_match_the_disks(seed: int) -> None:
             check_overview(run, dashboard, last_seen)
             await dashboard.press("4")
             check_table(run, read_table(dashboard, "#hint-queues"), last_seen)
+            await check_keys(run, dashboard)
             await check_filtered_selection(run, dashboard)
 
     run_on_cluster(scenario, cluster)

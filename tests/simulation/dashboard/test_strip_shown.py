@@ -38,8 +38,8 @@ class Drawing(NamedTuple):
     """The starred nodes, from the range after the subject onward."""
 
 
-def read_drawing(strip: RangeStrip, width: int) -> Drawing:
-    heading, *lines = plain_lines(strip.lines(width))
+def read_drawing(strip: RangeStrip, width: int, *, with_neighbors: bool = True) -> Drawing:
+    heading, *lines = plain_lines(strip.lines(width, with_neighbors=with_neighbors))
     assert max(map(len, (heading, *lines))) <= width
     titles = heading.split()[1:]
     numbers = [int(title.strip("[]")) for title in titles]
@@ -100,6 +100,12 @@ def test_the_strip_shows_the_preference_lists_that_the_nodes_use(seed: int) -> N
             assert len(whole.numbers) == RANGES
             assert_matches(whole, truth, subject)
             assert_matches(read_drawing(strip, rng.randint(24, 80)), truth, subject)
+            cut = read_drawing(strip, WHOLE_RING_WIDTH, with_neighbors=False)
+            assert cut.numbers == [*whole.numbers[1:], whole.numbers[0]][: len(cut.numbers)]
+            assert cut.replicas.items() <= whole.replicas.items()
+            assert cut.starred == whole.starred
+            earlier = {name for number in cut.numbers[:-1] for name in cut.replicas[number]}
+            assert not (cut.starred and earlier.issuperset(cut.starred)), "a needless column"
 
 
 @pytest.mark.ci

@@ -15,9 +15,12 @@ from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import (
     AUTOSCALED,
     HANDOFF,
+    HINT_KEYS,
     HINTS,
     HINTS_HOLD,
     AutoscaleNote,
+    HintKeysAnswer,
+    HintKeysRequest,
     HintsAnswer,
     HoldHints,
     NoArguments,
@@ -57,6 +60,7 @@ class AdminHandlers(msgspec.Struct, frozen=True):
     def register(self) -> None:
         """Register the hint and autoscaling commands."""
         self.admin.register(HINTS, self.on_hints)
+        self.admin.register(HINT_KEYS, self.on_hint_keys)
         self.admin.register(HINTS_HOLD, self.on_hints_hold)
         self.admin.register(HANDOFF, self.on_handoff)
         self.admin.register(AUTOSCALED, self.on_autoscaled)
@@ -123,6 +127,10 @@ class AdminHandlers(msgspec.Struct, frozen=True):
         """Return a summary of this node's hint queues, one per target."""
         handoff = self.handoff
         return HintsAnswer(queues=handoff.summary(now), dropped=handoff.dropped)
+
+    def on_hint_keys(self, arguments: HintKeysRequest, now: Instant) -> HintKeysAnswer:
+        """Return the first keys in one hint queue."""
+        return self.handoff.first_keys(arguments.target)
 
     def on_hints_hold(self, arguments: HoldHints, now: Instant) -> HintsAnswer:
         """Pause hint delivery, or resume it if `held` is false."""

@@ -47,7 +47,15 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Hint, HintedKey, Instant, Record, StorageEngine, StoredEntry
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.protocol.admin_messages import HINTS_CORRUPT, HINTS_UNACKNOWLEDGED, HintQueueRow
+from kvctl_node.protocol.admin_messages import (
+    HINT_KEYS_BYTES,
+    HINT_KEYS_MAX,
+    HINTS_CORRUPT,
+    HINTS_UNACKNOWLEDGED,
+    HintKeyRow,
+    HintKeysAnswer,
+    HintQueueRow,
+)
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
 from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.handoff.hint_queue import DC_PREFIX, HintDeliveryQueue, SentHint
@@ -512,6 +520,18 @@ class HintedHandoff:
             for target, queue in sorted(self._queues.items())
             if queue.count
         )
+
+    def first_keys(self, target: str) -> HintKeysAnswer:
+        """Return the head of a target's queue. Only the queue's index is read, and no record."""
+        if target not in self._queues:
+            return HintKeysAnswer()
+        rows, listed_bytes = [], 0
+        for entry in self._storage.hints.page(target, 0, HINT_KEYS_MAX):
+            rows.append(HintKeyRow(entry.key, entry.size_bytes))
+            listed_bytes += len(entry.key)
+            if listed_bytes >= HINT_KEYS_BYTES:
+                break
+        return HintKeysAnswer(keys=tuple(rows), count=self._queues[target].count)
 
     def report(self) -> None:
         """Log hint activity, aggregated per target and interval rather than per hint."""

@@ -62,9 +62,9 @@ def test_each_node_has_one_arc_with_moving_ranges_at_the_end() -> None:
         )
     ]
     assert pieces == [(name, moves) for name in NAMES for moves in (False, True)]
-    assert [arcs.positions[partition] for partition in arcs.order] == sorted(arcs.positions), (
-        "marks fit"
-    )
+    for node, (start, end) in arcs.extents.items():
+        inside = arcs.order[round(start * 1024) : round(end * 1024)]
+        assert sorted(inside) == [index for index in range(1024) if arcs.owners[index] == node]
     for node, middle in arcs.midpoints.items():
         assert arcs.owners[arcs.order[int(middle * 1024)]] == node
 

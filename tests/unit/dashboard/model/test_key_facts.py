@@ -5,7 +5,6 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.observation import ConflictScan
-from kvctl.analysis.range_strip import plain_lines
 from kvctl.dashboard.model.key_facts import observed_history, place_key, scanned_conflict
 from kvctl.dashboard.model.short_keys import new_traffic_prefix, shorten_key
 from kvctl_node.ring.partitioner import hash_of
@@ -24,18 +23,16 @@ def test_a_key_is_placed_by_its_token_once_the_ring_is_known() -> None:
     view = view_after(*all_up())
     place, index = place_key(view, "cart"), view.ring.partition_of(b"cart")
     token = f"{hash_of(b'cart')[0]:016x}"
-    assert place.description == f"token 0x{token[:4]}…{token[-4:]} is in range {index} of 64"
+    assert (place.token, place.strip.subject) == (f"0x{token[:4]}…{token[-4:]}", index)
     assert place.replicas == view.ring.owners[index]
     for unknown in (replace(view, ring=None), replace(view, is_ring_placeholder=True)):
-        assert place_key(unknown, "cart")[1:] == ((), None)
+        assert place_key(unknown, "cart") == "no node has reported the ring yet"
 
 
 def test_cassandra_places_a_key_with_its_own_partitioner() -> None:
     place = place_key(view_of(survey(0, 0), survey(1, 0)), "ab")
-    assert place.description == "token 2 is in range 2 of 3"
+    assert (place.token, place.strip.subject, len(place.strip.owners)) == ("2", 2, 3)
     assert place.replicas == ("n3", "n1", "n2")
-    heading, first, *_ = plain_lines(place.strip.lines(80))
-    assert (heading.split()[1:], first.split()[1:]) == (["1", "[2]", "0"], ["n2", "n3", "n1"])
 
 
 def test_only_the_siblings_requests_and_events_of_the_key_are_returned() -> None:
