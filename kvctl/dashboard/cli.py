@@ -54,7 +54,7 @@ class DashboardOptions(Struct, frozen=True):
     read_only: Annotated[bool, "Disable all actions that change the cluster."] = False
     slow_motion: Annotated[
         bool,
-        "Start in slow motion, in which a recovery takes about 15 seconds. Z turns it on and off.",
+        "Start in slow motion, in which a recovery takes up to 15 seconds. Z turns it on and off.",
         Capability.SLOW_MOTION,
     ] = False
     record: Annotated[

@@ -8,7 +8,7 @@ from kvctl.text.node_names import format_names
 from kvctl_node.protocol.status import NodeSnapshot
 
 _EFFECTS = (
-    "slow motion is on: a recovery takes about 15s, during which data has fewer copies and a "
+    "slow motion is on: a recovery takes up to 15s, during which data has fewer copies and a "
     "rebuilding node counts toward no read quorum"
 )
 HOW_TO_END = "press Z in a dashboard to end it"

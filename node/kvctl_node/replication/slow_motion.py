@@ -1,4 +1,4 @@
-"""Slow motion, which stretches a recovery to about `DURATION_S` so that a person can watch it.
+"""Slow motion, which stretches a recovery to at most `DURATION_S` so that a person can watch it.
 
 Only the transfer of records is paced: hint delivery, and the repair step of an exchange. A sender
 waits for an allowance *before* it reads a batch, so slow motion never holds a record back or
@@ -7,7 +7,8 @@ extends its lifetime. The configured rate limits still apply to every batch.
 The pace comes from a deadline, not from a rate. Every `STEP_S`, a `Throttle` spreads the records
 that remain over the time that remains, so a wrong estimate or a growing backlog changes the speed
 but not the end. After the deadline, nothing is paced. No delay is ever owed, so a transfer resumes
-at full speed within one step after slow motion ends.
+at full speed within one step after slow motion ends. A recovery of very few keys would be over
+before a person has noticed it, so the last record of a transfer waits for `DURATION_MIN_S`.
 
 The runtime turns slow motion on and off (`runtime.slow_motion_lease`).
 """
@@ -21,6 +22,7 @@ from kvctl_node.membership.member import Member, StateKey
 from kvctl_node.membership.peer_health_check import PeerLiveness
 
 DURATION_S = 15.0
+DURATION_MIN_S = 5.0
 STEP_S = 0.25
 """The interval between two batches."""
 KEYS_PER_S_MIN = 1.0
@@ -71,8 +73,10 @@ class SlowMotion:
 class Throttle:
     """The allowance of one transfer, which lets it finish at a deadline."""
 
-    def __init__(self, now_s: float, deadline_s: float) -> None:
+    def __init__(self, now_s: float, deadline_s: float, *, started_s: float) -> None:
+        """Create the allowance of a transfer in the recovery that began at `started_s`."""
         self._deadline_s = deadline_s
+        self._earliest_end_s = started_s + DURATION_MIN_S
         self._stepped_s = now_s
         self._credit = 0.0
 
@@ -94,6 +98,8 @@ class Throttle:
             per_s = (backlog - self._credit) / (self._deadline_s - now_s + elapsed_s)
             self._credit += max(per_s, KEYS_PER_S_MIN / of) * elapsed_s
             self._stepped_s = now_s
+        if now_s < self._earliest_end_s:
+            wanted = min(wanted, backlog - 1)
         allowed = max(0, min(wanted, math.floor(self._credit + rank / of)))
         self._credit -= allowed
         return allowed
@@ -104,6 +110,11 @@ class RecoveryWindow:
 
     def __init__(self) -> None:
         self._deadline_s = self._active_s = -math.inf
+
+    @property
+    def started_s(self) -> float:
+        """The monotonic time at which the latest recovery began."""
+        return self._deadline_s - DURATION_S
 
     def time_left_s(self, now_s: float) -> float:
         """Note that the recovery continues, or that one begins, and return the time it has left."""

@@ -124,6 +124,14 @@ def test_a_handful_of_keys_go_at_about_one_per_second(recovery):
     assert 4 <= len(frames) <= 7, frames
 
 
+@pytest.mark.parametrize("count", [1, 2])
+@pytest.mark.parametrize("recovery", [after_crash, after_partition, after_wipe, by_manual_repair])
+def test_even_one_key_takes_about_five_seconds(recovery, count):
+    cluster = slow_cluster()
+    frames = film(cluster, recovery(cluster, count))
+    assert 4 <= len(frames) <= 8, frames
+
+
 @pytest.mark.parametrize("recovery", [after_crash, after_wipe])
 def test_recovery_finishes_at_once_when_slow_motion_ends(recovery):
     cluster = slow_cluster()

@@ -50,8 +50,9 @@ class ExchangePacing:
         self, trigger: str, progress: ExchangeProgress, now_s: float, *, is_streaming: bool
     ) -> Throttle:
         """Return the throttle for the rest of an exchange."""
-        duration_s = self._windows[trigger].time_left_s(now_s)
+        window = self._windows[trigger]
+        duration_s = window.time_left_s(now_s)
         if is_streaming:
             partitions = progress.partitions
             duration_s *= self._meter.share_of(partitions, progress.passed(partitions))
-        return Throttle(now_s, now_s + duration_s)
+        return Throttle(now_s, now_s + duration_s, started_s=window.started_s)

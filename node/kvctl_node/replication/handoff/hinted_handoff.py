@@ -331,7 +331,8 @@ class HintedHandoff:
         window, now_s = self._window(target), queue.runner.now.monotonic_s
         if not (self._slow_motion.is_on and queue.count):
             return window
-        queue.throttle = throttle = queue.throttle or Throttle(now_s, now_s + DURATION_S)
+        throttle = queue.throttle or Throttle(now_s, now_s + DURATION_S, started_s=now_s)
+        queue.throttle = throttle
         targets = [name for name, own in self._queues.items() if own.count and own.is_deliverable]
         holder_rank, holders = self._slow_motion.rank_among_hint_holders()
         rank = sum(name < target for name in targets) * holders + holder_rank
