@@ -1,4 +1,4 @@
-"""The table of mechanisms on the `learn` page, which leads from a name to a demo and a section."""
+"""The table of mechanisms in `learn-reference`, which leads from a name to a demo and a section."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Mechanism(NamedTuple):
 
 
 def mechanisms() -> Iterator[Mechanism]:
-    _, _, after_heading = page_source("learn").partition(_TABLE_HEADING)
+    _, _, after_heading = page_source("learn-reference").partition(_TABLE_HEADING)
     table, _, _ = after_heading.partition("\n\n")
     for row in table.splitlines()[1:]:  # The first line separates the heading from the rows.
         names, commands, demo, manual = (cell.strip() for cell in row.strip("|").split("|"))

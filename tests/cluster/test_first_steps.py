@@ -41,7 +41,7 @@ def test_the_commands_in_the_table_of_mechanisms_work_in_order(
 ) -> None:
     run = command_for(cluster, monkeypatch)
     run("put", "user:1", "alice")
-    rows = re.findall(r"^\|.*", find_section("learn", "Mechanisms") or "", re.MULTILINE)
+    rows = re.findall(r"^\|.*", find_section("learn-reference", "Mechanisms") or "", re.MULTILINE)
     lines = re.findall("`kvctl (.+?)`", "".join(rows))
     assert len(lines) > 20
     for words in map(str.split, lines):
