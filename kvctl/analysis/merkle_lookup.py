@@ -2,14 +2,15 @@
 
 Each level takes another query, and a repair or a write can change the trees between two of them.
 The hashes on a path are therefore recomputed from the bottom up, as the nodes compute them, so that
-a subtree differs exactly when something below it does.
+a subtree differs exactly when something below it does. That can reveal that the path has entered a
+subtree which is now equal, although others still differ. The path is then chosen again.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import reduce
-from itertools import groupby
+from itertools import groupby, pairwise
 from operator import xor
 from typing import Protocol, TypeVar
 
@@ -107,13 +108,26 @@ def _fetch_trees(
     if silent := [name for name in target.pair if name not in responses]:
         problem = f"{silent[0]} is not responding"
         return TreeComparison((LevelDiff(TreePosition(target.pair), problem=problem),), roots_match)
-    ranges = _fetch_ranges(nodes, target.pair)
-    if ranges.problem:
-        return TreeComparison((ranges,), roots_match)
-    levels, newest = _fetch_path(nodes, target, ranges.children)
+    for _ in range(FETCH_ATTEMPTS_MAX):
+        ranges = _fetch_ranges(nodes, target.pair)
+        if ranges.problem:
+            return TreeComparison((ranges,), roots_match)
+        path, newest = _fetch_path(nodes, target, ranges.children)
+        levels = _until_wrong_turn(path, target)
+        if levels == path:
+            break
     # This root is newer, and is the one that the tree shows.
     roots_match |= dict.fromkeys((target.pair, target.pair[::-1]), not levels[0].differing)
     return TreeComparison(levels, roots_match, newest)
+
+
+def _until_wrong_turn(path: tuple[LevelDiff, ...], target: TreePosition) -> tuple[LevelDiff, ...]:
+    """Cut `path` where it enters an equal subtree below `target` although a sibling differs."""
+    for depth, (above, below) in enumerate(pairwise(path), 1):
+        entered = above.child(below.position.parent)
+        if depth > target.level and above.differing and entered is not None and entered.is_equal:
+            return path[:depth]
+    return path
 
 
 def _fetch_ranges(nodes: AdminQueries, pair: Pair) -> LevelDiff:

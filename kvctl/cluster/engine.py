@@ -300,11 +300,12 @@ class BuiltinEngine(Engine):
         return names
 
     def kill(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
+        from kvctl.cluster.lifecycle.nodes import crash_nodes
         from kvctl.cluster.lifecycle.scheduled_actions import apply_temporarily
-        from kvctl.processes.supervisor import START, kill_nodes
+        from kvctl.processes.supervisor import START
 
         with self._lock() as state:
-            return apply_temporarily(state, lambda: kill_nodes(state, nodes), START, for_s)
+            return apply_temporarily(state, lambda: crash_nodes(state, nodes), START, for_s)
 
     def pause(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
         from kvctl.cluster.lifecycle.nodes import pause_nodes

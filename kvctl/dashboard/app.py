@@ -468,7 +468,7 @@ class KvctlApp(App[None]):
         await self.run_action(action, default_namespace=self.page)
 
     def action_create_conflict(self) -> None:
-        self.actions.submit(create_conflict(self.view))
+        self.actions.submit(create_conflict(self.view, self.page.NAME))
 
     def action_to_node(self, command: str) -> None:
         self.shortcuts.run_on_selected_node(command)

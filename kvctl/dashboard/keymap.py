@@ -58,12 +58,12 @@ GLOBAL_KEYS = (
     cluster_key("D", "remove node", "to_node('node rm')", "Decommission the selected node."),
     cluster_key("W", "wipe disk", "to_node('wipe')", "Erase the selected node's data."),
     cluster_key(
-        "Z", "slow motion", "slow_motion", "Turn slow motion on or off: recoveries take 15 seconds."
+        "Z", "slow motion", "slow_motion", "Turn slow motion on or off: a recovery takes up to 15s."
     ),
     cluster_key("U", "undo", "undo", "Undo the last change, such as a kill or a partition."),
 )
 """The keys for all pages. Destructive keys are capitals, so that a typo cannot trigger them."""
-FOOTER_KEYS = ("?", "q", "K", "X", "H", "T", "b", "U", "L", ":", "/")
+FOOTER_KEYS = ("?", "q", "K", "X", "H", "T", ":", "b", "U", "L", "/")
 """The global keys in the footer, most important first. Each must mean the same on all pages."""
 REPLAY_KEYS = (
     Key("left/right", "seek", about="Seek backward or forward in a replay."),

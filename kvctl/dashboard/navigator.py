@@ -96,7 +96,9 @@ class Navigator:
         """Show what a narrated step is about."""
         self.show_page(subject.page)
         overview = self._app.query_one(OverviewPage)
-        overview.locate(subject.key)
+        if subject.page == "key" and subject.key:
+            self.show_key(subject.key)
+        overview.locate("" if subject.page == "key" else subject.key)
         overview.show_counters(subject.view == "heartbeats")
         self.set_filter(subject.filter)
         if subject.node:

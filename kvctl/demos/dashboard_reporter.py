@@ -141,8 +141,10 @@ class PacingReporter(DashboardReporter):
 def _command_subject(view: str, command: str, arguments: Sequence[str]) -> Subject:
     """Return a command's view, narrowed to the key, nodes or kind of event that it asks about."""
     subject = Subject(VIEW_PAGES[view], view)
-    if command == "where" and arguments and not arguments[0].startswith("-"):
+    if command in ("where", "inspect") and arguments and not arguments[0].startswith("-"):
         return subject._replace(key=arguments[0])
+    if command == "inspect":  # It lists the records of a node.
+        return Subject(VIEW_PAGES["storage"], "storage")
     if command == "merkle":
         nodes = list(takewhile(lambda word: not word.startswith("-"), arguments))
         if len(nodes) == 2:

@@ -25,6 +25,7 @@ COMMAND_VIEWS = {
     **dict.fromkeys(("autoscale", "bench"), "load"),
     **dict.fromkeys(("flush", "compact"), "storage"),
     "gossip": "gossip",
+    "inspect": "key",
     "hints": "hints",
     "events": "timeline",
 }

@@ -107,13 +107,16 @@ def streaming_progress(
 ) -> RepairProgress:
     """Return the progress of a rebuild or join.
 
-    `keys_per_range` is the average on the other nodes. It gives the total until the node has copied
-    enough keys to estimate the total itself.
+    `keys_per_range` is the average on the other nodes, including tombstones. It gives the total
+    until the node has copied enough keys to estimate the total itself, or more than the average
+    predicts. Releases before 0.15.0 do not report their tombstones.
     """
     total, is_copied = status.keys_total, status.partitions_copied == status.partitions
     is_rough = not is_copied and status.keys_done < _SAMPLE_KEYS_MIN
     if (total is None or is_rough) and keys_per_range is not None:
-        total = max(status.keys_done, round(keys_per_range * status.partitions))
+        expected = round(keys_per_range * status.partitions)
+        if total is None or expected >= status.keys_done:
+            total = max(status.keys_done, expected)
     ranges = pluralize(status.partitions_left, "range")
     if status.waiting:
         note = f"{status.waiting} ({ranges} to check)" if is_copied else status.waiting
@@ -144,7 +147,8 @@ def node_progress(snapshots: Mapping[str, NodeSnapshot], partitions: int) -> lis
     }
     complete = [snapshot for snapshot in snapshots.values() if not snapshot.unproven_partitions]
     ranges = sum(_count_ranges(snapshot, partitions) for snapshot in complete)
-    keys_per_range = sum(snapshot.keys for snapshot in complete) / ranges if ranges else None
+    records = sum(snapshot.keys + snapshot.tombstones for snapshot in complete)
+    keys_per_range = records / ranges if ranges else None
     return [
         streaming_progress(name, status, keys_per_range)
         for name, status in statuses.items()

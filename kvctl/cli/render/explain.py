@@ -219,6 +219,10 @@ def explain_gossip(
     )
     yield f"A peer is suspect if it does not respond or its heartbeat is more than {window} old."
     yield (
+        "A killed node is suspected at once, because its connections close; a partition or a pause "
+        "closes none, so it takes a timeout."
+    )
+    yield (
         f"A node marks a peer down when it has received no heartbeat from it for {window}, "
         "directly or through gossip, and a second node reports the same."
     )

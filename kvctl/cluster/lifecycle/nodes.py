@@ -42,7 +42,14 @@ from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import HomeError, KvctlError, NodeStartError
 from kvctl.processes.discovery import GRACE_S, ProcessIdentity, ProcessState, process_state
 from kvctl.processes.ports import check_ports
-from kvctl.processes.supervisor import RUNNING, STOPPED, reject_paused, set_paused, terminate_nodes
+from kvctl.processes.supervisor import (
+    RUNNING,
+    STOPPED,
+    kill_nodes,
+    reject_paused,
+    set_paused,
+    terminate_nodes,
+)
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import KEPT_BY_WIPE
 from kvctl_node.config.permissions import is_missing
@@ -193,6 +200,14 @@ def restart_nodes(
     check_disk_space(state.directory, names)
     stop_nodes(state, names)
     return start_nodes(state, names, timeout_s=timeout_s)
+
+
+def crash_nodes(state: LockedState, selectors: Sequence[str]) -> tuple[str, ...]:
+    """Kill nodes as `kill_nodes` does, and record the cause for `kvctl status`."""
+    killed = kill_nodes(state, selectors)
+    runs = {name: state.run.node(name) for name in killed}
+    state.record_nodes({name: replace(run, killed_nonce=run.nonce) for name, run in runs.items()})
+    return killed
 
 
 def pause_nodes(state: LockedState, selectors: Sequence[str]) -> tuple[str, ...]:

@@ -137,7 +137,7 @@ def _streaming_progress(
     ]
     reference = reference or [response for response in responses.values() if response.owned]
     partitions = sum(response.owned for response in reference) or 1
-    keys_per_range = sum(response.keys for response in reference) / partitions
+    keys_per_range = sum(response.keys + response.tombstones for response in reference) / partitions
     bytes_per_range = sum(response.bytes for response in reference) / partitions
     for name, response in responses.items():
         if response.gaining and response.epoch == newest.epoch:

@@ -253,6 +253,8 @@ def _node_health(
             return STOPPED, ""
         if is_missing(directory.node(name)):
             return DEAD, f"data directory is missing; run `kvctl start {name}` to create a new one"
+        if run.node(name).was_killed:
+            return DEAD, "killed by `kvctl kill`"
         exit_record = read_exit_reason(directory, name, run.node(name).nonce)
         reason = (
             f"{exit_record.message.rstrip('.')}; {exit_record.hint}"

@@ -76,6 +76,13 @@ class NodeRun(msgspec.Struct, frozen=True):
     """Ring epoch that the node last reported, or 0 if it has not reported one."""
     proposed_epoch: int = 0
     """Epoch of the topology that was proposed to add this node, or 0 if there was no proposal."""
+    killed_nonce: str = ""
+    """The `nonce` of the process that `kvctl kill` last killed."""
+
+    @property
+    def was_killed(self) -> bool:
+        """Whether `kvctl kill` ended the process that was last started."""
+        return bool(self.nonce) and self.killed_nonce == self.nonce
 
     @property
     def identity(self) -> ProcessIdentity | None:

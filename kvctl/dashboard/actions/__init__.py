@@ -7,6 +7,7 @@
 * `members`: actions that add, decommission and wipe nodes.
 * `resolve`: actions that resolve siblings, using the client requests in `key_requests`.
 * `example_conflict`: the action that creates siblings on a new key.
+* `sample_keys`: the action that adds keys for the Merkle page.
 * `repair`: actions that compare and repair replicas.
 * `doctor`: the action that lists the cluster's problems.
 * `key_commands`: actions that read, write and delete a key.

@@ -32,7 +32,12 @@ def choose_coordinators(view: ClusterView, key: str) -> tuple[str | None, str | 
     return (names[0], names[-1]) if names else (None, None)
 
 
-def create_conflict(view: ClusterView) -> Action:
+def siblings_hint(page: str) -> str:
+    """Say where to see the new siblings, unless the user is on that page."""
+    return "" if page == "conflicts" else "press 3 to see the siblings"
+
+
+def create_conflict(view: ClusterView, page: str = "") -> Action:
     """Build an action that writes a key, then updates it twice with the same causal context."""
 
     def perform(engine: Engine) -> ActionResult:
@@ -50,7 +55,7 @@ def create_conflict(view: ClusterView) -> Action:
         return ActionResult(
             f"wrote {key} twice, concurrently",
             _delete_example(key),
-            hint="press 3 to see the siblings",
+            hint=siblings_hint(page),
         )
 
     return Action((), perform)

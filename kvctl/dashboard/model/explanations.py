@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.connectivity import liveness_reports
 from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
-from kvctl.analysis.cluster_view.observation import KeyConflict
+from kvctl.analysis.cluster_view.observation import KeyConflict, ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.event_format import OUTAGE_KINDS, group_events, liveness_subject, outage_reason
@@ -67,6 +67,7 @@ def explain_outage(
     sentences = (
         *_describe_lost_contact(view, name, now_ms),
         *_describe_causes(view, name, can_act, is_selected),
+        *_describe_detection_speed(view, name, condition),
         _describe_failure_detection(view, name),
         *_describe_hints(view, name),
     )
@@ -124,6 +125,13 @@ def _describe_causes(
             cause = f"Fault {fault.id} cuts links between {name} and {format_names(others)}."
             advice = f" Type `:heal {fault.id}` to remove the fault." if can_act else ""
             yield cause + advice
+
+
+def _describe_detection_speed(view: ClusterView, name: str, condition: Condition) -> Iterator[str]:
+    if view.nodes[name].process is ProcessStatus.DEAD:
+        yield "Its peers suspected it at once, because its connections closed."
+    elif condition in (Condition.PAUSED, Condition.CUT):
+        yield "Its connections stay open, so its peers suspect it only after a timeout."
 
 
 def _describe_failure_detection(view: ClusterView, name: str) -> str:

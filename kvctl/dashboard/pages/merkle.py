@@ -12,6 +12,7 @@ from textual.app import ComposeResult
 from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.merkle_diff import Pair, TreeComparison
+from kvctl.dashboard.actions.sample_keys import add_sample_keys, has_few_keys
 from kvctl.dashboard.model.explanations import Explanation, explain_comparison
 from kvctl.dashboard.model.outages import is_down
 from kvctl.dashboard.model.repairs import as_of_comparison, current_repairs
@@ -19,8 +20,8 @@ from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.convergence_text import convergence_lines, repair_remedy, with_remedy
 from kvctl.dashboard.widgets.fixed_table import FixedTable
-from kvctl.dashboard.widgets.glyphs import DIM
-from kvctl.dashboard.widgets.key_hints import Key, cluster_key
+from kvctl.dashboard.widgets.glyphs import DIM, WARN
+from kvctl.dashboard.widgets.key_hints import Key, cluster_key, link_advice
 from kvctl.dashboard.widgets.pair_rows import (
     PAIR_COLUMNS,
     last_repairs,
@@ -36,6 +37,7 @@ from kvctl.engine.repair_progress import RepairProgress
 from kvctl_node.errors import StoreError
 
 REPAIRS_SHOWN_MAX = 4
+SAMPLES_OFFER = "A Merkle tree needs dozens of keys to branch; press e to add 100 sample keys"
 
 
 class MerklePage(Page):
@@ -67,9 +69,12 @@ class MerklePage(Page):
         Key("n", "next diff", "next_difference", about="Select the next subtree that differs."),
         cluster_key(
             "R",
-            "",
+            "start/repair",
             "start_or_repair",
             "Start the selected node if it is down. Otherwise run a repair, as F does.",
+        ),
+        cluster_key(
+            "e", "sample keys", "add_samples", "Add 100 sample keys, so that the trees branch."
         ),
     )
     SCOPED_CSS = False
@@ -101,6 +106,11 @@ class MerklePage(Page):
         """The pair under the cursor."""
         first, _, second = self.table.cursor_key.partition(" ")
         return (first, second) if second else None
+
+    @property
+    def offered_keys(self) -> tuple[Key, ...]:
+        """All keys but two, which the footer and the page offer when they are needed."""
+        return tuple(key for key in self.KEYS if key.name not in ("R", "e"))
 
     def row_nodes(self, key: str) -> Sequence[str]:
         return key.split()
@@ -192,6 +202,12 @@ class MerklePage(Page):
         if self.pair is not None:
             self.host.submit_command("repair", self.cursor_node)
 
+    def action_add_samples(self) -> None:
+        if self.host.can_start_traffic:
+            self.host.submit_action(add_sample_keys())
+        else:
+            self.show_message("sample keys need a real cluster that the dashboard may change")
+
     def action_start_or_repair(self) -> None:
         """Repair the selected node, or leave the key to the application if the node is down."""
         if is_down(self.host.view, self.selected_node):
@@ -219,11 +235,14 @@ class MerklePage(Page):
         self._trees.paint(context)
 
     def _paint_repairs(self, context: RenderContext) -> None:
-        """Show the running repairs, or else the latest one."""
+        """Show the running repairs, or else the latest one, and offer keys if there are few."""
         pane, repairs = self.query_one("#repairs", TextPane), current_repairs(context.view)
         lines = [repair_line(repair, context.now_ms, self.size.width) for repair in repairs]
         if len(lines) > REPAIRS_SHOWN_MAX:
             hidden = len(lines) - REPAIRS_SHOWN_MAX + 1
             lines[-hidden:] = [Text(f"and {hidden} more repairs", DIM)]
+        is_idle = not any(repair.is_active for repair in repairs)
+        if is_idle and self.host.can_start_traffic and has_few_keys(context.view):
+            lines.append(link_advice(SAMPLES_OFFER, WARN))
         pane.display = bool(lines)
         pane.show(*lines, layout=len(lines) != pane.size.height)

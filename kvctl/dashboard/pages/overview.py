@@ -10,6 +10,7 @@ from textual.app import ComposeResult
 from textual.containers import Container
 from textual.events import DescendantFocus
 
+from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.actions.context_menu import operation_menu
 from kvctl.dashboard.model.explanations import explain_quorum
@@ -57,6 +58,8 @@ NO_REQUESTS = "no requests since the dashboard started"
 NO_REQUESTS_SINCE_RESET = "no requests since the reset"
 STATES_TITLE = "gossip state (h: heartbeat counters)"
 COUNTERS_TITLE = "newest heartbeat counter that each observer has received"
+KILL_TITLE = "gossip: a dead node is suspected at once, as its connections close"
+CUT_TITLE = "gossip: a partition closes no connections, so suspicion takes a timeout"
 EXPAND_HINT = " (press Tab to expand)"
 RESCAN_MIN_MS, RESCAN_IDLE_MS, RESCAN_MS_PER_KEY = 5000, 120_000, 10
 """The interval between scans for siblings while their number stays the same."""
@@ -96,6 +99,8 @@ class OverviewPage(Page):
     def __init__(self) -> None:
         super().__init__()
         self._columns: Columns | None = None
+        self._titles: dict[str, str] = {}
+        """The usual title of each table, by its ID."""
         self.located_key = ""
         """The key whose replicas the ring shows, or "" to show the latest request."""
         self.shows_counters = False
@@ -159,7 +164,7 @@ class OverviewPage(Page):
     def show_counters(self, enabled: bool) -> None:
         """Show heartbeat counters or states in the gossip matrix."""
         self.shows_counters = enabled
-        self.query_one("#gossip").border_title = COUNTERS_TITLE if enabled else STATES_TITLE
+        self._titles[GOSSIP] = COUNTERS_TITLE if enabled else STATES_TITLE
         self.revision += 1
 
     def locate(self, key: str) -> None:
@@ -296,7 +301,9 @@ class OverviewPage(Page):
         for name, table in tables.items():
             table.display = name in heights
             if table.display:
-                _set_height(table, heights[name], sizes[name])
+                title = self._titles.setdefault(name, str(table.border_title))
+                note = _detection_note(context) if title == STATES_TITLE else ""
+                _set_height(table, heights[name], sizes[name], title, note)
         if focused not in heights:
             self.screen.set_focus(tables[next(iter(heights))])
         height = heights.get(SUMMARIES, 0)
@@ -311,16 +318,25 @@ class OverviewPage(Page):
         return 0
 
 
-def _set_height(table: FixedTable, height: int, size: TableSize) -> None:
-    """Resize a table. One without room for a row keeps its place in the order of the Tab key."""
+def _detection_note(context: RenderContext) -> str:
+    """Say why the current failure is detected as quickly or as slowly as it is, if there is one."""
+    view = context.view
+    if any(node.process is ProcessStatus.DEAD for node in view.nodes.values()):
+        return KILL_TITLE
+    return CUT_TITLE if any(fault.cuts for fault in view.faults.values()) else ""
+
+
+def _set_height(table: FixedTable, height: int, size: TableSize, title: str, note: str) -> None:
+    """Resize a table. One without room for a row keeps its place in the order of the Tab key.
+
+    A `note` takes the place of the title, unless the title must say how to expand the table.
+    """
     has_rows = height > size.frame or table.has_focus
     table.styles.height = height if has_rows else min(height, 1)
     table.set_class(has_rows, "panel").set_class(not has_rows, "-collapsed")
     table.set_class(height > 0 and not has_rows, "-title-only")
     is_cut_off = table.id == GOSSIP and height < size.full
     is_expandable = (is_cut_off or not has_rows) and not table.has_focus
-    title = str(table.border_title).removesuffix(EXPAND_HINT)
-    if is_expandable:
-        title += EXPAND_HINT
+    title = title + EXPAND_HINT if is_expandable else note or title
     if title != table.border_title:
         table.border_title = title

@@ -1,6 +1,6 @@
 """The footer, which lists the pages and the most useful keys.
 
-    1:overview  2:nodes  3:conflicts  4:hints ...                             b keys
+    1:overview  2:nodes  3:conflicts  4:hints ...                              : cmd
     ? help  q quit  K kill  X partition  H heal  T traffic │ f deliver now  enter menu
 
 The positions of the global keys depend only on the screen size, so they stay in place when the page
@@ -24,11 +24,13 @@ ESSENTIAL_KEYS = 2
 """The number of global keys that are listed at any size."""
 PAGE_KEYS_SHARE = 0.52
 """The fraction of the key line that is reserved for the page's own keys."""
-PAGE_KEYS_WIDTH_MIN = 26
+PAGE_KEYS_WIDTH_MIN = 25
 """The least that is reserved, if the global keys up to `_LAST_BASIC` need more room."""
 _LAST_BASIC = "T"
 _PARTITION = "X"
 """This key is listed only together with the next one, which heals the partition."""
+_COMMAND = Key(":", "cmd")
+"""The key that can do what all others do, with a label that fits beside the pages at 80 columns."""
 _ARROWS = ("left/right", "up/down")
 _DIVIDER = Text.assemble((f" {SEPARATOR} ", DIM))
 
@@ -56,9 +58,16 @@ def footer_lines(
         len(_fitting(global_keys, int(width * (1 - PAGE_KEYS_SHARE)))),
     )
     top = _page_list(pages, current, width)
-    if overflow := _hints(_fitting(global_keys[count:], width - top.cell_len - 2)):
+    if overflow := _hints(_overflow_keys(global_keys[count:], width - top.cell_len - 2)):
         top += Text(" " * (width - top.cell_len - overflow.cell_len)) + overflow
     return [top, _with_page_keys(_hints(global_keys[:count]), page_keys, width)]
+
+
+def _overflow_keys(keys: Sequence[Key], width: int) -> Sequence[Key]:
+    """Return those of the remaining global keys that fit, starting with the command key."""
+    keys = sorted(keys, key=lambda key: key.name != _COMMAND.name)
+    has_command = any(key.name == _COMMAND.name for key in keys)
+    return _fitting(keys, width) or _fitting([_COMMAND] * has_command, width)
 
 
 def _page_list(pages: Sequence[tuple[str, str]], current: str, width: int) -> Text:

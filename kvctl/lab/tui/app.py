@@ -11,7 +11,7 @@ from textual.binding import Binding, BindingType
 from textual.events import Paste
 
 from kvctl.dashboard.actions.controller import ActionRunner
-from kvctl.dashboard.actions.example_conflict import KEY_PREFIX, choose_coordinators
+from kvctl.dashboard.actions.example_conflict import KEY_PREFIX, choose_coordinators, siblings_hint
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.lookup_runner import LookupRunner
@@ -143,7 +143,7 @@ class LabApp(KvctlApp):
         for line in (*lines, "settle"):
             if not self.steps.try_take(line):
                 return
-        self.status.show(f"wrote {key} twice, concurrently", hint="press 3 to see the siblings")
+        self.status.show(f"wrote {key} twice, concurrently", hint=siblings_hint(self.page.NAME))
 
     def action_traffic(self) -> None:
         self.status.show(

@@ -416,6 +416,8 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """Estimated number of keys in the `owned` ranges."""
     bytes: int = 0
     """Estimated size of those keys on disk and in memory."""
+    tombstones: int = 0
+    """Number of deleted keys in the `owned` ranges, which `keys` does not include."""
     since_ms: int = 0
     """Time since the node learned this topology."""
     clean: bool = True

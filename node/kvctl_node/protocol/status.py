@@ -233,6 +233,8 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
 
     keys: int = 0
     """Estimated number of keys stored on the node."""
+    tombstones: int = 0
+    """Number of deleted keys that the node still stores, which `keys` does not include."""
     hints: int = 0
     """Number of hints that the node stores for other nodes."""
     conflicts: int = 0

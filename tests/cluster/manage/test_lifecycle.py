@@ -89,7 +89,7 @@ def test_a_killed_node_is_dead_and_serves_again_after_a_start(three_nodes: Clust
     assert not psutil.pid_exists(old.pid)
     dead = three_nodes.status().node("n2")
     assert (dead.state, dead.pid, dead.keys) == ("dead", None, None)
-    assert dead.reason
+    assert "`kvctl kill`" in dead.reason
     three_nodes.start("n2")
     new = three_nodes.status().node("n2")
     assert new.state == "up"

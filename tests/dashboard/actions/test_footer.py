@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from kvctl.dashboard.dialogs.help_text import help_text
 from kvctl.dashboard.keymap import GLOBAL_KEYS, active_keys, global_footer_keys
 from kvctl.dashboard.pages import PAGES, page_class
 from kvctl.dashboard.widgets.footer import footer_lines
+from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.lab.tui.page import LabPage
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up
@@ -27,11 +30,20 @@ def test_global_keys_stay_in_place_on_every_page(size: tuple[int, int]) -> None:
     assert max(len(line) for lines in footers for line in lines) <= size[0]
 
 
-def test_the_footer_offers_heal_traffic_and_keys_at_80_columns() -> None:
+def test_the_footer_offers_heal_traffic_and_commands_at_80_columns() -> None:
     for name in PAGES.values():
         text = "\n".join(footer(name, (80, 24)))
-        for hint in ("X partition  H heal", "T traffic", "b keys"):
+        for hint in ("X partition  H heal", "T traffic", ": cmd"):
             assert hint in text, name
+
+
+def test_the_footer_keeps_the_command_key_while_a_node_is_down() -> None:
+    keys = tuple(
+        Key("R", "start") if key.name == "K" else key for key in global_footer_keys(can_act=True)
+    )
+    for width in range(80, 130):
+        lines = footer_lines(tuple(PAGES.items()), "overview", keys, (), (width, 24))
+        assert any(re.search(" : (cmd|command)", line.plain) for line in lines), width
 
 
 def test_the_footer_never_offers_partition_without_heal() -> None:
@@ -62,6 +74,7 @@ def test_help_explains_every_key_in_a_sentence() -> None:
         text = help_text(page).plain
         for key in {key.name: key for key in (*GLOBAL_KEYS, *page.KEYS)}.values():
             assert key.about.endswith(".") and f"{key.name:<10} {key.about}" in text, key
+            assert key.label, key
     assert [key.name for key in LabPage.KEYS if not key.about] == []
 
 

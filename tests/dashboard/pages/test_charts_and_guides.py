@@ -89,7 +89,7 @@ def test_hints_page_explains_the_selected_queue_and_lists_events() -> None:
         assert "To see hinted handoff" in dashboard.text and "no events yet" in dashboard.text
         stored = event("n4", 1, "hint_stored", at_ms=NOW_MS, target="n3", count=2, queued=12)
         await dashboard.observe(*busy_cluster()[6:], stored)
-        for text in ("n4 has 12 hints for n3", "latest 12  peak 12", "n4 stored 2 hints for n3"):
+        for text in ("n4 has 12 hints for n3", "writes n3 missed", "n4 stored 2 hints for n3"):
             assert text in dashboard.text
         assert "To see hinted handoff" not in dashboard.text
         pending = node_response("n5", NOW_MS, hints=[{"target": "n3", "count": 1}])

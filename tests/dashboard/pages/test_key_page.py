@@ -265,7 +265,10 @@ def test_a_replay_shows_the_placement_and_the_recorded_siblings_and_requests() -
     async def scenario(dashboard: Dashboard) -> None:
         await open_key(dashboard, "cart:7")
         assert "a recording does not contain" in dashboard.text
-        assert dashboard.text.count(" replica ") == 3 and r"apple\nmilk" in dashboard.text
+        assert len(re.findall(r"n\d +replica ", dashboard.text)) == 3
+        assert r"apple\nmilk" in dashboard.text
+        await dashboard.press("4")
+        assert "a recording contains only counts" in dashboard.text
         await open_key(dashboard, "user:2")
         assert "n1 coordinated a put" in dashboard.text and "apple" not in dashboard.text
 

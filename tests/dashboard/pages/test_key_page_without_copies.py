@@ -70,8 +70,8 @@ def test_cassandra_shows_a_keys_replicas_on_the_ring_and_on_the_page() -> None:
         app.navigator.mark_key("ab")
         await dashboard.settle()
         picture, context = app.query_one(RingPane).picture, app.painter.render_context
-        caption = [text for text, _ in picture.overlay.caption]
-        assert (caption[0], caption[2:]) == ("ab", ["n3", "n1", "n2"])
+        assert re.search("ab .*token 2 .*range 2 .*replicas n3 n1 n2", dashboard.text)
+        assert "Dynamo" not in dashboard.text
         assert picture.offline == {"n3"} and len(picture.overlay.labels) == 3
         assert app.page.menu(context).title == "n1" and not list(app.page.explanations(context))
         assert re.search(r"n2 +● up 102 +● up 102 +○ down 77", dashboard.text)

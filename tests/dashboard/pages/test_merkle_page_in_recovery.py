@@ -20,9 +20,13 @@ PAIR = ("n1", "n3")
 KEYS = 175
 
 
-def rebuilding_cluster(*, keys: int = KEYS, is_slow: bool = True) -> ObservedCluster:
+def rebuilding_cluster(
+    *, keys: int = KEYS, deleted: int = 0, is_slow: bool = True
+) -> ObservedCluster:
     cluster = ObservedCluster(3, partitions=256, repair=MANUAL_REPAIR_ONLY)
     fill(cluster, keys)
+    for number in range(deleted):
+        cluster.put("n1", f"deleted{number}", None)
     cluster.watch(1)
     cluster.set_slow_motion(is_slow)
     wipe(cluster, "n3")
@@ -82,8 +86,29 @@ def test_trees_are_fetched_again_if_a_repair_ends_meanwhile() -> None:
     assert all(trees.roots_match.values())
 
 
-def test_the_bar_of_a_small_rebuild_fills_gradually() -> None:
-    cluster = rebuilding_cluster(keys=12)
+@pytest.mark.parametrize("overtaken", [1, 100])
+def test_the_path_never_enters_an_equal_subtree_while_others_differ(overtaken: int) -> None:
+    cluster = rebuilding_cluster()
+    cluster.watch(1)
+    nodes, listings = cluster.admin, []
+    query_one = nodes.query_one
+
+    def repair_before_listing_keys(name, *arguments):
+        if name == PAIR[0] and len(listings) < overtaken:
+            listings.append(arguments)
+            cluster.run_for(0.6)
+        return query_one(name, *arguments)
+
+    nodes.query_one = repair_before_listing_keys
+    target = TreePosition(PAIR, TreeLevel.GROUPS)
+    levels = fetch_comparison(nodes, target, cluster.running()).levels
+    assert listings and all(level.differing for level in levels)
+    assert (levels[-1].position.level is TreeLevel.KEYS) == (overtaken == 1)
+
+
+@pytest.mark.parametrize("deleted", [0, 10])
+def test_the_bar_of_a_small_rebuild_fills_gradually(deleted: int) -> None:
+    cluster = rebuilding_cluster(keys=12 - deleted, deleted=deleted)
     for _ in range(11):
         [repair] = current_repairs(cluster.watch(1))
         assert repair.fraction == pytest.approx(repair.done / 12, abs=0.1)

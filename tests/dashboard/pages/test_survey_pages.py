@@ -126,8 +126,7 @@ def test_the_key_page_shows_the_token_and_the_replicas() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("w")
         await dashboard.type("ab")
-        assert "token 2 is in range 2 of 3" in dashboard.text
-        assert re.search(r"range +1 +\[2\] +0\nreplicas +n2 +n3 +n1", dashboard.text)
+        assert re.search(r"token 2\.\n.*range 2 of 3\.\n.*replicas: n3 n1 n2", dashboard.text)
         assert re.search(r"n3 +replica, down", dashboard.text)
         assert "fallback" not in dashboard.text and "loading" not in dashboard.text
         await dashboard.press("question_mark")

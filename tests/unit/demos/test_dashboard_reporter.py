@@ -153,3 +153,19 @@ def test_consecutive_passed_checks_share_a_line_but_never_hide_a_failure() -> No
         "#   missing",
         "# check passed: it is there",
     ]
+
+
+@pytest.mark.slow
+def test_inspect_opens_the_page_of_its_key() -> None:
+    narration = Narration()
+    reporter = DashboardReporter(narration, SCENARIO)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        app = dashboard.app
+        reporter.on_command("kvctl inspect cart", 0)
+        await dashboard.until(lambda: app.page.NAME == "key")
+        assert app.page.key == "cart"
+        reporter.on_command("kvctl inspect --node n1", 0)
+        await dashboard.until(lambda: app.page.NAME == "nodes")
+
+    run_dashboard(scenario, *busy_cluster(), narration=narration)

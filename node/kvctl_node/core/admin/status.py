@@ -89,6 +89,7 @@ def build_snapshot(
             for peer in liveness.peers
         },
         keys=replica.merkle.key_estimate(range(ring.map.partitions), stats.keys_estimate),
+        tombstones=replica.merkle.count_tombstones(range(ring.map.partitions)),
         hints=handoff.count,
         conflicts=sum(conflicts.values()),
         conflicts_of=conflicts,

@@ -90,6 +90,9 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             gained=len(self.ring.pending),
             owned=len(self.ring.map.partitions_of(self.ring.name)),
             keys=keys,
+            tombstones=self.replica.merkle.count_tombstones(
+                self.ring.map.partitions_of(self.ring.name)
+            ),
             bytes=size_bytes,
             since_ms=round(max(0.0, now.monotonic_s - consensus.learned_s) * 1000),
             clean=self.stray_cleanup.is_clean,

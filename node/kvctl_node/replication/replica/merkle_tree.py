@@ -260,6 +260,10 @@ class MerkleTree:
         """Count the keys in these partitions, excluding tombstones. Skip unbuilt partitions."""
         return sum(leaves.keys - leaves.tombstones for leaves in self._leaves_for(partitions))
 
+    def count_tombstones(self, partitions: Iterable[int]) -> int:
+        """Count the tombstones in these partitions. Skip unbuilt partitions."""
+        return sum(leaves.tombstones for leaves in self._leaves_for(partitions))
+
     def key_count(self) -> int:
         """Return the number of keys in all partitions built so far."""
         return self.count_keys(range(self.partitions))
