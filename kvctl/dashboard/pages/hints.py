@@ -87,12 +87,13 @@ class HintsPage(Page):
         super().__init__()
         self._queues: dict[str, QueueStatus] = {}
         self._listing: HintedKeys | None = None
+        self._key_table = HintedKeyTable(id="hint-keys")
 
     def compose(self) -> ComposeResult:
         yield panel("hinted handoff queues", SortedTable(id="hint-queues"))
         with Container(id="hint-details"):
             yield panel("selected queue", WrappedText(id="hint-queue"))
-            yield panel("keys", HintedKeyTable(id="hint-keys"))
+            yield panel("keys", self._key_table)
             yield panel("recent hint events", ActivityPane(_EVENT_KINDS, id="hint-events"))
 
     @property
@@ -107,11 +108,11 @@ class HintsPage(Page):
     @property
     def selected_key(self) -> str:
         """The key under the cursor of the list of keys."""
-        return self.query_one(HintedKeyTable).cursor_key
+        return self._key_table.cursor_key
 
     @property
     def offered_keys(self) -> tuple[Key, ...]:
-        keys = self.query_one(HintedKeyTable)
+        keys = self._key_table
         if not keys.rows:
             return tuple(key for key in self.KEYS if key not in (_OPEN_KEY, _LIST_KEY))
         hidden = _LIST_KEY if keys.has_focus else _OPEN_KEY
@@ -179,7 +180,7 @@ class HintsPage(Page):
         self.query_one(ActivityPane).paint(context)
 
     def _paint_keys(self, context: RenderContext, queue: QueueStatus | None) -> None:
-        table = self.query_one(HintedKeyTable)
+        table = self._key_table
         if queue is None and table.has_focus:
             self.focus_main_widget()
         table.display = queue is not None

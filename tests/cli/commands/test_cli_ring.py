@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from unittest.mock import Mock
 
 import pytest
@@ -82,7 +83,7 @@ def test_where_explains_the_preference_list(kvctl: Command) -> None:
     document = kvctl("where", "user:1", "-o", "json").document
     stderr = kvctl("where", "user:1", "--explain").stderr
     primaries, fallbacks = ", ".join(document["primaries"]), ", ".join(document["fallbacks"])
-    token, token_range, table = stderr.splitlines()[:3]
+    token, token_range, table = re.findall(r"^[123]\. .*", stderr, re.MULTILINE)
     assert "token 0x" in token and f"range {document['partition']}," in token_range
     assert "table" in table and table.endswith(f": {primaries}.")
     assert f"clockwise: {fallbacks}." in stderr and "Dynamo takes the next N nodes" in stderr
