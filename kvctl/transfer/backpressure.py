@@ -7,13 +7,14 @@ is repeated: some node must have had a backlog, and enough nodes must be able to
 
 A repetition is a new request, and the earlier attempt may be stored on a single replica. To replace
 that attempt instead of creating a sibling, a caller first reads all replicas (`read_replicas`).
+If that replica has failed in the meantime, the read cannot see the attempt (`may_have_missed`).
 """
 
 from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from typing import TYPE_CHECKING, TypeVar
 
 from kvctl.text.node_names import summarize_list
@@ -23,8 +24,9 @@ from kvctl_node.errors import IndeterminateError, OverloadedError, StoreError, U
 from kvctl_node.protocol.status import NodeSnapshot, has_flush_backlog
 
 if TYPE_CHECKING:
-    from kvctl.client import Client
+    from kvctl.client import Client, GetResult
     from kvctl.client.request import PendingGet
+    from kvctl.client.topology import ClusterMap
 
 WAIT_MAX_S = 120.0
 """How long a write is repeated after its first failure."""
@@ -68,6 +70,8 @@ class Backpressure:
         """The number of writes that are repeated at once. A failure halves it."""
         self._has_timed_out = False
         """Whether the current backlog has outlasted one wait, so that no further write waits."""
+        self._topology: ClusterMap | None = None
+        """The topology, if it has been needed since the last poll."""
 
     def repeat(
         self,
@@ -116,11 +120,9 @@ class Backpressure:
     def read_replicas(self, keys: Sequence[str]) -> dict[str, PendingGet]:
         """Read keys from all replicas that can answer, and return the finished reads.
 
-        The reads wait for read repair, so whatever they return is stored on a write quorum. Call
-        this method only from the `write` function of `repeat`.
+        Call this method and the next two only from the `write` function of `repeat`.
         """
-        snapshot = next(iter(self._usable.values()))
-        n, w = snapshot.quorum.n, self._write_quorum(snapshot)
+        n, w = self._quorum_sizes()
         absent = len(self._config.names) - min(
             sum(not self._usable[name].rebuilding for name in self._reachable_from(node))
             for node in self._usable
@@ -135,6 +137,37 @@ class Backpressure:
                         reads[key] = batch.get(key, r=r, repair="blocking")
             keys = [key for key in keys if reads[key].error is not None]
         return reads
+
+    def may_have_missed(self, result: GetResult, receivers: Set[str]) -> bool:
+        """Return whether a read may have missed a write that was sent to these nodes.
+
+        A write is stored first on its coordinator, which is normally one of the receivers. A client
+        turns to other nodes only after the running primary replicas, and such a node forwards the
+        write to one of those, or to a fallback node. Raise `StoreError` if no node responds.
+        """
+        replied = set(result.replied)
+        if receivers <= replied:
+            return False
+        self._topology = self._topology or self._client.describe()
+        primaries = set(self._topology.owners_of(result.key))
+        if primaries & replied != primaries & receivers:
+            return True  # A primary has failed, or has taken over from a fallback node.
+        fallbacks = set(self._topology.members) - primaries
+        return not (primaries <= replied or fallbacks <= self._usable.keys())
+
+    def confirming_quorum(self, result: GetResult) -> int | None:
+        """Return the R at which a blocking read proves that a write quorum holds what it returns.
+
+        Such a read waits until N - R + 1 replicas hold its result. Return None if `result`, which
+        comes from `read_replicas`, is already proof.
+        """
+        n, w = self._quorum_sizes()
+        return n - w + 1 if len(result.replied) > n - w + 1 else None
+
+    def _quorum_sizes(self) -> tuple[int, int]:
+        """Return the replication factor and the write quorum."""
+        snapshot = next(iter(self._usable.values()))
+        return snapshot.quorum.n, self._write_quorum(snapshot)
 
     def _adjust_window(self, sent: int, *, has_failed: bool) -> None:
         if has_failed:
@@ -167,7 +200,7 @@ class Backpressure:
 
     def _poll(self) -> None:
         """Fetch the nodes' status, and keep that of the nodes whose disks accept data."""
-        self._usable = {}
+        self._usable, self._topology = {}, None
         for name in self._config.names:
             if time.monotonic() < self._silent_until_s.get(name, 0):
                 continue

@@ -3,6 +3,9 @@
 With a `Backpressure`, a record that fails is not counted at once. The writer finishes the writes in
 flight, and repeats the whole record if a flush backlog explains the failure. Its caller must not
 start a record while another one for the key is `unfinished`, or a repetition could replace it.
+
+A repetition replaces only the attempts that a read can find. If the node that holds one has failed,
+the record is still written again, but is counted as indeterminate.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kvctl.client import Batch
+from kvctl.client import Batch, Pending
 from kvctl.errors import ClusterUnreachableError
 from kvctl.transfer.backpressure import BACKPRESSURE_ERRORS, Backpressure
 from kvctl.transfer.load_tally import LoadTally
@@ -21,6 +24,14 @@ from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client.batch_protocols import BatchRequest, WriteBatch
+    from kvctl.client.request import PendingGet
+
+_TOO_FEW_REPLICAS = "the record is stored on fewer replicas than the write quorum"
+_UNSEEN = (
+    "the record was stored, but a node that failed may hold an earlier attempt, which would "
+    "become a sibling"
+)
+_UNSEEN_HINT = "when all nodes are up, run `kvctl repair`, then repeat this command"
 
 
 class RecordWriter:
@@ -78,16 +89,35 @@ class RecordWriter:
 
     def _repeat(self, keys: Sequence[str]) -> dict[str, StoreError]:
         """Store unfinished records again, and return the errors of those that failed."""
-        assert isinstance(self.batch, Batch) and self._backpressure is not None
+        assert self._backpressure is not None
         for key, read in self._backpressure.read_replicas(keys).items():
             write = self.unfinished[key]
             write.restart()
             try:
-                if not write.send_again(self.batch, read, partial(self._on_done, write)):
-                    self._succeed(write)
+                self._send_again(write, read)
             except StoreError as error:
                 self._fail(write, error)
         return self._await_failures()
+
+    def _send_again(self, write: RecordWrite, read: PendingGet) -> None:
+        assert isinstance(self.batch, Batch) and self._backpressure is not None
+        current = read.result()
+        write.may_leave_sibling = not read.is_linearizable and any(
+            self._backpressure.may_have_missed(current, nodes) for nodes in write.indeterminate_at
+        )
+        if not write.can_keep(current):
+            write.send_again(self.batch, read, partial(self._on_done, write))
+        elif r := self._backpressure.confirming_quorum(current):
+            on_done = partial(self._on_confirming_read, write)
+            self.batch.get(write.key, r=r, repair="blocking", on_done=on_done)
+        else:
+            self._succeed(write)
+
+    def _on_confirming_read(self, write: RecordWrite, read: Pending) -> None:
+        if read.error is None and write.can_keep(read.result()):
+            self._succeed(write)
+        else:
+            self._fail(write, read.error or IndeterminateError(_TOO_FEW_REPLICAS))
 
     def _on_done(self, write: RecordWrite, request: BatchRequest) -> None:
         """Handle the outcome of one of a record's requests. HOT PATH."""
@@ -98,6 +128,9 @@ class RecordWriter:
             if write.acknowledged == write.requests and not write.failed:
                 self._succeed(write)
             return
+        if isinstance(error, IndeterminateError) and isinstance(request, Pending):
+            receivers = (request.node, request.unanswered_by, *request.avoided)
+            write.indeterminate_at += (frozenset(filter(None, receivers)),)
         outage.on_failure(error)
         is_stalled = outage.is_stalled(request)
         if self._backpressure is None:
@@ -114,7 +147,10 @@ class RecordWriter:
 
     def _succeed(self, write: RecordWrite) -> None:
         self.unfinished.pop(write.key, None)
-        self._tally.count_loaded(write.key, is_converted=write.converts)
+        if write.may_leave_sibling:
+            self.reject(write.number, write.key, IndeterminateError(_UNSEEN, hint=_UNSEEN_HINT))
+        else:
+            self._tally.count_loaded(write.key, is_converted=write.converts)
 
     def _fail(self, write: RecordWrite, error: StoreError) -> None:
         """Reject a record, or leave it to `resolve_failures` if it may have to be repeated."""

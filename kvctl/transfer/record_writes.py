@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING
 
-from kvctl.client import Batch
+from kvctl.client import Batch, GetResult
 from kvctl.transfer.reader_types import LoadedRecord
 from kvctl.transfer.typed_records import with_new_dots
 from kvctl_node.config.data_centers import Quorum
@@ -34,17 +34,22 @@ class RecordWrite(ABC):
     failed = False
     """Whether the current attempt has failed."""
     is_repeated = False
+    indeterminate_at: tuple[frozenset[str], ...] = ()
+    """For each request whose outcome is unknown, the nodes to which it was sent."""
+    may_leave_sibling = False
+    """Whether the current attempt may not replace one of those requests."""
 
     @abstractmethod
     def send(self, batch: WriteBatch, on_done: OnWrite) -> None:
         """Submit the first attempt. Raise `StoreError` if a request cannot be submitted."""
 
     @abstractmethod
-    def send_again(self, batch: Batch, read: PendingGet, on_done: OnWrite) -> bool:
-        """Submit an attempt that replaces what `read` found. Return False if none is needed.
+    def send_again(self, batch: Batch, read: PendingGet, on_done: OnWrite) -> None:
+        """Submit an attempt that replaces what `read` found. Raise `StoreError` as `send` does."""
 
-        Raise `StoreError` if the read has failed, or if a request cannot be submitted.
-        """
+    def can_keep(self, current: GetResult) -> bool:
+        """Return whether to keep what an earlier attempt has stored, instead of replacing it."""
+        return False
 
     def restart(self) -> None:
         """Prepare to store the whole record again."""
@@ -100,11 +105,10 @@ class ValueWrite(RecordWrite):
                 hint=error.hint,
             ) from error
 
-    def send_again(self, batch: Batch, read: PendingGet, on_done: OnWrite) -> bool:
+    def send_again(self, batch: Batch, read: PendingGet, on_done: OnWrite) -> None:
         context = read.result().context
         # A context would make the write of a linearizable key conditional.
         self.send(batch, on_done, None if read.is_linearizable else context)
-        return True
 
 
 class TypedWrite(RecordWrite):
@@ -123,7 +127,6 @@ class TypedWrite(RecordWrite):
         assert isinstance(batch, Batch)
         self.send_again(batch, self._read, on_done)
 
-    def send_again(self, batch: Batch, read: PendingGet, on_done: OnWrite) -> bool:
+    def send_again(self, batch: Batch, read: PendingGet, on_done: OnWrite) -> None:
         kept, context = with_new_dots(self._record), read.result().context
         batch.restore(self.key, kept, context=context, w=self._w, on_done=on_done)
-        return True

@@ -133,16 +133,17 @@ class _RestoreWrite(RecordWrite):
             raise read.error
         batch.restore(self.key, read.saved, context=read.context, on_done=on_done)
 
-    def send_again(self, batch: Batch, read: PendingGet, on_done: OnWrite) -> bool:
-        current, saved = read.result(), self._read.saved
-        if _is_restored(current, saved):  # The read has repaired the replicas that rejected it.
-            return False
+    def send_again(self, batch: Batch, read: PendingGet, on_done: OnWrite) -> None:
+        saved = self._read.saved
         if read.is_linearizable:
             # A restore is conditional there, and the earlier attempt may still take effect first.
             ValueWrite(self.number, _to_record(self.key, saved), None).send(batch, on_done)
         else:
-            batch.restore(self.key, saved, context=current.context, on_done=on_done)
-        return True
+            batch.restore(self.key, saved, context=read.result().context, on_done=on_done)
+
+    def can_keep(self, current: GetResult) -> bool:
+        """Keep a complete attempt, because a second one would add to its vector clock."""
+        return not current.revision and _is_restored(current, self._read.saved)
 
 
 class Restorer(Loader):

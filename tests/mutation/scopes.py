@@ -108,7 +108,7 @@ _CLIENT_TESTS = [
         f"tests/scenarios/requests/test_{name}.py"
         for name in ("backups", "client_batches", "large_reads", "sleep", "suspended_client")
     ),
-    "tests/scenarios/requests/test_backpressure.py",
+    *(f"tests/scenarios/requests/test_{name}.py" for name in ("backpressure", "bulk_outages")),
     *(f"tests/unit/{name}" for name in ("check", "client", "gateway", "transfer")),
     "tests/cli/options",
     "tests/dashboard/actions/test_data_actions.py",

@@ -6,85 +6,20 @@ from contextlib import suppress
 from types import SimpleNamespace
 
 import pytest
-from msgspec.structs import replace
 
 from kvctl.client import Batch
-from kvctl.sim.driver import Driver
 from kvctl.transfer import backpressure
 from kvctl.transfer.backpressure import WAIT_MAX_S, Backpressure
 from kvctl.transfer.backup import write_backup
 from kvctl.transfer.bulk_delete import delete_scanned
 from kvctl.transfer.load_tally import LoadTally
 from kvctl.transfer.loader import Loader
-from kvctl.transfer.reader_types import InputEntry, LoadedRecord
+from kvctl.transfer.reader_types import LoadedRecord
 from kvctl.transfer.restore import Restorer
-from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.errors import IndeterminateError, OverloadedError
-from tests.scenarios.linearizable.helpers import PaxosCluster
+from tests.scenarios.requests.slow_disks import SlowDisks, contents, draw_records, plain_records
 
 pytestmark = pytest.mark.slow
-
-
-class SlowDisks:
-    """A simulated cluster whose nodes have flush backlogs at scheduled times."""
-
-    def __init__(self, monkeypatch):
-        self.cluster = PaxosCluster(linearizable=("lock",))
-        self.driver = Driver(self.cluster, 0)
-        self.client = self.driver.client("user")
-        self.notices = []
-        self._backlogs = {name: [] for name in self.cluster.hosts}
-        clock = SimpleNamespace(monotonic=self.driver.monotonic, sleep=self.driver.sleep)
-        monkeypatch.setattr(backpressure, "time", clock)
-        for name in self.cluster.hosts:
-            self._patch_storage(name)
-
-    def _patch_storage(self, name):
-        storage, backlogs = self.cluster.hosts[name].storage, self._backlogs[name]
-        stats, frozen_max = storage.stats, self.cluster.config.storage.frozen_memtables_max
-
-        def has_backlog():
-            return any(start <= self.driver.monotonic() < end for start, end in backlogs)
-
-        def stats_with_backlog():
-            now = self.driver.monotonic()
-            ended = [int((now - end) * 1000) for _, end in backlogs if end <= now]
-            return replace(
-                stats(),
-                frozen_memtables=frozen_max * has_backlog(),
-                backlog_ended_ms_ago=min(ended, default=None),
-            )
-
-        storage.accepts_writes = lambda: not (storage.full or has_backlog())
-        storage.stats = stats_with_backlog
-
-    def add_backlog(self, names, after_s, duration_s):
-        start = self.driver.monotonic() + after_s
-        for name in names:
-            self._backlogs[name].append((start, start + duration_s))
-
-    def add_random_backlogs(self, rng):
-        after_s = 0.0
-        for _ in range(12):
-            duration_s = rng.choice([0.004, 0.02, 0.1])
-            self.add_backlog(rng.sample(sorted(self._backlogs), 2), after_s, duration_s)
-            after_s += duration_s + rng.uniform(0.005, 0.04)
-
-    def backpressure(self):
-        return Backpressure(self.client, self.cluster.config, on_wait=self.notices.append)
-
-    def loader(self):
-        return Loader(LoadTally(), in_flight=8, backpressure=self.backpressure())
-
-    def load(self, records, loader=None):
-        loader = loader or self.loader()
-        entries = [InputEntry(line, 1, record) for line, record in enumerate(records, 1)]
-        loader.load(self.client, entries, lambda size: None)
-        return {name: count for name, count in loader.tally.counts().items() if count}
-
-    def settled_results(self):
-        self.cluster.run_for(8)
-        return list(self.client.scan(r="all"))
 
 
 @pytest.fixture
@@ -92,25 +27,6 @@ def disks(monkeypatch):
     disks = SlowDisks(monkeypatch)
     with disks.driver:
         yield disks
-
-
-def draw_records(rng):
-    """Return records of every kind, in which most keys repeat."""
-    records = []
-    for number in range(60):
-        kind, value = rng.choice(["plain", "siblings", "counter", "lock"]), b"%d" % number
-        versions = (value, value + b"b", value + b"c") if kind == "siblings" else (value,)
-        types = (ValueType.COUNTER,) if kind == "counter" else ()
-        records.append(LoadedRecord(f"{kind}{rng.randrange(6)}", versions, (), types))
-    return records
-
-
-def plain_records(count):
-    return [LoadedRecord(f"k{number}", (b"v",)) for number in range(count)]
-
-
-def contents(results):
-    return {result.text: sorted(item.value for item in result.siblings) for result in results}
 
 
 seeds = pytest.mark.parametrize("seed", range(30))
