@@ -211,9 +211,12 @@ class HttpApi:
         query = inputs.parse_query(request, inputs.INCREMENT_PARAMETERS)
         options = _update_options(request, query)
         if request.body_exists:
-            raise InvalidRequestError(
-                "an increment has no request body", hint="pass the amount as `?by=N`"
-            )
+            try:  # A chunked body can still be empty.
+                await inputs.read_value(request, 0, self.stall_timeout_s)
+            except TooLargeError:
+                raise InvalidRequestError(
+                    "an increment has no request body", hint="pass the amount as `?by=N`"
+                ) from None
         return _written(await self.client.increment(key, inputs.amount(query), **options), {})
 
     async def _update_set(self, key: bytes, request: web.BaseRequest) -> web.Response:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+import time
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from functools import partial
@@ -32,6 +33,12 @@ from kvctl_node.runtime.faults.shared_counts import SharedCounts
 from kvctl_node.runtime.fd_limits import client_fd_budget, reserve_connection_fds
 
 CONNECTIONS_MAX: Final = 1024
+IDLE_TIMEOUT_S: Final = 3630.0
+"""The time after which an idle connection is closed, which is also aiohttp's default.
+
+A request that races with the close has an unknown outcome, so this is longer than most clients keep
+a connection, and is not a likely polling interval.
+"""
 HEADER_BYTES_MAX: Final = 32 * 1024
 """The limit on one header line, which must fit a causal context."""
 _HEADERS_MAX: Final = 64
@@ -98,6 +105,17 @@ class _Connections:
         self.interceptors.discard_delayed()
         for task in self.handlers:
             task.cancel()
+
+    def evict_idle(self) -> bool:
+        """Close the connection that has been idle the longest. Return False if none is idle."""
+        idle = [connection for connection in self.open if connection.is_idle]
+        if not idle:
+            return False
+        oldest = min(idle, key=lambda connection: connection.used_at_s)
+        self.open.remove(oldest)
+        assert oldest.transport is not None
+        oldest.transport.abort()  # A fault could delay an orderly close.
+        return True
 
     def follow(self, plan: PlanFollower) -> None:
         self.interceptors.update(plan.poll(), self.open)
@@ -171,7 +189,7 @@ class _Connection(web.RequestHandler):
         super().__init__(
             manager,
             loop=asyncio.get_running_loop(),
-            keepalive_timeout=api.stall_timeout_s,  # also limits the wait for a request's headers
+            keepalive_timeout=IDLE_TIMEOUT_S,
             lingering_time=_LINGER_S,
             # A URL can hold a percent-encoded prefix and a cursor, each as long as a key.
             max_line_size=HEADER_BYTES_MAX + 5 * api.config.limits.key_bytes_max,
@@ -183,35 +201,69 @@ class _Connection(web.RequestHandler):
         self._connections = connections
         self._connections_max = connections_max
         self._is_at_eof = False
+        self._stall_timeout_s = api.stall_timeout_s
+        self._header_timer: asyncio.TimerHandle | None = None
+        """The deadline of a request whose headers have begun to arrive."""
+        self.used_at_s = time.monotonic()
+        """The time of the last response, or of the connection's start."""
 
     @property
     def is_open(self) -> bool:
         """Whether the client has not closed its side of the connection."""
         return self.transport is not None and not self._is_at_eof
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether the connection can be closed without interrupting a request or a response."""
+        if self.transport is None or self.transport.get_write_buffer_size():
+            return False
+        interceptor = self._connections.interceptors.by_protocol.get(self)
+        is_clear = interceptor is None or interceptor.is_clear
+        return self._awaits_request and self._header_timer is None and is_clear
+
+    @property
+    def _awaits_request(self) -> bool:
+        return self._waiter is not None and not self._messages
+
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        self._connections.open.add(self)
-        if len(self._connections.open) > self._connections_max:
-            transport.close()
+        connections = self._connections
+        if len(connections.open) < self._connections_max or connections.evict_idle():
+            connections.open.add(self)
+            connections.interceptors.intercept(self)
         else:
-            self._connections.interceptors.intercept(self)
+            transport.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._connections.open.discard(self)
+        self._cancel_header_timer()
         super().connection_lost(exc)
+
+    def data_received(self, data: bytes) -> None:
+        """Parse the data, and limit the time that the rest of a request's headers may take."""
+        super().data_received(data)
+        if not self._awaits_request:
+            self._cancel_header_timer()
+        elif self._header_timer is None and data.strip():  # An empty line may precede a request.
+            self._header_timer = self._loop.call_later(self._stall_timeout_s, self.force_close)
+
+    def _cancel_header_timer(self) -> None:
+        if self._header_timer is not None:
+            self._header_timer.cancel()
+            self._header_timer = None
 
     def eof_received(self) -> bool:  # type: ignore[override]
         """Keep a half-closed connection open until its requests have their responses."""
         self._is_at_eof = True
-        is_idle = self._waiter is not None and not self._messages
+        has_requests = not self._awaits_request
         self._close_after_last_request()
-        return not is_idle
+        return has_requests
 
     async def finish_response(
         self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
     ) -> tuple[web.StreamResponse, bool]:
         result = await super().finish_response(request, resp, start_time)
+        self.used_at_s = time.monotonic()
         self._close_after_last_request()
         return result
 

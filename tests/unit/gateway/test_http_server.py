@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any, NamedTuple
 from unittest.mock import AsyncMock, Mock
 
@@ -43,6 +43,7 @@ class Gateway:
         self.client = AsyncMock()
         self.client.is_linearizable = lambda key: key.startswith(b"lin")
         self.client.put.return_value = Mock(context="next", revision=None, to_json=dict)
+        self.client.increment.return_value = self.client.put.return_value
         config = Mock(limits=LimitsConfig(value_bytes_max=VALUE_BYTES_MAX), partitions=8)
         config.name, config.names = "shop", ("n1", "n2")
         self.api = HttpApi(self.client, config, token="secret")
@@ -85,6 +86,28 @@ async def read_reply(reader: asyncio.StreamReader) -> Reply | None:
     assert b"nosniff" in head
     assert b"access-control-allow" not in head.lower()
     return Reply(int(head.split()[1]), json.loads(await reader.readline()))
+
+
+class Client(NamedTuple):
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+
+    async def put(self) -> Reply | None:
+        self.writer.write(f"{PUT}\r\n".encode())
+        return await read_reply(self.reader)
+
+
+class Clients(AsyncExitStack):
+    """Connections that are closed together."""
+
+    def __init__(self, port: int) -> None:
+        super().__init__()
+        self._port = port
+
+    async def connect(self) -> Client:
+        client = Client(*await asyncio.open_connection(HOST, self._port))
+        self.callback(client.writer.close)
+        return client
 
 
 @pytest.fixture
@@ -219,7 +242,6 @@ def test_a_chunked_body_is_cut_off_at_the_limit(rejecting: Gateway) -> None:
 
 def test_stalled_requests_are_cut_off(rejecting: Gateway) -> None:
     rejecting.api.stall_timeout_s = 0.1
-    assert rejecting.send("") is None
     assert rejecting.send(PUT) is None
     reply = rejecting.send(f"{PUT}Content-Length: 5\r\n\r\nabc")
     assert reply is not None and reply.status == 408
@@ -239,17 +261,59 @@ def test_the_body_is_requested_if_the_client_expects_100_continue(gateway: Gatew
     assert gateway.client.put.await_args.args == (b"a", b"hi")
 
 
-def test_connections_over_the_limit_are_closed(gateway: Gateway) -> None:
+def test_idle_connections_are_closed_eventually(
+    rejecting: Gateway, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvctl.gateway.http.server.IDLE_TIMEOUT_S", 0.01)
+    assert rejecting.send("") is None
+
+
+def test_only_unfinished_headers_have_the_short_timeout(gateway: Gateway) -> None:
     async def exchange() -> None:
-        async with gateway.serving(connections_max=1) as port:
-            first = await asyncio.open_connection(HOST, port)
-            second = await asyncio.open_connection(HOST, port)
-            for (reader, writer), expected in ((second, None), (first, (200, {}))):
-                writer.write(f"{PUT}\r\n".encode())
-                assert await read_reply(reader) == expected
-                writer.close()
+        async with gateway.serving() as port, Clients(port) as clients:
+            unused, used, stalled = [await clients.connect() for _ in range(3)]
+            assert await used.put() == await stalled.put() == (200, {})
+            used.writer.write(b"\r\n")
+            stalled.writer.write(PUT.encode())
+            assert await read_reply(stalled.reader) is None
+            assert await used.put() == await unused.put() == (200, {})
+
+    gateway.api.stall_timeout_s = 0.05
+    asyncio.run(exchange())
+
+
+def test_a_new_connection_replaces_the_one_that_has_been_idle_the_longest(gateway: Gateway) -> None:
+    async def exchange() -> None:
+        async with gateway.serving(connections_max=2) as port, Clients(port) as clients:
+            first, second = await clients.connect(), await clients.connect()
+            assert await second.put() == await first.put() == (200, {})
+            third = await clients.connect()
+            assert await read_reply(second.reader) is None
+            assert await third.put() == await first.put() == (200, {})
 
     asyncio.run(exchange())
+
+
+def test_a_new_connection_does_not_replace_one_that_has_a_request(gateway: Gateway) -> None:
+    async def exchange() -> None:
+        async with gateway.serving(connections_max=1) as port, Clients(port) as clients:
+            busy = await clients.connect()
+            busy.writer.write(f"{PUT}Expect: 100-continue\r\nContent-Length: 2\r\n\r\n".encode())
+            await busy.reader.readuntil(b"\r\n\r\n")
+            assert await (await clients.connect()).put() is None
+            busy.writer.write(b"hi")
+            assert await read_reply(busy.reader) == (200, {})
+
+    asyncio.run(exchange())
+
+
+def test_an_increment_may_have_an_empty_chunked_body(gateway: Gateway) -> None:
+    head = PUT.replace("PUT /kv", "POST /counters") + "Transfer-Encoding: chunked\r\n\r\n"
+    reply = gateway.send(f"{head}1\r\n5\r\n0\r\n\r\n")
+    assert reply is not None and reply.status == 400
+    gateway.client.increment.assert_not_called()
+    assert gateway.send(f"{head}0\r\n\r\n") == (200, {})
+    assert gateway.client.increment.await_args.args == (b"a", 1)
 
 
 def test_health_counts_the_responding_nodes_and_needs_no_token(gateway: Gateway) -> None:
