@@ -8,6 +8,7 @@ application only through Textual's `App` interface.
 from __future__ import annotations
 
 import os
+import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
@@ -51,7 +52,7 @@ from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, is_typing
 from kvctl.dashboard.slow_motion import POLL_INTERVAL_S, SlowMotionControl
 from kvctl.dashboard.status_messages import StatusReporter
-from kvctl.dashboard.terminal_encoding import UTF8, limited_encoding, use_terminal_encoding
+from kvctl.dashboard.terminal_encoding import use_terminal_encoding
 from kvctl.dashboard.termination import ignore_needless_resumes, quit_on_termination
 from kvctl.dashboard.themes import (
     css_variables,
@@ -71,6 +72,7 @@ from kvctl.dashboard.widgets.status_bar import StatusBar
 from kvctl.dashboard.widgets.terminal_compat import AsciiFilter
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 from kvctl.engine.capabilities import Capability
+from kvctl.terminal.display import UTF8, limited_encoding
 
 if TYPE_CHECKING:
     from kvctl.dashboard.node_queries import Lookups
@@ -143,7 +145,7 @@ class KvctlApp(App[None]):
         """
         # Textual omits color codes only if NO_COLOR is combined with ANSI colors.
         super().__init__(ansi_color=True if "NO_COLOR" in os.environ else None)
-        ascii = ascii or limited_encoding() is not None
+        ascii = ascii or limited_encoding(sys.__stderr__) is not None
         self._adapt_to_terminal(ascii=ascii)
         self.narration = narration
         self._paints_per_s = paints_per_s
@@ -203,7 +205,7 @@ class KvctlApp(App[None]):
         )
 
     def _adapt_to_terminal(self, *, ascii: bool) -> None:
-        encoding = limited_encoding() or UTF8
+        encoding = limited_encoding(sys.__stderr__) or UTF8
         self._terminal_filters: list[LineFilter] = [AsciiFilter(encoding)] if ascii else []
         install_themes(self)
         self.set_class(ascii, "-ascii")

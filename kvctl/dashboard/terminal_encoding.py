@@ -3,34 +3,18 @@
 from __future__ import annotations
 
 import codecs
-import locale
 import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-UTF8 = "utf-8"
+from kvctl.terminal.display import UTF8, limited_encoding
+
 _LEGACY_MOUSE_REPORT = re.compile(rb"\x1b\[M(?:...|(?P<incomplete>.{0,2}\Z))", re.DOTALL)
 _COMPOSED_TEXT = re.compile(r"(?P<key>\x1b\[[\d:]*;[\d:]*;)(?P<code_points>\d+(?::\d+)+)u")
 """A key event of the Kitty keyboard protocol that carries several characters."""
 _INCOMPLETE_KEY = re.compile(r"\x1b\[\d[\d:;]*\Z")
-
-
-def limited_encoding() -> str | None:
-    """Return the encoding of a terminal that may be unable to show Unicode symbols, or None.
-
-    In the C locale, which says nothing about the terminal, this is Python's choice, usually UTF-8.
-    """
-    stream = sys.__stderr__
-    if stream is None or not stream.isatty():
-        return None
-    of_locale, of_stream = (
-        codecs.lookup(name).name for name in (locale.getencoding(), stream.encoding)
-    )
-    if of_locale == of_stream == UTF8:
-        return None
-    return of_stream if of_locale in (UTF8, "ascii") else of_locale
 
 
 class InputDecoder:
@@ -73,7 +57,7 @@ def use_terminal_encoding() -> Iterator[None]:
     """Make Textual read and write the terminal's encoding, and survive any input."""
     from textual.drivers import linux_driver  # noqa: PLC0415 - not in a browser
 
-    encoding = limited_encoding()
+    encoding = limited_encoding(sys.__stderr__)
     if encoding and sys.__stderr__ is not None:
         sys.__stderr__.reconfigure(encoding=encoding, errors=sys.__stderr__.errors)
     # The driver's input thread creates a strict UTF-8 decoder, and offers no hook to replace it.

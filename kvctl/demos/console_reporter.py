@@ -7,7 +7,6 @@ ends. Below a command, every line that the command did not print is a `#` commen
 
 from __future__ import annotations
 
-import shutil
 import sys
 import textwrap
 from collections.abc import Sequence
@@ -15,6 +14,7 @@ from collections.abc import Sequence
 from kvctl.demos.runner import ScenarioReporter, check_label, explain_failure
 from kvctl.demos.scenario import Question, Scenario
 from kvctl.schemas.demos import CheckResult, Result, Verdict
+from kvctl.terminal.display import layout_width
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import write_stderr
 from kvctl.text.durations import format_duration
@@ -40,7 +40,7 @@ class ConsoleReporter(ScenarioReporter):
     def __init__(self, out: Output, *, by_step: bool) -> None:
         self._out = out
         self._by_step = by_step
-        columns = shutil.get_terminal_size((WIDTH_MAX, 24)).columns
+        columns = layout_width(sys.stdout, default=WIDTH_MAX)
         self._output_width = max(40, columns) - len(_INDENT)
         self._width = max(40, min(columns, WIDTH_MAX))
         self._pending_label = ""

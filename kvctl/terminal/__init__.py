@@ -2,6 +2,7 @@
 
 * `output`: prints results in the format selected with `-o`.
 * `streams`: accesses the standard streams and handles closed pipes.
+* `display`: finds the terminal's width and encoding.
 * `pager`: shows long text in the user's pager.
 * `progress`: shows a progress indicator on stderr.
 * `rich_render`: renders tables, progress bars and Markdown with Rich. It is imported lazily.

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import io
+import sys
 from collections.abc import Sequence
-from typing import IO, cast
+from typing import TextIO, cast
 
 from rich.cells import cell_len
 from rich.console import Console
@@ -13,7 +14,9 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 from rich.text import Text
 
+from kvctl.terminal.display import layout_width, limited_encoding
 from kvctl.terminal.streams import Stderr
+from kvctl.text.ascii_symbols import ASCII_SYMBOLS
 from kvctl.text.escaping import escape_unprintable
 
 _STYLES = {
@@ -28,6 +31,8 @@ _STYLES = {
 _COLUMN_GAP = 2
 _PIPE_COLUMNS = 200
 """The maximum width of a table when stdout is not a terminal."""
+_HEIGHT = 25
+"""No output depends on the height, but on a dumb terminal, Rich ignores a width without one."""
 
 
 def render_table(
@@ -49,7 +54,8 @@ def render_table(
         force_terminal=is_terminal,
         color_system="auto" if color else None,
         highlight=False,
-        width=None if is_terminal else _PIPE_COLUMNS,
+        width=layout_width(sys.stdout) if is_terminal else _PIPE_COLUMNS,
+        height=_HEIGHT,
         emoji=False,
     )
     if optional:
@@ -95,11 +101,12 @@ class Bar:
 
     def __init__(self, total: float | None, *, threaded: bool) -> None:
         self._threaded = threaded
+        self._stream = cast("TextIO", Stderr())
         self._progress = Progress(
             TextColumn("{task.description}", markup=False),
             BarColumn(),
             TimeElapsedColumn(),
-            console=Console(file=cast("IO[str]", Stderr())),
+            console=Console(file=self._stream, width=layout_width(self._stream), height=_HEIGHT),
             transient=True,
             auto_refresh=threaded,
         )
@@ -108,14 +115,24 @@ class Bar:
         self._progress.start()
 
     def show(self, description: str, done: float) -> None:
+        self._progress.console.width = layout_width(self._stream)  # It may have been resized.
         self._progress.update(self._task, description=description, completed=done)
         if not self._threaded:
             self._progress.refresh()
 
 
 def render_markdown(text: str, *, styled: bool) -> str:
-    """Render Markdown for the width of the terminal. Only styled text has escape codes."""
+    """Render Markdown for the terminal's width and encoding. Only styled text has escape codes."""
     buffer = io.StringIO()
-    console = Console(file=buffer, force_terminal=True, color_system="auto" if styled else None)
+    console = Console(
+        file=buffer,
+        force_terminal=True,
+        color_system="auto" if styled else None,
+        width=layout_width(sys.stdout),
+        height=_HEIGHT,
+    )
     console.print(Markdown(text))
-    return buffer.getvalue()
+    rendered = buffer.getvalue()
+    if limited_encoding(sys.stdout):  # A pager would show the bytes of any other character.
+        return rendered.translate(ASCII_SYMBOLS).replace("\N{MICRO SIGN}", "u")
+    return rendered

@@ -19,6 +19,7 @@ import sys
 import time
 from typing import BinaryIO, TextIO
 
+from kvctl.terminal.display import terminal_width
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.wrap import wrap_text
 from kvctl_node.errors import InvalidRequestError
@@ -104,16 +105,6 @@ def print_error_lines(text: str) -> None:
     """Print multiline text to stderr without wrapping, escaping unprintable characters."""
     for line in text.rstrip("\n").split("\n"):
         write_stderr(escape_unprintable(line) + "\n")
-
-
-def terminal_width(stream: TextIO) -> int:
-    """Return the number of columns of the stream's terminal, or 0 if it is unknown."""
-    if not stream.isatty():
-        return 0
-    try:
-        return os.get_terminal_size(stream.fileno()).columns
-    except (OSError, io.UnsupportedOperation):
-        return 0
 
 
 def wrap_for_stream(stream: TextIO, text: str) -> list[str]:

@@ -2,6 +2,7 @@
 
 * `escaping`: makes text safe to print on a terminal, and commands safe to paste.
 * `width`: measures, truncates and splits text by terminal cells.
+* `ascii_symbols`: maps symbols and box-drawing characters to ASCII.
 * `wrap`: word-wraps messages and commands for narrow terminals.
 * `command_hints`: builds the kvctl commands that hints suggest.
 * `shell_split`: splits a command line into arguments.

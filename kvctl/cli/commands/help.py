@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import shutil
+import sys
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
@@ -32,6 +32,7 @@ from kvctl.manual.layout import fit_tables
 from kvctl.manual.man import man_page
 from kvctl.manual.mechanisms import find_mechanism
 from kvctl.manual.pages import page_source
+from kvctl.terminal.display import layout_width
 from kvctl.terminal.output import OutputFormat, Table, load_renderer
 from kvctl.terminal.pager import page_output
 from kvctl_node.errors import InvalidRequestError
@@ -158,7 +159,7 @@ def _display(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
     if run.out.is_json:
         run.out.json_line({"text": text})
     elif run.out.is_terminal and is_markdown:
-        fitted = fit_tables(text, shutil.get_terminal_size().columns)
+        fitted = fit_tables(text, layout_width(sys.stdout))
         page_output(run.out, partial(load_renderer().render_markdown, fitted))
     else:
         run.out.content(text.encode())

@@ -18,8 +18,8 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import expand_selectors, node_groups
 from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
+from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import OutputFormat, Table, escape_line
-from kvctl.terminal.streams import terminal_width
 
 
 @command("where", needs=Capability.RING)

@@ -12,7 +12,7 @@ import msgspec
 from kvctl.cli.request_explanation.evidence import Evidence, Operation
 from kvctl.cli.request_explanation.storage_paths import read_paths, write_explanation
 from kvctl.cli.request_explanation.text import explain_request
-from kvctl.terminal.streams import terminal_width
+from kvctl.terminal.display import terminal_width
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 if TYPE_CHECKING:

@@ -16,19 +16,7 @@ from rich.style import Style
 from textual.color import Color
 from textual.filter import LineFilter
 
-_ASCII = str.maketrans(
-    {
-        **dict(zip("●◐○‖╳·→›✓✗…│─━█░◆◇╌┼▲▼≠", "*~o=x.>>+x~|-=#.@o-+^v#", strict=True)),
-        **dict(zip("◄►◁▷═■", "<><>=#", strict=True)),
-        **dict(zip("▁▂▃▄▅▆▇", "_.-~=+*", strict=True)),
-        **dict.fromkeys("╭╮╰╯┌┐└┘┬┴├┤", "+"),
-        **dict.fromkeys("▊▎▌▐▕▏", "|"),
-        **dict.fromkeys("▔▀", "-"),
-        "\N{MULTIPLICATION SIGN}": "x",
-        **dict.fromkeys(map(chr, range(0x2800, 0x2900)), "."),  # lines inside the ring
-    }
-)
-"""ASCII look-alikes for the characters that the dashboard and Textual draw."""
+from kvctl.text.ascii_symbols import ASCII_SYMBOLS
 
 
 class BackgroundFilter(LineFilter):
@@ -61,7 +49,7 @@ class AsciiFilter(LineFilter):
         return [segment._replace(text=self._convert(segment.text)) for segment in segments]
 
     def _convert(self, text: str) -> str:
-        text = text.translate(_ASCII)
+        text = text.translate(ASCII_SYMBOLS)
         if text.isascii():
             return text
         return "".join(

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import io
 import json
+import os
+import termios
 
 import pytest
 
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.faults.injection import Network
 from kvctl.engine.faults import Healed
+from kvctl.manual.catalog import topic_text, topics
 from kvctl.paths import ClusterDirectory
+from kvctl.terminal.display import terminal_width
 from kvctl.terminal.output import VALUE_PREVIEW_CHARS, Output, OutputFormat, Table
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import UnavailableError
@@ -179,3 +184,56 @@ def test_a_narrow_status_drops_columns_instead_of_splitting_cells(
     narrow = list(zip(*table(), strict=True))
     assert set(narrow) < set(wide)
     assert {"NODE", "STATE", "KEYS"} <= {column[0] for column in narrow}
+
+
+@pytest.mark.usefixtures("shop")
+@pytest.mark.parametrize("line", ["status", "help", "help exit-codes"])
+@pytest.mark.parametrize(
+    ("variables", "width"),
+    [
+        ({"TERM": "dumb", "COLUMNS": "50"}, 50),
+        ({"TERM": "dumb", "COLUMNS": "120"}, 120),
+        ({"COLUMNS": "0"}, 80),
+        ({"COLUMNS": "wide"}, 80),
+        ({"COLUMNS": "1"}, 20),
+    ],
+)
+def test_output_is_laid_out_for_a_usable_width(
+    line: str,
+    variables: dict[str, str],
+    width: int,
+    kvctl: Command,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def output(**environment: str) -> str:
+        for name, value in environment.items():
+            monkeypatch.setenv(name, value)
+        return kvctl(*line.split(), "--no-color", stdin=b"", terminal=True).text
+
+    expected = output(TERM="xterm", COLUMNS=str(width))
+    assert expected.strip()
+    assert output(**variables) == expected
+
+
+def test_the_width_is_that_of_the_terminal_unless_columns_is_set(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    controller, device = os.openpty()
+    with os.fdopen(controller, "rb"), os.fdopen(device, "w") as stream:
+        termios.tcsetwinsize(stream, (24, 133))
+        for columns, expected in (("", 133), ("0", 133), ("-5", 133), ("60", 60)):
+            monkeypatch.setenv("COLUMNS", columns)
+            assert terminal_width(stream) == expected
+    assert terminal_width(io.StringIO()) == 0
+
+
+def test_the_manual_is_ascii_in_the_c_locale(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    symbols = {char for name in topics() for char in topic_text(name) if not char.isascii()}
+    page = f"# Title\n\n* {' '.join(symbols)}\n\n> quote\n\n---\n\n| a |\n| - |\n| b |\n"
+    monkeypatch.setattr("kvctl.cli.commands.help.topic_text", lambda _: page)
+    for encoding in ("UTF-8", "ANSI_X3.4-1968"):
+        monkeypatch.setattr("locale.getencoding", lambda encoding=encoding: encoding)
+        shown = kvctl("help", "keys", stdin=b"", terminal=True).text
+        assert "quote" in shown and shown.isascii() == (encoding != "UTF-8")

@@ -1,0 +1,51 @@
+"""The width and the encoding of the terminal.
+
+Rich is always given the width that is found here. On its own, it assumes 80 columns if `TERM` is
+`dumb`, and prints nothing if `COLUMNS` is 0.
+"""
+
+from __future__ import annotations
+
+import codecs
+import io
+import locale
+import os
+from contextlib import suppress
+from typing import TextIO
+
+UTF8 = "utf-8"
+DEFAULT_COLUMNS = 80
+_COLUMNS_MIN = 20
+"""Text is laid out for at least this width, because a narrower table would lose its cells."""
+_COLUMNS_MAX = 10_000
+
+
+def layout_width(stream: TextIO, default: int = DEFAULT_COLUMNS) -> int:
+    """Return `$COLUMNS` if it is positive, or else the terminal's width, or else `default`."""
+    columns = 0
+    with suppress(ValueError):
+        columns = int(os.environ.get("COLUMNS", ""))
+    if columns <= 0:
+        with suppress(OSError, io.UnsupportedOperation):
+            columns = os.get_terminal_size(stream.fileno()).columns
+    return min(max(columns, _COLUMNS_MIN), _COLUMNS_MAX) if columns > 0 else default
+
+
+def terminal_width(stream: TextIO) -> int:
+    """Return the width of the stream's terminal, or 0 if it is unknown or there is no terminal."""
+    return layout_width(stream, default=0) if stream.isatty() else 0
+
+
+def limited_encoding(stream: TextIO | None) -> str | None:
+    """Return the encoding of a terminal that may be unable to show Unicode symbols, or None.
+
+    In the C locale, which says nothing about the terminal, this is Python's choice, usually UTF-8.
+    """
+    if stream is None or not stream.isatty():
+        return None
+    of_locale, of_stream = (
+        codecs.lookup(name).name for name in (locale.getencoding(), stream.encoding)
+    )
+    if of_locale == of_stream == UTF8:
+        return None
+    return of_stream if of_locale in (UTF8, "ascii") else of_locale
