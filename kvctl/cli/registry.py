@@ -23,8 +23,10 @@ class CommandEntry(NamedTuple):
     """The summary of each subcommand, if this entry is a group."""
     default_command: str = ""
     """The subcommand to run if none is named, or "" if a subcommand is required."""
-    is_read_only: bool = False
-    """Whether the command is read-only with any options."""
+    is_harmless: bool = False
+    """Whether the command leaves a cluster unchanged by default, so that hints may guess at it."""
+    harmless_subcommands: tuple[str, ...] = ()
+    """The subcommands of which that is true."""
 
     @property
     def is_group(self) -> bool:
@@ -43,15 +45,15 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "status": CommandEntry(
             "kvctl.cli.commands.status",
             "Show the state and health of each node.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "dashboard": CommandEntry(
             "kvctl.dashboard.cli",
             "Monitor the cluster and inject faults in a terminal UI.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "ls": CommandEntry(
-            "kvctl.cli.commands.ls", "List the clusters on this machine.", is_read_only=True
+            "kvctl.cli.commands.ls", "List the clusters on this machine.", is_harmless=True
         ),
         "config": CommandEntry(
             "kvctl.cli.commands.config",
@@ -64,6 +66,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
                 "edit": "Edit cluster settings in $EDITOR and apply the changes.",
                 "explain": "Explain what a combination of settings does and does not guarantee.",
             },
+            harmless_subcommands=("check", "show", "get", "explain"),
         ),
         "doctor": CommandEntry(
             "kvctl.cli.commands.doctor",
@@ -73,7 +76,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
     "Data": {
         "put": CommandEntry("kvctl.cli.commands.put", "Store a value under a key."),
         "get": CommandEntry(
-            "kvctl.cli.commands.get", "Print the value of a key.", is_read_only=True
+            "kvctl.cli.commands.get", "Print the value of a key.", is_harmless=True
         ),
         "del": CommandEntry(
             "kvctl.cli.commands.delete", "Delete a key, or all keys with a prefix."
@@ -81,7 +84,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "scan": CommandEntry(
             "kvctl.cli.commands.scan",
             "List keys and values, optionally by prefix.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "incr": CommandEntry(
             "kvctl.cli.commands.incr", "Add to a counter, and print the new total."
@@ -97,7 +100,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "conflicts": CommandEntry(
             "kvctl.cli.commands.conflicts",
             "List keys that have conflicting versions (siblings).",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "resolve": CommandEntry(
             "kvctl.cli.commands.resolve", "Replace a key's siblings with a single value."
@@ -132,6 +135,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
                 "set": "Change a node's capacity and rebalance the ring.",
                 "cancel": "Roll back the membership change in progress.",
             },
+            harmless_subcommands=("changes",),
         ),
         "autoscale": CommandEntry(
             "kvctl.cli.commands.autoscale",
@@ -141,6 +145,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
                 "off": "Disable autoscaling and keep the current nodes.",
                 "status": "Show the current load, the next step and anything that blocks scaling.",
             },
+            harmless_subcommands=("status",),
         ),
     },
     "Faults": {
@@ -162,7 +167,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "faults": CommandEntry(
             "kvctl.cli.commands.faults",
             "List active faults and how many messages each affected.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "heal": CommandEntry("kvctl.cli.commands.faults", "Remove one or all injected faults."),
         "reset": CommandEntry(
@@ -171,7 +176,9 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         ),
     },
     "Learning": {
-        "demo": CommandEntry("kvctl.demos.cli", "Run a guided failure demo, or list the demos."),
+        "demo": CommandEntry(
+            "kvctl.demos.cli", "Run a guided failure demo, or list the demos.", is_harmless=True
+        ),
         "lab": CommandEntry(
             "kvctl.lab.cli",
             "Step through a simulated cluster one message at a time.",
@@ -183,56 +190,59 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
                 "grade": "Grade solutions to a puzzle, and explain each failure.",
             },
             default_command="open",
+            is_harmless=True,
         ),
         "run": CommandEntry("kvctl.demos.cli", "Run a scenario file."),
         "help": CommandEntry(
-            "kvctl.cli.commands.help", "Read a manual page, or list all pages.", is_read_only=True
+            "kvctl.cli.commands.help", "Read a manual page, or list all pages.", is_harmless=True
         ),
     },
     "Inspection": {
         "where": CommandEntry(
             "kvctl.cli.commands.where",
             "Show the replicas and fallback nodes for a key.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "inspect": CommandEntry(
             "kvctl.cli.commands.inspect",
             "Show each node's copy of a key, or one node's records.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "why": CommandEntry(
-            "kvctl.cli.commands.why", "Explain the write history of a key.", is_read_only=True
+            "kvctl.cli.commands.why", "Explain the write history of a key.", is_harmless=True
         ),
         "ring": CommandEntry(
             "kvctl.cli.commands.ring",
             "Show each node's share of the token ring.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "gossip": CommandEntry(
             "kvctl.cli.commands.gossip",
             "Show which peers each node considers up, suspect or down.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "logs": CommandEntry(
-            "kvctl.cli.commands.logs", "Print node logs in chronological order.", is_read_only=True
+            "kvctl.cli.commands.logs", "Print node logs in chronological order.", is_harmless=True
         ),
         "events": CommandEntry(
             "kvctl.cli.commands.events",
             "Print structured node events in chronological order.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "watch": CommandEntry(
-            "kvctl.cli.commands.watch", "Stream changes to keys as they happen.", is_read_only=True
+            "kvctl.cli.commands.watch", "Stream changes to keys as they happen.", is_harmless=True
         ),
         "metrics": CommandEntry(
             "kvctl.cli.commands.metrics",
             "Print node metrics in OpenMetrics format.",
-            is_read_only=True,
+            is_harmless=True,
         ),
     },
     "Replication": {
         "hints": CommandEntry(
-            "kvctl.cli.commands.hints", "Show the hints stored for unreachable nodes."
+            "kvctl.cli.commands.hints",
+            "Show the hints stored for unreachable nodes.",
+            is_harmless=True,
         ),
         "handoff": CommandEntry(
             "kvctl.cli.commands.handoff", "Deliver pending hints now and wait until none remain."
@@ -240,7 +250,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "merkle": CommandEntry(
             "kvctl.cli.commands.merkle",
             "Compare two nodes' Merkle trees without repairing them.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "repair": CommandEntry(
             "kvctl.cli.commands.repair", "Run anti-entropy repair to synchronize replicas."
@@ -256,6 +266,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
                 "off": "Stop the gateways and leave the cluster running.",
                 "status": "Show the state and port of the gateways.",
             },
+            harmless_subcommands=("status",),
         ),
         "exec": CommandEntry(
             "kvctl.cli.commands.exec", "Run a command with the cluster's environment variables set."
@@ -263,7 +274,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "wait": CommandEntry(
             "kvctl.cli.commands.wait",
             "Wait until the cluster meets a condition.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "check": CommandEntry(
             "kvctl.cli.commands.check",
@@ -278,7 +289,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             "kvctl.cli.commands.load", "Import records from JSON, JSON Lines, CSV or TSV."
         ),
         "dump": CommandEntry(
-            "kvctl.cli.commands.dump", "Export all records as JSON Lines or CSV.", is_read_only=True
+            "kvctl.cli.commands.dump", "Export all records as JSON Lines or CSV.", is_harmless=True
         ),
         "backup": CommandEntry(
             "kvctl.cli.commands.backup", "Back up all records, including siblings, to a directory."
@@ -294,17 +305,18 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
                 "install": "Install shell completion for the current user.",
                 "offer": "Print completion candidates for the shell's completion script.",
             },
-            is_read_only=True,
+            harmless_subcommands=("show", "offer"),
+            is_harmless=True,
         ),
         "schema": CommandEntry(
             "kvctl.cli.commands.schema",
             "Print the JSON Schema of a command's -o json output.",
-            is_read_only=True,
+            is_harmless=True,
         ),
         "version": CommandEntry(
             "kvctl.cli.commands.version",
             "Print the kvctl, data format and protocol versions.",
-            is_read_only=True,
+            is_harmless=True,
         ),
     },
     "Maintenance": {

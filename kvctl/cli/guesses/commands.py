@@ -35,9 +35,9 @@ _DESTRUCTIVE = ("del", "wipe", "salvage", "node rm", "set rm")
 def hint_for_command(unknown: str, *following: str) -> str:
     """Return the hint for an unknown command, given the arguments that follow it.
 
-    Stronger evidence comes first: fixed hints, the words of names and their synonyms, the glossary,
-    the summaries, spelling, and finally the manual's headings. Meaning precedes spelling so that
-    `write` suggests `put` rather than `wait`.
+    Stronger evidence comes first: fixed hints, a name that is one edit away, the words of names and
+    their synonyms, the glossary, the summaries, looser spelling, and finally the manual's headings.
+    Meaning precedes loose spelling so that `write` suggests `put` rather than `wait`.
     """
     name = unknown.lower()
     words = _index().words(unknown)
@@ -51,6 +51,7 @@ def hint_for_command(unknown: str, *following: str) -> str:
         or equivalent_hint(name)
         or equivalent_hint(*split_words(unknown))
         or did_you_mean(name, [known for known in COMMANDS if sorted(known) == sorted(name)], 0)
+        or _hint_for_single_edit(name)
         or (describe(_exact(matches)) if len(words) > 1 else "")
         or equivalent_hint("".join(words))
         or equivalent_hint(*words)
@@ -105,9 +106,7 @@ def is_harmless(command: str) -> bool:
     """Return True if a command, such as `config show`, leaves a cluster unchanged by default."""
     group, _, name = command.partition(" ")
     entry = COMMANDS[group]
-    summary = entry.subcommands.get(name, entry.summary)
-    is_sandboxed = command in ("demo", "lab")
-    return entry.is_read_only or is_sandboxed or summary.startswith(("Show", "Print", "Explain"))
+    return name in entry.harmless_subcommands if name else entry.is_harmless
 
 
 def looks_like_node(word: str) -> bool:
@@ -222,23 +221,57 @@ def _hint_for_term(name: str) -> str:
     return f"try {' or '.join(commands)}, or run `{manual}` to read about it"
 
 
+def _hint_for_single_edit(name: str) -> str:
+    """Suggest the commands that are one edit away, harmless ones first.
+
+    A word with a meaning of its own, such as `step`, is not taken for a typo of `stop`. A typo
+    seldom changes the first letter, so `sing` is not one of `ring`.
+    """
+    near = [
+        known
+        for known in COMMANDS
+        if len(known) >= _ABBREVIATION_CHARS_MIN
+        and known not in _DESTRUCTIVE
+        and known[0] == name[:1]
+        and _is_one_edit_apart(name, known)
+    ]
+    if not near or _has_meaning(name):
+        return ""
+    if len(name) >= _ABBREVIATION_CHARS_MIN:  # `stat` is more likely `status` than `start`.
+        longer = [known for known in COMMANDS if known.startswith(name) and known not in near]
+        near += filter(is_harmless, longer)
+    near.sort(key=lambda known: not is_harmless(known))
+    return f"did you mean {' or '.join(f'`{known}`' for known in near)}?"
+
+
+def _has_meaning(name: str) -> bool:
+    """Return True for a term, a synonym or a word of a summary. Sharing a stem is not enough."""
+    texts = [*COMMAND_SYNONYMS.values(), *(command.description for command in _candidates())]
+    words = split_words(" ".join(texts))
+    return name in words or name.removesuffix("s") in words or bool(_hint_for_term(name))
+
+
+def _is_one_edit_apart(first: str, second: str) -> bool:
+    """Return True if one letter was inserted, omitted or replaced."""
+    while first and second and first[0] == second[0]:
+        first, second = first[1:], second[1:]
+    return first != second and (first[1:] in (second, second[1:]) or first == second[1:])
+
+
 def _hint_for_typo(name: str) -> str:
     """Return the hint for an abbreviated or misspelled command or synonym.
 
-    Preferring read-only commands makes `helo` suggest `help` rather than `heal`. A word such as
-    `unwipe` is not a typo of its opposite.
+    Harmless commands are preferred. A word such as `unwipe` is not a typo of its opposite.
     """
     if len(name) >= _ABBREVIATION_CHARS_MIN:
         longer = [known for known in COMMANDS if known.startswith(name)]
         if hint := did_you_mean(name, longer, cutoff=0):
             return hint
-    read_only = [
-        known for known, entry in COMMANDS.items() if entry.is_read_only and known[0] == name[:1]
-    ]
+    harmless = [known for known in COMMANDS if is_harmless(known) and known[0] == name[:1]]
     names = [known for known in (*COMMANDS, *ALIASES) if f"un{known}" != name]
     synonyms = [word for word in " ".join(COMMAND_SYNONYMS.values()).split() if word[0] == name[:1]]
     return (
-        did_you_mean(name, read_only, cutoff=SIMILARITY_CUTOFF)
+        did_you_mean(name, harmless, cutoff=SIMILARITY_CUTOFF)
         or did_you_mean(name, names, cutoff=_TYPO_CUTOFF)
         or describe(search_commands(closest_matches(name, synonyms, _TYPO_CUTOFF)[:1]))
     )

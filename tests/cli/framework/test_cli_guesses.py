@@ -6,9 +6,26 @@ import re
 
 import pytest
 
+from kvctl.cli.guesses.commands import is_harmless
+from kvctl.cli.guesses.options import hint_for_option
+from kvctl.cli.registry import COMMANDS
 from tests.cli.cli_run import Command
 
 pytestmark = pytest.mark.usefixtures("shop")
+
+PATHS = [
+    path
+    for name, entry in COMMANDS.items()
+    for path in (name, *(f"{name} {command}" for command in entry.subcommands))
+]
+CHANGING = {
+    *("up", "down", "put", "del", "incr", "resolve", "load", "restore", "recover", "salvage"),
+    *("kill", "stop", "restart", "pause", "wipe", "reset", "check", "bench", "run", "exec"),
+    *("partition", "isolate", "link", "clock", "disk", "heal", "repair", "handoff", "compact"),
+    *("node", "node add", "node rm", "node replace", "node set", "node cancel"),
+    *("set add", "set rm"),
+    *("config set", "config edit", "autoscale on", "autoscale off", "gateway redis", "gateway off"),
+}
 
 
 def hint_for(kvctl: Command, line: str) -> str:
@@ -39,6 +56,10 @@ def suggested_commands(hint: str) -> list[str]:
         ("faults clear", "heal"),
         ("GET k", "get"),
         ("dash", "dashboard"),
+        *((line, "restart") for line in ("restat", "restarrt", "restert")),
+        ("nod", "node"),
+        ("helo", "help"),
+        ("step", "lab"),  # Not `stop`.
         ("benchmrak", "bench"),
         ("tablehistograms", "metrics"),
         ("anti-entropy", "merkle n1 n2 --explain"),
@@ -94,11 +115,27 @@ def test_the_main_choices_are_listed_if_nothing_fits(
 
 
 @pytest.mark.parametrize(
-    "line", ["data", "restart-all", "show-deleted", "list-removed", "unwipe", "remove-node n1"]
+    "line",
+    ["data", "restart-all", "show-deleted", "list-removed", "unwipe", "pipe", "remove-node n1"],
 )
 def test_a_vague_guess_does_not_lead_to_data_loss(line: str, kvctl: Command) -> None:
     destructive = {"wipe", "del", "salvage", "node rm --lost", "down --purge"}
     assert destructive.isdisjoint(suggested_commands(hint_for(kvctl, line)))
+
+
+def test_an_unknown_option_leads_only_to_a_harmless_command() -> None:
+    words = {word for path in PATHS for word in path.split()}
+    hints = [hint_for_option("get", f"--{word}", (), [f"--{word}"]) for word in words - {"heal"}]
+    suggested = {name for hint in hints for name in re.findall(r"`([a-z ]+)` \(", hint)}
+    assert {"watch", "node changes"} <= suggested
+    assert suggested.isdisjoint(CHANGING)
+
+
+def test_the_commands_that_change_a_cluster_are_not_marked_as_harmless() -> None:
+    assert set(PATHS) >= CHANGING
+    assert not list(filter(is_harmless, CHANGING))
+    for entry in COMMANDS.values():
+        assert set(entry.harmless_subcommands) <= entry.subcommands.keys()
 
 
 @pytest.mark.parametrize(
