@@ -63,6 +63,19 @@ def status_warnings(status: ClusterStatus, failing: Iterable[str] = ()) -> list[
     ]
 
 
+def merge_blocked(status: ClusterStatus, warnings: list[StatusWarning]) -> list[StatusWarning]:
+    """Merge the identical warnings about blocked nodes, whose advice is long, for printing."""
+    blocked = {node.id for node in status.nodes if node.snapshot and node.snapshot.blocked}
+    by_text: dict[str, list[str]] = {}
+    for warning in warnings:
+        if warning.node in blocked:
+            by_text.setdefault(warning.text, []).append(warning.node)
+    return [
+        *(warning for warning in warnings if warning.node not in blocked),
+        *(StatusWarning(text, summarize_list(names)) for text, names in by_text.items()),
+    ]
+
+
 def _tcp_notes(nodes: Iterable[NodeStatus]) -> list[str]:
     """Return one note, with a remedy, for each reason that a Unix socket was not used."""
     by_reason: dict[str, list[str]] = {}

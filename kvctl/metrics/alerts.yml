@@ -14,7 +14,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.node }} is rejecting writes because its disk is full or it cannot flush."
+          summary: "{{ $labels.node }} is rejecting writes. Run `kvctl status` for the reason."
       - alert: KvctlDamagedRecords
         expr: "increase(kvctl_corrupt_records_total[10m]) > 0"
         for: 0m

@@ -74,6 +74,11 @@ def _traffic_reader(field: str) -> Reader:
     return read
 
 
+def _accepts_writes(node: NodeSnapshot) -> MetricValues:
+    """Return whether the node's storage accepts writes, and the node serves requests at all."""
+    return node.accepts_writes and not (node.blocked or node.screening or node.clock_disputed)
+
+
 def _peer_reachability(node: NodeSnapshot) -> MetricValues:
     return {(("peer", name),): peer.reachable for name, peer in sorted(node.peers.items())}
 
@@ -128,6 +133,7 @@ handshakes_refused       counter Connections rejected for lack of an authorized 
 """The name (without the `kvctl_` prefix), type and help text of each node metric."""
 _SOURCES: dict[str, str | Reader] = {
     "requests_in_flight": "in_flight",
+    "accepts_writes": _accepts_writes,
     "peer_reachable": _peer_reachability,
     "commit_log_bytes": "storage.log_bytes",
     "uptime_seconds": "uptime_s",

@@ -19,7 +19,7 @@ from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.reports import JOINING, LEAVING, UP, ClusterStatus, describe_unavailable
-from kvctl.engine.status_warnings import status_warnings
+from kvctl.engine.status_warnings import merge_blocked, status_warnings
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.cluster import StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
@@ -133,7 +133,7 @@ def _show(run: Invocation, status: ClusterStatus, *, is_default_keyspace: bool) 
     run.out.result(document, replace(table, optional=_OPTIONAL_COLUMNS))
     if status.linearizable:
         run.out.note_if_table(linearizable_note(status.linearizable))
-    for warning in status_warnings(status, failing.values()):
+    for warning in merge_blocked(status, status_warnings(status, failing.values())):
         if warning.node or warning.is_minor:
             run.out.note_if_table(str(warning))
         else:

@@ -67,6 +67,7 @@ _HEALTH_WARNINGS = {
 }
 """Messages for the degraded states that a serving node can report (`kvctl_node.core.admin`)."""
 _OTHER_VERSION = "still running kvctl {}; run `kvctl restart --all` to switch versions"
+_BLOCKED = "blocked by a force-removal, and serving no reads or writes"
 _MARKED_LOST = "marked as lost by an unfinished removal; run `kvctl doctor` for the remedy"
 
 
@@ -183,7 +184,7 @@ def _blocked_note(
         hint = block_hint(config.names, removals, f"kvctl -c {config.name}", running)
     except ConfigError as error:
         hint = error.message
-    return f"{snapshot.blocked}; {hint}"
+    return f"{_BLOCKED}; {hint}"
 
 
 def _lost_note(name: str, views: dict[str, ChangesAnswer]) -> str:

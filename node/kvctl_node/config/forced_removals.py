@@ -64,4 +64,4 @@ def block_hint(
             f"{advice}; there is no response from {', '.join(silent)}, so remove any that are gone "
             f"for good with `{tool} node rm NODE... --lost`"
         )
-    return advice
+    return f"heal any partition, and run `{tool} up` to resolve the removal"

@@ -124,6 +124,22 @@ def test_every_metric_has_a_panel_and_panels_do_not_overlap(kvctl: Command) -> N
         )
 
 
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {},
+        {"accepts_writes": False},
+        {"blocked": "force-removal"},
+        {"screening": "stale disk"},
+        {"clock_disputed": True},
+    ],
+)
+def test_a_node_that_serves_no_requests_does_not_accept_writes(fields: dict[str, object]) -> None:
+    node = node_status("n1", "up", snapshot=msgspec.structs.replace(SNAPSHOT, **fields))
+    text = format_metrics(msgspec.structs.replace(STATUS, nodes=(node,)))
+    assert re.findall(r"^kvctl_accepts_writes\{.*\} (.*)", text, re.M) == ["0" if fields else "1"]
+
+
 def test_alert_rules_refer_to_existing_metrics(kvctl: Command) -> None:
     rules = re.sub(r"\{.*?\}", " ", kvctl("metrics", "--alerts").text)
     named = set(re.findall(r"\bkvctl_\w+(?=[{\[ ])", rules))
