@@ -157,7 +157,7 @@ _MEMBERSHIP_TESTS = [
     "tests/unit/cluster/membership",
 ]
 
-_DASHBOARD_CODE = ("dashboard/model", "dashboard/pages")
+_DASHBOARD_CODE = ("dashboard/key_reports.py", "dashboard/model", "dashboard/pages")
 """The code that decides what the dashboard shows, and which rows an action applies to."""
 _DASHBOARD_TESTS = [
     "tests/dashboard/actions",
@@ -168,6 +168,7 @@ _DASHBOARD_TESTS = [
     "tests/unit/analysis/cluster_view/test_connectivity.py",
     "tests/unit/dashboard/model",
     "tests/unit/dashboard/pages",
+    "tests/unit/dashboard/test_key_reports.py",
 ]
 
 SCOPES = {
@@ -181,6 +182,9 @@ SCOPES = {
     ),
     "stores": Scope(
         [Path("kvctl/stores", name) for name in _STORES_CODE], _STORES_TESTS, is_offline=True
+    ),
+    "guesses": Scope(
+        [Path("kvctl/cli/guesses")], ["tests/cli/framework/test_cli_guesses.py"], is_offline=True
     ),
     "membership": Scope(_MEMBERSHIP_CODE, _MEMBERSHIP_TESTS, is_offline=True),
 }

@@ -15,15 +15,20 @@ RECIPES = (ROOT / ".github" / "RECIPES.md").read_text(encoding="utf-8")
 MANUAL = ROOT / "kvctl" / "manual"
 
 
-def recipe(title):
-    """Return the text of one recipe, on a single line."""
-    return " ".join(RECIPES.split(f"## {title}\n")[1].split("\n## ")[0].split())
+def code_spans(subject):
+    """Return the text in backticks of the recipe whose heading has `subject`."""
+    [recipe] = [text for text in RECIPES.split("\n## ") if subject in text.partition("\n")[0]]
+    return re.findall("`(.+?)`", recipe)
 
 
 def test_a_page_that_follows_the_recipe_is_found_and_has_help(monkeypatch):
-    steps = recipe("Adding a dashboard page")
-    file, class_name = re.search(r"add `(\w+)\.py` with a class `(\w+)`", steps).groups()
-    level, manual_page = re.search(r"`(#+) ranges` section to the manual's `(.+?)`", steps).groups()
+    spans = code_spans("dashboard page")
+
+    def first(pattern):
+        return next(match[1] for span in spans if (match := re.fullmatch(pattern, span)))
+
+    file, class_name = first(r"(\w*ranges\w*)\.py"), first(r"(Ranges\w*)")
+    level = first("(#+) ranges")
     module = ModuleType(f"{pages.__name__}.{file}")
     page = type(class_name, (base.Page,), {"NAME": "ranges", "SUMMARY": "Token ranges"})
     setattr(module, class_name, page)
@@ -31,7 +36,8 @@ def test_a_page_that_follows_the_recipe_is_found_and_has_help(monkeypatch):
     assert pages.page_class("ranges") is page
 
     monkeypatch.setattr(base, "section", lambda *place: place)
-    assert page.HELP.fget(page) == (manual_page, "ranges")
+    manual_page, heading = page.HELP.fget(page)
+    assert manual_page in spans and heading == "ranges"
     [path] = MANUAL.rglob(f"{manual_page}.md")
     assert f"\n{level} merkle\n" in path.read_text(encoding="utf-8")
 

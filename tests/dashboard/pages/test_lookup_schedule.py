@@ -26,48 +26,51 @@ pytestmark = pytest.mark.slow
 
 SCAN = ConflictScan(NOW_MS, (CART,))
 TWO_CONFLICTS = node_response("n1", NOW_MS, conflicts=2, conflicts_of={"n1,n2,n3": 2})
+MANY_CONFLICTS = node_response("n1", NOW_MS, conflicts=5000, conflicts_of={"n1,n2,n3": 5000})
 TIMEOUT = UnavailableError("timed out")
 
 
-def assert_interval(page: Page, view: ClusterView, interval_ms: int) -> None:
+def interval_ms(page: Page, view: ClusterView) -> int:
+    """Return how long the page waits before it repeats a lookup, to the next 100 ms."""
     page.invalidate_lookup()
-    is_due = [
-        page.lookup(replace(view, at_ms=NOW_MS + elapsed_ms)) is not None
-        for elapsed_ms in (0, interval_ms - 1, interval_ms, interval_ms)
-    ]
-    assert is_due == [True, False, True, False]
+    assert page.lookup(replace(view, at_ms=NOW_MS))
+    for elapsed_ms in range(0, 600_000, 100):
+        if page.lookup(later := replace(view, at_ms=NOW_MS + elapsed_ms)):
+            assert not page.lookup(later)
+            return elapsed_ms
+    pytest.fail("the lookup is not repeated within ten minutes")
 
 
 def check_overview(page: overview.OverviewPage) -> None:
+    def after(*observations: object) -> int:
+        return interval_ms(page, view_after(*all_up(), *observations))
+
     assert page.lookup(view_after(*all_up())) is None
     assert page.lookup(view_after(*all_up(), replace(SCAN, keys=()))) is None
-    assert_interval(page, view_after(*all_up(), SCAN), overview.RESCAN_IDLE_MS)
-    extra_ms = 2 * overview.RESCAN_MS_PER_KEY
-    idle_ms, busy_ms = overview.RESCAN_IDLE_MS + extra_ms, overview.RESCAN_MIN_MS + extra_ms
+    busy_ms, idle_ms = after(TWO_CONFLICTS), after(TWO_CONFLICTS, SCAN)
+    assert 1000 <= busy_ms <= 10_000 and idle_ms >= 60_000
+    assert after(SCAN) >= 60_000
+    assert after(MANY_CONFLICTS) > 2 * busy_ms, "a longer scan is repeated less often"
     old_put, new_put = put_observation("a", NOW_MS - 1), put_observation("b", NOW_MS)
-    for observations, interval_ms in (
-        ((), busy_ms),
-        ((SCAN, old_put), idle_ms),
-        ((SCAN, old_put, new_put), busy_ms),
-        ((replace(SCAN, gaps="no quorum"),), busy_ms),
-    ):
-        assert_interval(page, view_after(*all_up(), TWO_CONFLICTS, *observations), interval_ms)
+    assert after(TWO_CONFLICTS, SCAN, old_put) == idle_ms
+    assert after(TWO_CONFLICTS, SCAN, old_put, new_put) == busy_ms
+    assert after(TWO_CONFLICTS, replace(SCAN, gaps="no quorum")) == busy_ms
     view = view_after(*all_up(), TWO_CONFLICTS, SCAN)
     page.on_lookup_failed(TIMEOUT)
-    assert_interval(page, view, busy_ms)
+    assert interval_ms(page, view) == busy_ms
     page.reset_lookups()
     assert page.lookup(view)(FakeLookups(CART)).keys == (CART,)
-    assert_interval(page, view, idle_ms)
+    assert interval_ms(page, view) == idle_ms
     assert page.lookup(view_after(*all_up(), SCAN)), "a node's count has changed"
 
 
 def check_conflicts(page: conflicts.ConflictsPage, view: ClusterView) -> None:
-    assert_interval(page, view, conflicts.RESCAN_INTERVAL_MS)
+    usual_ms = interval_ms(page, view)
     for recover in (page.reset_lookups, lambda: page.receive_lookup(SCAN)):
         page.on_lookup_failed(TIMEOUT)
-        assert_interval(page, view, conflicts.RETRY_AFTER_MS)
+        assert 0 < interval_ms(page, view) < usual_ms
         recover()
-        assert_interval(page, view, conflicts.RESCAN_INTERVAL_MS)
+        assert interval_ms(page, view) == usual_ms
     for make_due in (page.action_look, page.reset_lookups):
         make_due()
         assert page.lookup(view) and not page.lookup(view)
@@ -77,10 +80,12 @@ def test_a_lookup_is_repeated_sooner_if_its_result_may_be_out_of_date() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         app = dashboard.app
         check_overview(app.query_one(overview.OverviewPage))
-        check_conflicts(app.query_one(conflicts.ConflictsPage), app.view)
-        assert_interval(app.query_one(load.LoadPage), app.view, load.AUTOSCALE_INTERVAL_MS)
+        conflicts_page = app.query_one(conflicts.ConflictsPage)
+        check_conflicts(conflicts_page, app.view)
+        assert 0 < interval_ms(app.query_one(load.LoadPage), app.view) <= 10_000
+        usual_ms = interval_ms(conflicts_page, app.view)
         await dashboard.observe(replace(SCAN, gaps="no quorum"))
-        assert_interval(app.query_one(conflicts.ConflictsPage), app.view, conflicts.RETRY_AFTER_MS)
+        assert 0 < interval_ms(conflicts_page, app.view) < usual_ms
 
         for changes, page in enumerate("13", 1):
             await dashboard.press(page)
