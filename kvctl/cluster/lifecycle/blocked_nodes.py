@@ -23,10 +23,7 @@ def review_blocked(state: LockedState, nodes: AdminClient, running: Sequence[str
     if not state.removals:
         return []
     responses = nodes.broadcast(CHANGES, running)
-    if len(responses) < len(running):
-        return []
-    release_nodes(state, responses)
-    return stuck_nodes(state.removals, state.config.names, responses)
+    return _review(state, responses) if len(responses) == len(running) else []
 
 
 def review_without_waiting(state: LockedState) -> list[str]:
@@ -43,6 +40,10 @@ def review_without_waiting(state: LockedState) -> list[str]:
             responses = nodes.broadcast(CHANGES, running)
             if len(responses) == len(running) and not _is_deciding(responses):
                 break
+    return _review(state, responses)
+
+
+def _review(state: LockedState, responses: Responses) -> list[str]:
     release_nodes(state, responses)
     return stuck_nodes(state.removals, state.config.names, responses)
 

@@ -7,7 +7,7 @@ from before it joins until after it has left.
 * `manager`: the entry point, which plans, begins, follows and cancels changes.
 * `deployment`, `local_deployment`: the interface for all I/O, and its implementation.
 * `lost_nodes`: declares nodes lost, by vote or by force.
-* `blocking`: keeps a node from serving from the moment that its force-removal begins.
+* `blocking`: keeps a node from serving during its force-removal, and lists that removal's states.
 * `overruling`: lets blocked nodes remove the other side instead.
 * `forcing`: imposes a topology without a vote, under an epoch that outranks all earlier ones.
 * `splits`: detects nodes that follow different topology histories.

@@ -1,15 +1,38 @@
-"""When a force-removal blocks a node, and when the node is released.
+"""The states of a force-removal, and the transitions between them.
 
-A node is blocked from just before its removal is proposed (`kvctl_node.config.forced_removals`). A
-timeout, an interrupt and a rollback all keep the record, because the node may still be marked as
-lost afterward. The record is cleared in these cases:
+A force-removal is recorded for each node in `removals.json` (`kvctl_node.config.forced_removals`).
+A node is *clear* without a record, *blocked* with one, and *overruled* if the record also has
+`is_overruled`. An overruled node is blocked too. The caller must hold the cluster's lock.
 
-* The node has been discarded.
-* The node has been readmitted. It notices that itself, and serves without waiting for kvctl.
-* The proposal has come to nothing (`_has_lapsed`).
-* The node's side overrules the removal (see `overruling`).
+    FROM       TO         WHEN                                         MADE BY
+    clear      blocked    its removal is about to be proposed          `block_nodes`
+    blocked    blocked    the removal is retried or forced, or         `block_nodes`
+                          another node is blocked
+    any        overruled  the side that it removed removes it          `block_nodes` (`overruling`)
+    blocked    clear      it is on that side                           the same write
+    overruled  blocked    its disk has moved to `lost+found`           `save_overruled_disks`
+    blocked    clear      it was readmitted after `epoch`              `release_nodes`
+    blocked    clear      the proposal came to nothing (`_has_lapsed`) `release_nodes`
+    any        clear      it has been discarded                        `release_nodes`
+    any        clear      all data is erased                           `reset --purge`
 
-The caller must hold the cluster's lock to change the record.
+    INVARIANT                                                     OTHERWISE
+    A node is stopped and blocked before its removal is proposed. It could serve without the others.
+    A timeout, an interrupt or a rollback keeps the record.       It may still be marked as lost.
+    `epoch`, `skips_vote` and `informed` only grow.               A retry could weaken the block.
+    A lapse needs the response of a node that knows any result.   A stale view could end the block.
+    An overruled disk moves before its node starts or is cleared. Conflicting revisions would merge.
+
+`release_nodes` applies one rule, `open_removals`, so calling it more often is harmless. It runs
+when nodes start or resume, before, during and after a membership change, and in `doctor --fix`. A
+readmitted node does not wait for it: the node notices its readmission, and serves at once.
+
+The run state (`kvctl.cluster.state.process_registry`) has what must outlast a block. `given_up` and
+`was_split` keep directories from being deleted, `forced_epoch` orders the forced topologies, and
+`proposed_epoch` shows which nodes joined after one.
+
+A *disregarded* disk is a different matter. The node finds by itself that a newer topology ignores
+what it did (`kvctl_node.topology.transitions.disregards`), whether or not it has a record.
 """
 
 from __future__ import annotations

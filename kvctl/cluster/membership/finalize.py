@@ -36,7 +36,7 @@ from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.engine.config_diff import with_capacities, with_quorum
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
-from kvctl_node.topology.transitions import FORCED_EPOCH_GAP
+from kvctl_node.topology.transitions import outranks
 
 if TYPE_CHECKING:
     from kvctl.cluster.state.process_registry import ClusterRun
@@ -107,10 +107,10 @@ def _has_running_loser(responses: Mapping[str, ChangesAnswer], run: ClusterRun) 
     Unlike a vote, such a topology can remove a majority, which may have accepted writes since.
     """
     newest = newest_response(responses)
-    if newest is None or newest.epoch < FORCED_EPOCH_GAP:
+    if newest is None or not outranks(newest.epoch, 0):
         return False
     return any(
-        response.overruled or (run.node(name).given_up and not response.removed)
+        response.disregarded or (run.node(name).given_up and not response.removed)
         for name, response in responses.items()
         if name not in newest.members and not response.blocked
     )
@@ -122,7 +122,8 @@ def _is_drained(
     """Return True if a non-member is known to hold no record that the members lack."""
     if name not in responses or run.node(name).given_up:
         return False
-    is_decommissioned = responses[name].removed and not (responses[name].overruled or run.was_split)
+    response = responses[name]
+    is_decommissioned = response.removed and not (response.disregarded or run.was_split)
     return is_decommissioned or (name in snapshots and not snapshots[name].keys)
 
 
@@ -198,8 +199,7 @@ def unknown_joiners(
     return tuple(
         name
         for name in names
-        if name not in newest.members
-        and run.node(name).proposed_epoch // FORCED_EPOCH_GAP > newest.epoch // FORCED_EPOCH_GAP
+        if name not in newest.members and outranks(run.node(name).proposed_epoch, newest.epoch)
     )
 
 

@@ -6,7 +6,7 @@ among the remaining nodes is final, and kvctl can safely have them extend it.
 
 The exception is a removal of nodes that hold a forced topology which the others have missed. That
 topology would outrank the result of a vote, and reverse the removal if such a node were started.
-The remaining nodes therefore overrule it, as soon as they have nothing else to decide.
+The remaining nodes therefore force a later one, as soon as they have nothing else to decide.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from kvctl.cluster.membership.progress import (
     voters,
 )
 from kvctl.cluster.membership.restore_votes import Responses, new_disks
-from kvctl.cluster.membership.splits import have_diverged, is_settled, outranks, stored_views
+from kvctl.cluster.membership.splits import have_diverged, is_settled, stored_views
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.errors import ContradictionError, WaitTimeoutError
 from kvctl_node.config.forced_removals import ForcedRemoval
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
 from kvctl_node.topology.cluster_map import can_decide
-from kvctl_node.topology.transitions import FORCED_EPOCH_GAP, forced_epoch
+from kvctl_node.topology.transitions import forced_epoch, outranks
 
 _PROPOSER_TIMEOUT_S = 3.0
 """How long one node gets to win the vote before the next one is asked too."""
@@ -72,13 +72,13 @@ def declare_lost(
             unmarked = tuple(name for name in names if name in active_members(newest))
             intact = intact_members(responses)
             is_outranked = _check_for_split(cluster, stored, responses, newest)
-            overrules = (
+            must_outrank = (
                 is_outranked and (by_force or not unmarked) and is_settled(newest, responses)
             )
-            must_force = overrules or (by_force and not can_decide(voters(newest), intact))
+            must_force = must_outrank or (by_force and not can_decide(voters(newest), intact))
             disks = new_disks(responses, newest)
             if not (unmarked or is_outranked or (must_force and disks)):
-                block(newest.epoch, responses, skips_vote=newest.epoch >= FORCED_EPOCH_GAP)
+                block(newest.epoch, responses, skips_vote=outranks(newest.epoch, 0))
                 return
             try:
                 if must_force:
@@ -167,9 +167,9 @@ def _check_for_split(
 ) -> bool:
     """Record any split from the `stored` topologies. Return True if one of them outranks `newest`.
 
-    Raises `ContradictionError` if the remaining nodes are too old to overrule it.
+    Raises `ContradictionError` if the remaining nodes are too old to force a later one.
     """
-    is_outranked = any(outranks(view, newest) for view in stored)
+    is_outranked = any(outranks(view.epoch, newest.epoch) for view in stored)
     if is_outranked and not any(response.hash for response in responses.values()):
         raise ContradictionError(
             "cannot overrule an earlier force-removal: the remaining nodes run an older release",

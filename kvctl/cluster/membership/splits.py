@@ -17,7 +17,7 @@ from kvctl.cluster.membership.progress import are_voting, best_informed, newest_
 from kvctl.text.node_names import summarize_list
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.topology.cluster_map import can_decide
-from kvctl_node.topology.transitions import FORCED_EPOCH_GAP
+from kvctl_node.topology.transitions import outranks
 
 if TYPE_CHECKING:
     from kvctl.cluster.membership.deployment import LockedDeployment
@@ -130,15 +130,10 @@ def stored_views(cluster: LockedDeployment, names: Iterable[str]) -> dict[str, C
     }
 
 
-def outranks(first: ChangesAnswer, second: ChangesAnswer) -> bool:
-    """Return True if `first` builds on a later forced topology than `second` does."""
-    return first.epoch // FORCED_EPOCH_GAP > second.epoch // FORCED_EPOCH_GAP
-
-
 def stopped_winners(
     cluster: LockedDeployment, responses: Mapping[str, ChangesAnswer]
 ) -> dict[str, ChangesAnswer]:
-    """Return the stopped nodes that the running ones gave up on, but that overruled them since."""
+    """Return the stopped nodes that were given up on, but whose topology outranks the newest."""
     if (newest := newest_response(responses)) is None:
         return {}
     accounted_for = {*responses, *(newest.members.keys() - newest.lost)}
@@ -148,5 +143,5 @@ def stopped_winners(
     return {
         name: view
         for name, view in views.items()
-        if outranks(view, newest) and have_diverged(view, newest)
+        if outranks(view.epoch, newest.epoch) and have_diverged(view, newest)
     }

@@ -6,7 +6,8 @@ members. If it served in the meantime, the cluster would be split. kvctl therefo
 serves no data, but still gossips and votes, so that it can rejoin.
 
 The record has a file of its own, because the node's directory may be the lost disk, and earlier
-releases reject new fields in `cluster.json`. `kvctl.cluster.membership.blocking` maintains it.
+releases reject new fields in `cluster.json`. `kvctl.cluster.membership.blocking` maintains it, and
+lists its states and invariants.
 """
 
 from __future__ import annotations

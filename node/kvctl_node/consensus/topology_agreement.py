@@ -45,7 +45,7 @@ from kvctl_node.protocol.consensus_messages import (
 from kvctl_node.protocol.peer_messages import PeerMessage
 from kvctl_node.ring.node_spec import MemberRole
 from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
-from kvctl_node.topology.transitions import overrules, transition_error
+from kvctl_node.topology.transitions import disregards, transition_error
 
 RETRY_INTERVAL_S: Final = 2.0
 """The average delay between proposal attempts."""
@@ -332,8 +332,8 @@ class ConsensusCoordinator:
         previous = self.topology_log.newest
         if not self.topology_log.learn(cluster_map):
             return
-        if overrules(cluster_map, previous, self.name, self.uuid):
-            self.topology_log.set_overruled(overruled=True)
+        if disregards(cluster_map, previous, self.name, self.uuid):
+            self.topology_log.set_disregarded(disregarded=True)
         self.acceptor.advance(cluster_map.epoch + 1)
         self._proposal = self.requested = None
         self._catch_up_id, self.blockers = 0, ()

@@ -21,7 +21,7 @@ from kvctl_node.ports import StorageEngine
 from kvctl_node.protocol.consensus_messages import MapStatus
 from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
 
-_OVERRULED: Final = "map_overruled"
+_DISREGARDED: Final = "map_overruled"
 
 
 class TopologyLog:
@@ -100,13 +100,13 @@ class TopologyLog:
         self._storage.set_metadata(TOPOLOGY_MAY_BE_STALE, b"0")
 
     @property
-    def is_overruled(self) -> bool:
-        """Whether a topology has overruled this disk, which has not begun to rebuild since."""
-        return bool(self._storage.metadata(_OVERRULED))
+    def is_disregarded(self) -> bool:
+        """Whether a topology disregards this disk, which has not begun to rebuild since."""
+        return bool(self._storage.metadata(_DISREGARDED))
 
-    def set_overruled(self, *, overruled: bool) -> None:
-        """Set `is_overruled`, durably with this turn."""
-        self._storage.set_metadata(_OVERRULED, b"1" if overruled else b"")
+    def set_disregarded(self, *, disregarded: bool) -> None:
+        """Set `is_disregarded`, durably with this turn."""
+        self._storage.set_metadata(_DISREGARDED, b"1" if disregarded else b"")
 
     def activate_newest(self) -> bool:
         """Activate the newest topology at the start of a turn. Return True if it changed."""

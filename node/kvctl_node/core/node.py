@@ -268,7 +268,7 @@ class Node:
                     self._on_peer_lost(peer, "declared lost", now)
             is_lost = self._ring.name in chain.newest.lost and self._consensus.is_member
             stays = self._ring.name in chain.newest.by_name and not self._consensus.is_removed
-            must_rebuild = is_lost or (stays and chain.is_overruled)
+            must_rebuild = is_lost or (stays and chain.is_disregarded)
             if must_rebuild:  # The new ring may assign ranges that this disk has never held.
                 self._authority.begin_disk_check()
             self._ring.activate(chain.newest)
@@ -287,7 +287,7 @@ class Node:
             if is_lost:
                 self._membership.retire_lost_disk()
             if must_rebuild:
-                chain.set_overruled(overruled=False)
+                chain.set_disregarded(disregarded=False)
                 self._distrust_disk(RebuildReason.DECLARED_LOST)
 
     def _is_fenced(self, name: str) -> bool:
@@ -520,8 +520,10 @@ class Node:
         """Reject the requests that need the node's data, and return the remaining requests."""
         others: list[ClientRequest] = []
         name = self._ring.name
-        running = {name, *self._liveness.connected}  # A blocked peer is never reachable.
-        hint = block_hint(self._config.names, self._removals, running=running)
+        hint = ""
+        if refusal is Refusal.BLOCKED:
+            running = {name, *self._liveness.connected}  # A blocked peer is never reachable.
+            hint = block_hint(self._config.names, self._removals, running=running)
         for request in requests:
             if isinstance(request, DATA_REQUESTS):
                 self.outbox.reply(client, admission_rejection(request, name, refusal, hint))

@@ -159,6 +159,14 @@ def forced_epoch(above: int) -> int:
     return above + FORCED_EPOCH_GAP
 
 
+def outranks(epoch: int, other: int) -> bool:
+    """Return whether the topology at `epoch` builds on a later forced one than that at `other`.
+
+    A topology that builds on any forced one outranks epoch 0.
+    """
+    return epoch // FORCED_EPOCH_GAP > other // FORCED_EPOCH_GAP
+
+
 def admit_disk(current: ClusterMap, name: str, uuid: str) -> ClusterMap:
     """Register a member's new disk, which takes over the vote of the old disk for good."""
     admitted = structs.replace(
@@ -168,7 +176,7 @@ def admit_disk(current: ClusterMap, name: str, uuid: str) -> ClusterMap:
     return _next_epoch(current, members=tuple(members))
 
 
-def overrules(later: ClusterMap, earlier: ClusterMap, name: str, uuid: str) -> bool:
+def disregards(later: ClusterMap, earlier: ClusterMap, name: str, uuid: str) -> bool:
     """Return whether `later` disregards what a member's disk has done under `earlier`.
 
     Either the disk was removed without handing off its data, or it was admitted or given its ranges

@@ -109,7 +109,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             hash=newest.hash.hex(),
             previous_hash=newest.previous_hash.hex(),
             removed_disks=newest.removed,
-            overruled=consensus.topology_log.is_overruled,
+            disregarded=consensus.topology_log.is_disregarded,
             joined_epochs={member.name: member.joined_epoch for member in newest.members},
             blocked=self.replica.authority.is_blocked,
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -47,7 +48,7 @@ def snapshot(keys=0, n=2, ring_epoch=4):
     ("fields", "keys", "history", "is_empty"),
     [
         ({"removed": True}, 5, "", True),
-        ({"removed": True, "overruled": True}, 5, "", False),
+        ({"removed": True, "disregarded": True}, 5, "", False),
         ({"removed": True}, 5, "split", False),
         ({"removed": True}, 0, "given up", False),
         ({}, 0, "", True),
@@ -73,12 +74,12 @@ def test_a_disk_is_deleted_only_if_it_is_known_to_hold_nothing_that_the_members_
 @pytest.mark.parametrize(
     ("epoch", "fields", "given_up", "was_split"),
     [
-        (GAP, {"overruled": True}, False, True),
+        (GAP, {"disregarded": True}, False, True),
         (GAP, {}, True, True),
         (GAP, {}, False, False),
         (GAP, {"removed": True}, True, False),
         (GAP, {"blocked": True}, True, False),
-        (GAP - 1, {"overruled": True}, True, False),
+        (GAP - 1, {"disregarded": True}, True, False),
     ],
 )
 def test_a_node_that_serves_after_a_forced_removal_shows_a_split(
@@ -328,3 +329,7 @@ def test_a_failed_undo_says_how_to_finish_the_rollback(hint, parts):
         cluster.members.cancel()
     assert suggested(caught.value.hint) == ["x", "kvctl node cancel"][-parts:]
     assert (cluster.run.change, "partly" in cluster.notes[-1]) == (RECORD, True)
+
+
+def test_a_disregarded_disk_is_reported_under_the_name_that_earlier_releases_use():
+    assert msgspec.to_builtins(answer(disregarded=True))["overruled"] is True
