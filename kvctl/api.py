@@ -680,8 +680,8 @@ class Cluster:
             The copies that `kvctl inspect` prints. A node that cannot be read is not an error.
 
         Raises:
-            `InvalidRequestError`: The key is invalid, or the cluster runs Cassandra or a release
-                before 0.13.0.
+            `InvalidRequestError`: The key is invalid, or the cluster does not support
+                inspection, as on Cassandra.
         """
         with self._open() as engine:
             return engine.inspect(as_bytes(key, "key"), timeout_s=_REQUEST_TIMEOUT_S).document

@@ -364,7 +364,7 @@ class QuorumSet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=38):
 
 
 class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
-    """The request failed. `kind` is the failure kind (`FailureKind`)."""
+    """The request failed. `kind` is one of the failure kinds."""
 
     id: int
     kind: int
@@ -388,13 +388,14 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     sufficient_w: int = 0
     """The put's write quorum if it lacked only the read quorum of an overwrite, otherwise 0."""
     cause: int = 0
-    """A `FailureCause`. Use `cause_of`, because releases before 0.14.0 do not send this field."""
+    """The failure cause, which is more specific than `kind`, or 0 if the node names none."""
 
 
 class FailureCause(IntEnum):
     """A specific cause within a `FailureKind`, for the callers that treat it specially."""
 
     OTHER = 0
+    """The node names no specific cause."""
     SCAN_WITHOUT_QUORUM = 1
     """The page would succeed with `ClientScan.partial`."""
     SCAN_INCOMPLETE = 2
@@ -413,7 +414,7 @@ _OLD_CAUSES = {
 
 
 def cause_of(failed: Failed) -> int:
-    """Return the `FailureCause` of a reply from a node of any release."""
+    """Return the `FailureCause` of a reply. Nodes before 0.14.0 send no `cause`."""
     old = (cause for text, cause in _OLD_CAUSES.items() if text in failed.message)
     return failed.cause or next(old, FailureCause.OTHER)
 

@@ -45,7 +45,7 @@ from kvctl.text.write_waits import WRITE_RULES
 from kvctl_node import config
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import ClientRequest, ReplyMessage
+from kvctl_node.protocol.client_messages import ClientRequest, FailureCause, ReplyMessage
 from kvctl_node.protocol.events import EVENT_KINDS
 from tests.unit.manual.api_reference import api_reference
 from tests.unit.manual.engine_support import engine_support
@@ -403,6 +403,7 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "requests": lambda: _messages(ClientRequest),
     "replies": lambda: _messages(ReplyMessage),
     "failures": lambda: _table(("Kind", "Meaning"), _members(FailureKind)),
+    "failure causes": lambda: _table(("Cause", "Meaning"), _members(FailureCause)),
     "guarantees": guarantees,
     "write waits": lambda: "\n".join(f"* {rule}" for rule in WRITE_RULES),
     "levels": levels,
