@@ -184,7 +184,9 @@ SCOPES = {
         [Path("kvctl/stores", name) for name in _STORES_CODE], _STORES_TESTS, is_offline=True
     ),
     "guesses": Scope(
-        [Path("kvctl/cli/guesses")], ["tests/cli/framework/test_cli_guesses.py"], is_offline=True
+        [Path("kvctl/cli/guesses")],
+        [f"tests/cli/framework/test_cli_{name}.py" for name in ("guesses", "guess_rules", "usage")],
+        is_offline=True,
     ),
     "membership": Scope(_MEMBERSHIP_CODE, _MEMBERSHIP_TESTS, is_offline=True),
 }
