@@ -165,7 +165,9 @@ def django_client(sync_view):
     from django.urls import path
 
     if not settings.configured:
-        settings.configure(ROOT_URLCONF="handoff_urls", ALLOWED_HOSTS=["testserver"])
+        settings.configure(
+            ROOT_URLCONF="handoff_urls", ALLOWED_HOSTS=["testserver"], LOGGING_CONFIG=None
+        )
         django.setup(set_prefix=False)
         sys.modules["handoff_urls"] = urls = ModuleType("handoff_urls")
 
