@@ -44,9 +44,10 @@ def write_key(line: CommandLine, value: str | None) -> Action:
         raise InvalidRequestError("missing argument KEY", hint="usage: del KEY")
     key = fsdecode(line.values["key"])
     options = _given_options(line, DELETE if value is None else PUT)
+    content = None if value is None else value.encode("utf-8", "surrogateescape")
 
     def request(client: KeyValueClient) -> ActionResult:
-        result = write(client, key, None if value is None else value.encode("utf-8"), **options)
+        result = write(client, key, content, **options)
         return ActionResult(
             f"{line.path} {abbreviate(key)}: {_describe_write(result)}",
             irreversible_reason="the previous value was not saved",

@@ -225,7 +225,7 @@ class MenuDialog(Popup[MenuItem | None]):
     def compose(self) -> ComposeResult:
         choices = self._menu.choices
         with Vertical() as frame:
-            frame.border_title = stabilize_width(self._menu.title)
+            frame.border_title = Text(stabilize_width(self._menu.title))  # A string is markup.
             with VerticalScroll(id="whole", can_focus=not choices):
                 yield WrappedText(*self._menu.lines)
             if choices:

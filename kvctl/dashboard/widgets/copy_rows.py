@@ -206,7 +206,7 @@ class CopyTable:
         shown, uncut = [], []
         for row, whole_row in zip(group.rows, whole, strict=True):
             first, *others = _wrap_facts(
-                row.comparison,
+                row.comparison if "comparison" in self._widths else "",
                 self._widths.get("comparison", 0),
                 WRAPPED_LINES_MAX if "comparison" in wrapped else 1,
             )
