@@ -31,18 +31,26 @@ class HistoryPane(VerticalScroll):
     def __init__(self, *, id: str) -> None:
         super().__init__(id=id)
         self._text = WrappedText()
+        self._history = KeyHistory()
         self._painted: object = None
 
     def compose(self) -> ComposeResult:
         yield self._text
 
     def paint(self, history: KeyHistory, now: Sequence[str], empty: str) -> None:
-        """Show `history`, or the text `empty` if it has no entries, and then the notes in `now`."""
+        """Show `history`, or the text `empty` if it has no entries, and then the notes in `now`.
+
+        In a full pane, each new entry would remove the oldest one and so move the text. New entries
+        are therefore held back until the user scrolls to the end.
+        """
         width = last_size(self).width or self.app.size.width
-        if (history, now, empty, width) == self._painted:
-            return
-        self._painted = history, now, empty, width
         is_at_end = self.is_vertical_scroll_end
+        is_held = not is_at_end and len(history.entries) > ENTRIES_MAX and history != self._history
+        if is_held:
+            history = self._history
+        if (history, now, empty, width, is_held) == self._painted:
+            return
+        self._history, self._painted = history, (history, now, empty, width, is_held)
         lines = [Text(f"The history can be incomplete: {note}.", DIM) for note in history.notes]
         if (omitted := len(history.entries) - ENTRIES_MAX) > 0:
             lines.append(Text(f"Run `kvctl why KEY` for the {omitted:,} earlier entries.", DIM))
@@ -54,7 +62,10 @@ class HistoryPane(VerticalScroll):
         for note in now:
             lines += self._entry("now", Text(note, WARN), width)
         self._text.show(*lines)
-        self.border_title = "history (can be incomplete)" if history.notes else "history"
+        if is_held:
+            self.border_title = "history (scroll to the end for newer entries)"
+        else:
+            self.border_title = "history (can be incomplete)" if history.notes else "history"
         if is_at_end:
             self.scroll_end(animate=False)
 
