@@ -47,6 +47,7 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 os.environ.pop("CI", None)  # It suppresses kvctl's prompts.
 for _name in ("NO_COLOR", "KVCTL_THEME", "TEXTUAL_THEME"):  # They change the dashboard's screens.
     os.environ.pop(_name, None)
+os.environ["KVCTL_FAIL_FAST"] = "1"  # The dashboard must not survive a bug.
 sys.dont_write_bytecode = False
 settings.register_profile("search", deadline=None, derandomize=False, max_examples=500)
 settings.register_profile("steady", deadline=None, derandomize=True, max_examples=50)

@@ -93,8 +93,12 @@ def _describe_error(error: Exception, *, debug: bool) -> tuple[str, str, str]:
     if isinstance(error, MemoryError):
         return "system", "out of memory", "use a smaller input, or make more memory available"
     hint = "" if debug else "run the command again with --debug to see the traceback"
-    summary = " ".join(f"{type(error).__name__}: {error}".split())
-    return "defect", f"internal error: {summary}", hint
+    return "defect", describe_defect(error), hint
+
+
+def describe_defect(error: BaseException) -> str:
+    """Describe an unexpected exception in one line."""
+    return " ".join(f"internal error: {type(error).__name__}: {error}".split())
 
 
 def hint_with_cluster(hint: str, cluster: str | None) -> str:

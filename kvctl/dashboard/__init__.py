@@ -14,6 +14,8 @@ Suggested reading order:
 * `stall_watchdog`: marks the screen as out of date when drawing stops. `termination` turns SIGTERM,
   SIGHUP and a closed terminal into a normal quit. `terminal_encoding` handles terminals that do not
   use UTF-8.
+* `guarded_app`: keeps the application running after a bug in a widget. `defects` describes the bug
+  and saves its traceback.
 * `themes`: the dark and light themes, and their variants for 16 colors.
 * `platform`: detects the browser, which lacks threads and signals.
 * `navigator`: page switching and filters. `menus` opens the context menu and the help, and

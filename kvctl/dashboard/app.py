@@ -15,9 +15,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from rich.console import RenderableType
 from textual.actions import ActionParseResult, SkipAction
-from textual.app import App, ComposeResult, SystemCommand
+from textual.app import ComposeResult, SystemCommand
 from textual.binding import BindingType
 from textual.command import CommandPalette
 from textual.containers import Vertical
@@ -34,11 +33,13 @@ from kvctl.dashboard.actions.controller import ActionRunner, EngineActionRunner,
 from kvctl.dashboard.actions.example_conflict import create_conflict
 from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
+from kvctl.dashboard.defects import DefectError
 from kvctl.dashboard.export import copy_rows, save_screenshot
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.base import Clock, Feed
 from kvctl.dashboard.feeds.recorder import FeedRecorder
-from kvctl.dashboard.key_browser.launch import open_browser
+from kvctl.dashboard.guarded_app import GuardedApp
+from kvctl.dashboard.key_browser.launch import BrowserLauncher
 from kvctl.dashboard.key_opener import KeyOpener
 from kvctl.dashboard.key_queue import KeyQueue
 from kvctl.dashboard.lookup_runner import LookupRunner, ThreadedLookupRunner, look_up_forever
@@ -84,7 +85,7 @@ _PRIORITY_ACTIONS = (
 )
 
 
-class KvctlApp(App[None]):
+class KvctlApp(GuardedApp):
     """The interactive dashboard for one cluster.
 
     The `create_*` methods supply the collaborators that differ for a simulated cluster.
@@ -104,7 +105,8 @@ class KvctlApp(App[None]):
     ModalScreen { background: $background 50%; }
     Static { link-style: none; link-style-hover: reverse; link-background-hover: $background; }
     #header { dock: top; background: $panel; }
-    #pages { height: 1fr; }
+    #pages { height: 1fr; layers: default cover; }
+    #page-defect { display: none; layer: cover; height: 1fr; background: $background; }
     #bottom { dock: bottom; height: auto; }
     #keys { background: $panel; text-wrap: nowrap; }
     #bottom.-asking #keys { display: none; }
@@ -171,6 +173,9 @@ class KvctlApp(App[None]):
         self.key_opener = KeyOpener(self, self.navigator, self.status)
         self.interpreter = self.create_interpreter()
         read_only = self.actions.is_read_only
+        self.key_browser = BrowserLauncher(
+            self, self.monitor, self.status, self.key_opener, open_engine, read_only=read_only
+        )
         self.traffic = TrafficControl(
             self, self.monitor, self.status, None if read_only else open_engine
         )
@@ -202,6 +207,7 @@ class KvctlApp(App[None]):
             footer_keys=self.FOOTER_KEYS,
             use_symbols=use_symbols,
             after_paint=self.shortcuts.withdraw_outdated_question,
+            show_defect=self.show_defect,
         )
 
     def _adapt_to_terminal(self, *, ascii: bool) -> None:
@@ -256,10 +262,12 @@ class KvctlApp(App[None]):
         with quit_on_termination(self.exit), use_terminal_encoding():
             await super().run_async(**options)
 
-    def panic(self, *renderables: RenderableType) -> None:
-        """Exit with a failure code, which Textual omits if its input thread has crashed."""
-        self._return_code = 1
-        super().panic(*renderables)
+    def show_defect(self, defect: DefectError) -> None:
+        """Show a bug in the status bar, or in a notification if a dialog may cover the bar."""
+        if isinstance(self.screen, ModalScreen):
+            self.notify(f"{defect.message}; {defect.hint}", severity="error", markup=False)
+        else:
+            self.status.show_error(defect)
 
     def get_line_filters(self) -> Sequence[LineFilter]:
         """Add the filters for the theme and the terminal, which Textual applies to all output."""
@@ -278,6 +286,7 @@ class KvctlApp(App[None]):
         yield TextPane(id="header")
         with ContentSwitcher(id="pages", initial=self.page.id):
             yield self.page
+            yield WrappedText(id="page-defect")
         with Vertical(id="bottom"):
             if self.narration is not None:
                 yield NarrationPane(self.narration)
@@ -296,11 +305,11 @@ class KvctlApp(App[None]):
         self.actions.show_first_use_tip()
         # Redraw after a suspend, because the shell's output has overwritten the screen.
         self.app_resume_signal.subscribe(self, lambda _: self.refresh(layout=True))
-        self.run_worker(self._keys.run(), name="keys")
-        self.run_worker(self.monitor.run(), name="feed")
+        self.run_essential_worker(self._keys.run(), name="keys")
+        self.run_essential_worker(self.monitor.run(), name="feed")
         if self._paints_per_s:
-            self.run_worker(self.painter.run(self._paints_per_s), name="paints")
-            self.run_worker(look_up_forever(self.lookups, self.navigator), name="lookups")
+            self.run_essential_worker(self.painter.run(self._paints_per_s), name="paints")
+            self.run_essential_worker(look_up_forever(self.lookups, self.navigator), name="lookups")
             self.set_interval(POLL_INTERVAL_S, self.slow_motion.poll)
         if self.starts_in_slow_motion:
             self.run_worker(self.slow_motion.start(), name="slow motion")
@@ -315,15 +324,6 @@ class KvctlApp(App[None]):
     async def on_unmount(self) -> None:
         self.slow_motion.close()
         await self.traffic.close()
-
-    def _fatal_error(self) -> None:
-        """Exit with a traceback that omits local variables.
-
-        Textual includes them, and rendering the cluster view can freeze the screen for minutes.
-        """
-        from rich.traceback import Traceback  # noqa: PLC0415 - fast startup
-
-        self.panic(Traceback(width=None))
 
     def on_prompt_line_commands_pasted(self, event: PromptLine.CommandsPasted) -> None:
         self.run_worker(run_pasted_commands(self, self.interpreter, self.status, event.lines))
@@ -495,9 +495,8 @@ class KvctlApp(App[None]):
     async def action_slow_motion(self) -> None:
         await self.slow_motion.toggle()
 
-    async def action_browse(self) -> None:
-        read_only = self.actions.is_read_only
-        await open_browser(self, self.monitor, self.status, self._open_engine, read_only=read_only)
+    def action_browse(self) -> None:
+        self.key_browser.open()
 
     def action_undo(self) -> None:
         self.actions.undo()
@@ -565,14 +564,15 @@ class KvctlApp(App[None]):
     def action_walk(self) -> None:
         """Prompt for a key to open and to mark on the ring."""
         self._close_dialog()
-        self.query_one(PromptLine).open("locate key: ", self.key_opener.locate)
+        self.query_one(PromptLine).open("locate key: ", self.key_opener.locate, keeps_spaces=True)
 
     def action_inspect_selected(self) -> None:
         """Open the page of the selected key, or prompt for a key."""
         if key := self.navigator.unmatched_filter or self.page.selected_key:
             self.key_opener.inspect(key)
         else:
-            self.query_one(PromptLine).open("inspect key: ", self.key_opener.inspect)
+            prompt = self.query_one(PromptLine)
+            prompt.open("inspect key: ", self.key_opener.inspect, keeps_spaces=True)
 
     def action_quorum(self) -> None:
         """Open the prompt with a command that changes R, W or the quorum mode."""

@@ -140,9 +140,8 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
     gc.disable()
     if options.replay is not None:
         feed = ReplayFeed(read_recording(options.replay), clock=wall_clock_ms)
-        application = KvctlApp(feed, clock=wall_clock_ms, ascii=options.ascii)
-        application.run()
-        return ExitCode(application.return_code or 0)
+        KvctlApp(feed, clock=wall_clock_ms, ascii=options.ascii).run()
+        return ExitCode.DONE
     if options.record is not None:
         run.engine.require(Capability.EVENTS, "--record")
     name, recorder = _cluster_name(run, options.keyspace), None
@@ -159,7 +158,12 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
             read_only=options.read_only,
         )
         application.starts_in_slow_motion = options.slow_motion
+        resources.callback(_warn_of_unfinished_work, run, application, name)
         application.run()
+    return ExitCode.DONE
+
+
+def _warn_of_unfinished_work(run: Invocation, application: KvctlApp, name: str) -> None:
     for task in application.actions.unfinished_tasks:
         if task.quit_note is not None:
             run.out.warn(task.quit_note, hint=task.quit_hint)
@@ -170,7 +174,6 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
             hint=f"when all nodes are up, run `{kvctl_on_cluster} scan {prefix} --keys-only | "
             f"xargs -rn1 {kvctl_on_cluster} del`",
         )
-    return ExitCode(application.return_code or 0)
 
 
 def _export_cast(run: Invocation, command: str, replay: Path, out: Path) -> None:

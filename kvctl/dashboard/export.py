@@ -35,8 +35,8 @@ def save_screenshot(app: App[None], page_name: str, status: StatusReporter) -> N
         status.show(f"saved screenshot to {name}", OK)
 
 
-def write_new_file(stem: str, suffix: str, content: str) -> str:
-    """Write `content` to a new file named `stem.suffix`, and return the file's name.
+def write_new_file(stem: str, suffix: str, content: str, directory: Path = Path()) -> str:
+    """Write `content` to a new file named `stem.suffix`, and return the file's path.
 
     If that name is taken, try `stem-2.suffix`, and so on. The stem is sanitized because it may
     contain a cluster name from a recording, which must not be able to point to another directory.
@@ -45,14 +45,14 @@ def write_new_file(stem: str, suffix: str, content: str) -> str:
     """
     stem = _UNSAFE_CHARACTERS.sub("_", stem)
     for number in range(1, _NUMBERS_MAX):
-        name = f"{stem}.{suffix}" if number == 1 else f"{stem}-{number}.{suffix}"
+        path = directory / (f"{stem}.{suffix}" if number == 1 else f"{stem}-{number}.{suffix}")
         try:
-            create_file(Path(name), content, mode=0o600)
+            create_file(path, content, mode=0o600)
         except FileExistsError:
             continue
         except OSError as error:
-            raise HomeError(f"cannot write {name}: {error.strerror}") from error
-        return name
+            raise HomeError(f"cannot write {path}: {error.strerror}") from error
+        return str(path)
     raise HomeError(f"too many files named {stem}*.{suffix} in the current directory")
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from textual.app import App
 
 from kvctl.dashboard.actions.action import abbreviate
@@ -21,8 +23,11 @@ class KeyOpener:
         self._offer: str | None = None
         """The status message that last offered a filter as a key."""
 
-    def inspect(self, key: str) -> bool:
-        """Open the page of `key`, and return True, unless the key is empty or invalid."""
+    def inspect(self, key: str, on_return: Callable[[], None] | None = None) -> bool:
+        """Open the page of `key`, and return True, unless the key is empty or invalid.
+
+        `on_return` is as for `Navigator.show_page`.
+        """
         self._withdraw_offer()
         try:
             key.encode()
@@ -30,7 +35,7 @@ class KeyOpener:
             self._status.show("a key must be valid UTF-8", BAD)
             return False
         if key:
-            self._navigator.show_key(key)
+            self._navigator.show_key(key, on_return)
         return bool(key)
 
     def locate(self, key: str) -> None:

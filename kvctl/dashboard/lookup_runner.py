@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
 from kvctl.analysis.cluster_view.observation import Observation
+from kvctl.dashboard.defects import DefectError, contain
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.pages.base import Page
@@ -75,12 +76,24 @@ def _is_open(page: Page) -> bool:
     return page.is_attached and page.app.is_running
 
 
+async def look_up_guarded(runner: LookupRunner, page: Page) -> None:
+    """Run a page's lookup. After a bug, the page is out of date until a lookup succeeds."""
+    defects: list[DefectError] = []
+    with contain(defects.append):
+        await runner.look_up(page)
+    if defects:
+        page.invalidate_lookup()
+    if defects or page.lookup_defect:
+        page.lookup_defect = defects[0] if defects else None
+        page.revision += 1
+
+
 async def look_up_forever(runner: LookupRunner, navigator: Navigator) -> None:
     """Run the current page's lookup about once per second."""
     while True:
         started_s = time.monotonic()
         navigator.lookup_requested.clear()
-        await runner.look_up(navigator.page)
+        await look_up_guarded(runner, navigator.page)
         pause_s = max(LOOKUP_INTERVAL_S, (time.monotonic() - started_s) / LOOKUP_SHARE_MAX)
         if navigator.page.awaits_recovery:
             pause_s = min(pause_s, LOOKUP_RETRY_MAX_S)

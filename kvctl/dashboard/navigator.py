@@ -45,8 +45,8 @@ class Navigator:
         self._first_page = first_page
         self._repaint = repaint
         self._page_class = page_class
-        self._history: list[str] = []
-        """The pages that Escape returns to, most recent last."""
+        self._history: list[tuple[str, Callable[[], None] | None]] = []
+        """The pages that Escape returns to, most recent last, and what to call on each return."""
         self._filters: dict[str, str] = {}
         """The filter text of each page, by page name."""
         self._loading = asyncio.Lock()
@@ -71,10 +71,10 @@ class Navigator:
             await mounted
             self._is_fully_loaded = True
 
-    def show_page(self, name: str) -> None:
-        """Switch to a page, and remember the current one for Escape."""
-        if name != self.page.NAME:
-            self._history = [*self._history[-PAGE_HISTORY_MAX:], self.page.NAME]
+    def show_page(self, name: str, on_return: Callable[[], None] | None = None) -> None:
+        """Switch to a page, and remember the current one for Escape, which calls `on_return`."""
+        if name != self.page.NAME or on_return is not None:
+            self._history = [*self._history[-PAGE_HISTORY_MAX:], (self.page.NAME, on_return)]
         self._switch_to(name)
 
     def _switch_to(self, name: str) -> None:
@@ -106,13 +106,13 @@ class Navigator:
         if subject.pair:
             self.page.show_pair(*subject.pair)
 
-    def show_key(self, key: str) -> None:
+    def show_key(self, key: str, on_return: Callable[[], None] | None = None) -> None:
         """Open the page of `key`."""
         from kvctl.dashboard.pages.key import KeyPage  # noqa: PLC0415 - fast startup
 
         self._app.query_one(KeyPage).show_key(key)
         self._filters.pop(KeyPage.NAME, None)
-        self.show_page(KeyPage.NAME)
+        self.show_page(KeyPage.NAME, on_return)
 
     def mark_key(self, key: str) -> None:
         """Mark `key` on the ring of the overview and vnodes pages. Pass "" to remove the mark."""
@@ -124,7 +124,10 @@ class Navigator:
         if self.text_filter:
             self.set_filter("")
         elif not self.page.step_back() and self._history:
-            self._switch_to(self._history.pop())
+            name, on_return = self._history.pop()
+            self._switch_to(name)
+            if on_return is not None:
+                on_return()
 
     @property
     def text_filter(self) -> str:

@@ -1,7 +1,7 @@
 """Painting of the current page, the header and the footer.
 
 The page is painted on a timer and after every action, but only if the render context or the page
-has changed.
+has changed. If a bug interrupts that, a notice covers the page until a later paint succeeds.
 """
 
 from __future__ import annotations
@@ -11,19 +11,23 @@ import gc
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
+from rich.text import Text
 from textual.app import App
 from textual.geometry import Size
 
 from kvctl.analysis.cluster_view.reducer import without_liveness
+from kvctl.dashboard.defects import DefectError, contain
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.polling_rate import IDLE_INTERVAL_MS, next_paint_delay_s
 from kvctl.dashboard.keymap import active_keys, global_footer_keys
 from kvctl.dashboard.model.outages import is_down
 from kvctl.dashboard.navigator import Navigator
+from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.stall_watchdog import StallWatchdog
 from kvctl.dashboard.widgets.footer import footer_lines
+from kvctl.dashboard.widgets.glyphs import ALARM, BAD, DIM
 from kvctl.dashboard.widgets.header import header_text
 from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.replay_control import ReplayBar, progress_text
@@ -48,6 +52,7 @@ class Painter:
         footer_keys: Sequence[str],
         use_symbols: bool,
         after_paint: Callable[[], None],
+        show_defect: Callable[[DefectError], None],
     ) -> None:
         self.render_context: RenderContext | None = None
         """The context of the most recent paint."""
@@ -59,6 +64,7 @@ class Painter:
         self._global_keys = global_footer_keys(can_act=can_act, names=footer_keys)
         self._use_symbols = use_symbols
         self._after_paint = after_paint
+        self._show_defect = show_defect
         self._painted: tuple[object, ...] = ()
 
     async def run(self, paints_per_s: int) -> None:
@@ -86,10 +92,30 @@ class Painter:
         """Paint the current page if anything has changed."""
         if not self._app.is_running:
             return
+        context, page = self._create_context(), self._navigator.page
+        # Displayed ages must advance with the clock even if no response triggers a repaint.
+        tick, sizes = context.now_ms // IDLE_INTERVAL_MS, self._sizes()
+        painted = (context, tick, page.NAME, page.revision, sizes)
+        if painted == self._painted:
+            return
+        self._painted, self.render_context = painted, context
+        defects = [page.lookup_defect] if page.lookup_defect else []
+        with contain(defects.append):
+            page.paint(context)
+        with contain(defects.append):
+            self._paint_frame(context, page)
+        self._cover_page(page, defects[0] if defects else None)
+        with contain(self._close_dialog):
+            # A dialog becomes the current screen before its widgets exist.
+            if isinstance(self._app.screen, Dialog) and self._app.screen.is_mounted:
+                self._app.screen.update_content()
+            self._after_paint()
+        self._app.call_after_refresh(self._paint_if_resized, sizes)
+
+    def _create_context(self) -> RenderContext:
         monitor = self._monitor
-        page, replay = self._navigator.page, monitor.replay
         view = without_liveness(monitor.view) if monitor.problem else monitor.view
-        context = RenderContext(
+        return RenderContext(
             view if monitor.frozen is None else monitor.frozen,
             now_ms=monitor.now_ms,
             kind=monitor.feed.kind,
@@ -98,17 +124,14 @@ class Painter:
             observed_while_frozen=monitor.observed_while_frozen,
             filter=self._navigator.text_filter,
             recording=monitor.is_recording,
-            replay="" if replay is None else progress_text(replay),
+            replay="" if monitor.replay is None else progress_text(monitor.replay),
             read_only=self._read_only,
             use_symbols=self._use_symbols,
         )
-        # Displayed ages must advance with the clock even if no response triggers a repaint.
-        tick, sizes = context.now_ms // IDLE_INTERVAL_MS, self._sizes()
-        painted = (context, tick, page.NAME, page.revision, sizes)
-        if painted == self._painted:
-            return
-        self._painted, self.render_context = painted, context
-        page.paint(context)
+
+    def _paint_frame(self, context: RenderContext, page: Page) -> None:
+        """Paint the header, the footer and the replay bar."""
+        is_replay = self._monitor.replay is not None
         # Do not repeat a name that the page shares with the cluster, as it does in the lab.
         page_name = "" if context.view.cluster == page.NAME else page.NAME
         node, width = page.selected_node, max(20, self._app.size.width)
@@ -118,17 +141,32 @@ class Painter:
             tuple(self._navigator.pages.items()),
             page.NAME,
             self._footer_keys(is_down(context.view, node)),
-            active_keys(page, can_act=self._can_act, is_replay=replay is not None),
+            active_keys(page, can_act=self._can_act, is_replay=is_replay),
             self._app.size,
         )
         self._app.query_one("#keys", WrappedText).show(*lines)
-        if replay is not None:
+        if is_replay:
             self._app.query_one(ReplayBar).paint()
-        # A dialog becomes the current screen before its widgets exist.
-        if isinstance(self._app.screen, Dialog) and self._app.screen.is_mounted:
-            self._app.screen.update_content()
-        self._after_paint()
-        self._app.call_after_refresh(self._paint_if_resized, sizes)
+
+    def _cover_page(self, page: Page, defect: DefectError | None) -> None:
+        """Hide a page that a bug has left out of date, or show it again.
+
+        The page keeps its layout and its focus, so the next attempt to paint it can succeed.
+        """
+        cover = self._app.query_one("#page-defect", WrappedText)
+        cover.display = defect is not None
+        if defect is not None:
+            cover.show(Text(defect.message, BAD), Text(defect.hint, DIM))
+            header = Text.assemble(("ERROR", ALARM), f"  the {page.NAME} page cannot be shown")
+            self._app.query_one("#header", TextPane).show(header)
+
+    def _close_dialog(self, defect: DefectError) -> None:
+        """Close a dialog that could not be updated, because its text may no longer be true."""
+        if isinstance(self._app.screen, Dialog):
+            self._app.screen.dismiss()
+        elif defect.is_repeated:
+            return
+        self._show_defect(defect)
 
     def _footer_keys(self, is_node_down: bool) -> tuple[Key, ...]:
         """Return the global keys, offering to start a node that is down instead of killing it."""

@@ -117,7 +117,7 @@ def open_lab(
     app.run()
     if app.chosen_puzzle is not None:
         return puzzle_app.play_puzzles(app.chosen_puzzle, PuzzleProgress())
-    return ExitCode(app.return_code or 0)
+    return ExitCode.DONE
 
 
 def _load_script(source: str, defaults: list[str]) -> Script:

@@ -376,10 +376,13 @@ async def fast_idle_waits(pilot: Pilot[None]) -> AsyncIterator[None]:
         while True:
             while loop._ready:  # Anything else is waiting for a timer, a thread or a key.
                 await asyncio.sleep(0)
+            if pilot.app._exception is not None:  # The screen will never be updated.
+                raise pilot.app._exception
             screen = pilot.app.screen
             if not (screen._callbacks or screen._dirty_widgets or screen._layout_required):
                 return True
             screen._on_timer_update()
+            await asyncio.sleep(0)  # The update may be waiting for a timer.
 
     with (
         mock.patch("textual.app.wait_for_idle", drain),

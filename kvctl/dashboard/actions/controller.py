@@ -29,6 +29,7 @@ from kvctl.dashboard.actions.action import (
 from kvctl.dashboard.actions.context_menu import Menu
 from kvctl.dashboard.actions.syntax import check_capabilities
 from kvctl.dashboard.actions.tasks import TaskRunner, run_in_thread
+from kvctl.dashboard.defects import as_store_error
 from kvctl.dashboard.dialogs.common import ConfirmDialog, MenuDialog
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.pages.base import Page
@@ -254,10 +255,10 @@ class EngineActionRunner:
         try:
             async with self._action_lock:
                 result = await run_in_thread(partial(self._perform, action))
-        except StoreError as error:
+        except Exception as error:  # noqa: BLE001 - reported to the user
             for page in self._app.query(Page):
                 page.on_refused(action)
-            self._status.show_error(error)
+            self._status.show_error(as_store_error(error))
             action.on_done(False)
             return
         finally:

@@ -20,6 +20,7 @@ from rich.text import Text
 from textual.app import App
 
 from kvctl.dashboard.actions.action import Action, Task
+from kvctl.dashboard.defects import as_store_error
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.status_bar import MESSAGE_TIMEOUT_S
@@ -27,7 +28,6 @@ from kvctl.dashboard.widgets.wrapped_text import TextPane
 from kvctl.engine.base import Engine
 from kvctl.errors import ContradictionError, HomeError
 from kvctl.text.durations import format_duration
-from kvctl_node.errors import StoreError
 
 REFRESH_S = 0.5
 _Result = TypeVar("_Result")
@@ -90,7 +90,8 @@ class TaskRunner:
             return
         try:
             self._status.show(outcome.result(), OK, command=action.words)
-        except StoreError as error:
+        except Exception as exception:  # noqa: BLE001 - reported to the user
+            error = as_store_error(exception)
             self._status.show_error(error)
             action.on_done(False)
             # Keep the line, because the action that caused the failure may replace the message.

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import ClassVar, TypeVar
+from typing import ClassVar, NamedTuple, TypeVar
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -20,6 +20,7 @@ from textual.widgets import Input
 from kvctl.analysis.cluster_view.connectivity import node_conditions
 from kvctl.client import GetResult, Version
 from kvctl.dashboard.actions.action import abbreviate
+from kvctl.dashboard.defects import as_store_error
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.export import send_to_clipboard
 from kvctl.dashboard.feed_consumer import FeedMonitor
@@ -58,8 +59,21 @@ _PREFIX_LABEL, _PUT_LABEL = "prefix: ", "key to write: "
 _Result = TypeVar("_Result")
 
 
-class KeyBrowser(Dialog[None]):
-    """Lists keys by prefix, and shows, writes and deletes them."""
+class BrowserPosition(NamedTuple):
+    """The place at which the user left the browser to inspect `key`."""
+
+    prefix: str
+    page_number: int
+    key: str
+    is_open: bool
+    """Whether the key's details were shown instead of the list."""
+
+
+class KeyBrowser(Dialog[BrowserPosition]):
+    """Lists keys by prefix, and shows, writes and deletes them.
+
+    The dialog has a result only if the user wants to see a key's page.
+    """
 
     yields_to = frozenset({"command"})
 
@@ -87,7 +101,13 @@ class KeyBrowser(Dialog[None]):
     ]
 
     def __init__(
-        self, store: KeyStore, monitor: FeedMonitor, *, read_only: bool, cluster: str
+        self,
+        store: KeyStore,
+        monitor: FeedMonitor,
+        *,
+        read_only: bool,
+        cluster: str,
+        position: BrowserPosition | None = None,
     ) -> None:
         """Create the browser. `cluster` is the cluster name to show in commands, or ""."""
         super().__init__()
@@ -100,7 +120,8 @@ class KeyBrowser(Dialog[None]):
         self._is_ready = asyncio.Event()
         """Cleared while a key is being read for the editor or for a confirmation."""
         self._is_ready.set()
-        self._prefix = ""
+        self._position = position
+        self._prefix = "" if position is None else position.prefix
         self._listing: KeyListing | None = None
         self._page: KeyPage | None = None
         self._details: KeyDetails | None = None
@@ -129,7 +150,10 @@ class KeyBrowser(Dialog[None]):
 
     def on_mount(self) -> None:
         self._redraw()
-        self._start(self._rescan)
+        if self._position is None:
+            self._start(self._rescan)
+        else:
+            self._start_dialog(partial(self._return_to, self._position))
 
     def on_unmount(self) -> None:
         self._thread.submit(self._store.close)
@@ -197,7 +221,8 @@ class KeyBrowser(Dialog[None]):
                 self._report("loading...", DIM)
                 try:
                     await task()
-                except StoreError as error:
+                except Exception as exception:  # noqa: BLE001 - reported to the user
+                    error = as_store_error(exception)
                     self._report(error.message, BAD, error.hint)
                 self._redraw()
 
@@ -242,6 +267,21 @@ class KeyBrowser(Dialog[None]):
         if self._page.entries and (before is None or before.number != self._page.number):
             self._redraw()
             self._table.move_to(self._page.entries[0].key)
+
+    async def _return_to(self, position: BrowserPosition) -> None:
+        """Select a key again. New keys may have pushed it onto the next page."""
+        await self._rescan()
+        assert self._page is not None
+        while not self._page.is_last and self._page.number <= position.page_number:
+            if any(entry.key == position.key for entry in self._page.entries):
+                break
+            await self._turn(1)
+        if not any(entry.key == position.key for entry in self._page.entries):
+            await self._turn(position.page_number - self._page.number)
+        self._redraw()
+        self._table.move_to(position.key)
+        if position.is_open:
+            await self._open(position.key)
 
     async def _open(self, key: str) -> None:
         self._details = await self._call(self._store.details, key)
@@ -368,8 +408,8 @@ class KeyBrowser(Dialog[None]):
 
     async def _inspect(self, key: str) -> None:
         """Close the browser, which would cover the key's page."""
-        self.app.call_next(self.app.run_action, f"inspect({key!r})")
-        self.dismiss()
+        page_number = self._page.number if self._page else 0
+        self.dismiss(BrowserPosition(self._prefix, page_number, key, self._details is not None))
 
     def action_reload(self) -> None:
         if self._details is None:

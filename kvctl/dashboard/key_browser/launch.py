@@ -5,32 +5,58 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from textual.app import App
 
 from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.key_opener import KeyOpener
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM
 
 if TYPE_CHECKING:
+    from kvctl.dashboard.key_browser.dialog import BrowserPosition
     from kvctl.engine.base import Engine
 
 
-async def open_browser(
-    app: App[None],
-    monitor: FeedMonitor,
-    status: StatusReporter,
-    open_engine: Callable[[], Engine] | None,
-    *,
-    read_only: bool,
-) -> None:
-    """Show the key browser, or explain that there is no cluster to browse."""
-    if open_engine is None:
-        status.show("the key browser requires a live cluster", DIM)
-        return
-    from kvctl.dashboard.key_browser.dialog import KeyBrowser
-    from kvctl.dashboard.key_browser.requests import KeyStore
+class BrowserLauncher:
+    """Opens the key browser, and returns to it from the page of a key that it listed."""
 
-    store, cluster = KeyStore(open_engine), status.cluster_option
-    await app.push_screen(KeyBrowser(store, monitor, read_only=read_only, cluster=cluster))
+    def __init__(
+        self,
+        app: App[None],
+        monitor: FeedMonitor,
+        status: StatusReporter,
+        key_opener: KeyOpener,
+        open_engine: Callable[[], Engine] | None,
+        *,
+        read_only: bool,
+    ) -> None:
+        self._app = app
+        self._monitor = monitor
+        self._status = status
+        self._key_opener = key_opener
+        self._open_engine = open_engine
+        self._read_only = read_only
+
+    def open(self, position: BrowserPosition | None = None) -> None:
+        """Show the key browser, or explain that there is no cluster to browse."""
+        if self._open_engine is None:
+            self._status.show("the key browser requires a live cluster", DIM)
+            return
+        from kvctl.dashboard.key_browser.dialog import KeyBrowser
+        from kvctl.dashboard.key_browser.requests import KeyStore
+
+        browser = KeyBrowser(
+            KeyStore(self._open_engine),
+            self._monitor,
+            read_only=self._read_only,
+            cluster=self._status.cluster_option,
+            position=position,
+        )
+        self._app.push_screen(browser, self._inspect)
+
+    def _inspect(self, position: BrowserPosition | None) -> None:
+        if position is not None:
+            self._key_opener.inspect(position.key, on_return=partial(self.open, position))

@@ -30,6 +30,7 @@ from kvctl.manual.pages import section
 if TYPE_CHECKING:
     from kvctl.dashboard.actions.action import Action
     from kvctl.dashboard.actions.context_menu import Menu
+    from kvctl.dashboard.defects import DefectError
     from kvctl.dashboard.model.explanations import Explanation
     from kvctl.dashboard.node_queries import Lookups
     from kvctl.dashboard.widgets.narration_pane import Narration
@@ -101,6 +102,8 @@ class Page(Container):
         The application increments it after every action, and the page does so for other changes,
         such as a lookup result.
         """
+        self.lookup_defect: DefectError | None = None
+        """The bug that interrupted the last lookup, if any."""
         self._last_lookup: tuple[object, int] = (None, 0)
         """The fingerprint and time of the last lookup."""
         self._hastened: object = None

@@ -200,6 +200,8 @@ class KeyPage(Page):
         self.hasten_lookup(self.change_fingerprint(context.view))
         place = place_key(context.view, self.key)
         name = clip(self.key, max(20, self.app.size.width // 3))
+        if self.key != self.key.strip():
+            name = f"'{name}'"
         verdict.show(Text.assemble((name, "bold"), "  ", self._verdict(context)))
         self._paint_strip(context, place)
         self._paint_copies(context, () if isinstance(place, str) else place.replicas)

@@ -156,6 +156,7 @@ class PromptLine(Horizontal):
         """For a live prompt such as the filter, the text to restore on Escape."""
         self._previous_focus: Widget | None = None
         self._label = ""
+        self._keeps_spaces = False
         self._history: dict[str, list[str]] = {}
         """The lines entered under each label, newest last."""
         self._lines: list[str] = []
@@ -174,13 +175,16 @@ class PromptLine(Horizontal):
         value: str = "",
         complete: Completer = _no_completion,
         restore: str | None = None,
+        keeps_spaces: bool = False,
     ) -> None:
         """Prompt for a line, and call `callback` with it.
+
+        The line is stripped unless `keeps_spaces` is set, as it must be for a key.
 
         Passing `restore` makes the prompt live: `callback` is also called after every change. If
         the user cancels a live prompt, `callback` is called with `restore`.
         """
-        self._label = label
+        self._label, self._keeps_spaces = label, keeps_spaces
         entered = self._history.setdefault(label, [])
         self._lines, self._history_index = [*entered, value], len(entered)
         self._callback, self._restore_text = callback, restore
@@ -216,7 +220,7 @@ class PromptLine(Horizontal):
     def on_input_submitted(self, event: Input.Submitted) -> None:
         """Add the line to the history, close the prompt and call the callback."""
         event.stop()
-        text = event.value.strip()
+        text = event.value if self._keeps_spaces else event.value.strip()
         if text:
             others = [line for line in self._history[self._label] if line != text]
             self._history[self._label] = [*others, text][-HISTORY_LINES_MAX:]

@@ -110,8 +110,6 @@ class Session:
             announcement.cancel()
             self._app = self._driver = None
             gc.unfreeze()  # The application has excluded itself from garbage collection.
-            if app.return_code:
-                raise RuntimeError("the application crashed; see the browser's console")
             if app.chosen_puzzle is not None:
                 self._send("next", name=app.chosen_puzzle.name)
             elif not self._opened.is_set():

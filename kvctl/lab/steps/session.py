@@ -103,6 +103,9 @@ class Run:
             if _state_fingerprint(self.cluster) != before:
                 self._cluster = None  # The step was partly applied, so force a replay.
             raise
+        except Exception:  # After a bug, the cluster's state is unknown.
+            self._cluster = None
+            raise
         entries = tuple(self.cluster.journal[journal_start:])
         self.history.append(StepResult(line.strip(), event_lines(entries), entries))
         return self.history[-1]

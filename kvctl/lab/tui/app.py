@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from pathlib import Path
+from tempfile import gettempdir
 from threading import Event
 from typing import ClassVar
 
@@ -14,14 +16,17 @@ from kvctl.dashboard.actions.controller import ActionRunner
 from kvctl.dashboard.actions.example_conflict import KEY_PREFIX, choose_coordinators, siblings_hint
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.command_interpreter import CommandInterpreter
+from kvctl.dashboard.export import write_new_file
 from kvctl.dashboard.lookup_runner import LookupRunner
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.painter import PAINTS_PER_S
+from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.screens import is_typing
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.dashboard.widgets.prompt import PromptLine
+from kvctl.errors import HomeError
 from kvctl.lab.puzzles.puzzle import Puzzle
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.cluster_view import LabFeed
@@ -33,6 +38,7 @@ from kvctl.lab.tui.lookups import LabLookups
 from kvctl.lab.tui.mode import FreePlay, LabMode
 from kvctl.lab.tui.page import LabPage
 from kvctl.lab.tui.step_runner import StepRunner
+from kvctl.text.command_hints import command_line
 
 
 class LabApp(KvctlApp):
@@ -69,6 +75,8 @@ class LabApp(KvctlApp):
             paints_per_s=paints_per_s,
             narration=narration,
         )
+        self._saved_text = lab.text
+        """The run as it was opened or last saved."""
         self.is_open = Event()
         """Set once the UI is ready for another thread to submit steps."""
         self.chosen_puzzle: Puzzle | None = None
@@ -89,7 +97,23 @@ class LabApp(KvctlApp):
         return self.steps
 
     def create_interpreter(self) -> CommandInterpreter:
-        return LabInterpreter(self, self.lab, self._lab_mode, self.steps)
+        return LabInterpreter(self, self.lab, self._lab_mode, self.steps, self._on_saved)
+
+    def _on_saved(self) -> None:
+        self._saved_text = self.lab.text
+
+    def save_work(self) -> str:
+        """Save a run that has changed. The browser has already stored it after each step."""
+        if IN_BROWSER or self.lab.text == self._saved_text:
+            return ""
+        try:
+            path = write_new_file("kvctl-run", "lab", self.lab.text)
+        except HomeError:  # The working directory may be read-only.
+            try:
+                path = write_new_file("kvctl-run", "lab", self.lab.text, Path(gettempdir()))
+            except HomeError as error:
+                return f"your steps could not be saved: {error.message}"
+        return f"your steps were saved; run `{command_line(['lab', path])}` to reopen them"
 
     def page_class(self, name: str) -> type[Page]:
         return LabKeyPage if name == LabKeyPage.NAME else super().page_class(name)
@@ -152,7 +176,7 @@ class LabApp(KvctlApp):
             "type `:fill 50` to write 50 keys, or `:bench` to run a workload",
         )
 
-    async def action_browse(self) -> None:
+    def action_browse(self) -> None:
         self.status.show(
             "the key browser is not available in the lab",
             DIM,

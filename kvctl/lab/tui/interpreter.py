@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
 from kvctl.dashboard.actions.action import OnDone, ignore_outcome
@@ -25,11 +25,19 @@ _KEY_COMMANDS = ("inspect", "why", "key")
 class LabInterpreter:
     """The lab's `CommandInterpreter`."""
 
-    def __init__(self, app: KvctlApp, lab: Run, mode: LabMode, steps: StepRunner) -> None:
+    def __init__(
+        self,
+        app: KvctlApp,
+        lab: Run,
+        mode: LabMode,
+        steps: StepRunner,
+        on_saved: Callable[[], None],
+    ) -> None:
         self._app = app
         self._lab = lab
         self._mode = mode
         self._steps = steps
+        self._on_saved = on_saved
 
     def usages(self) -> Sequence[tuple[str, str]]:
         """Return the usage line and summary of each step and command."""
@@ -85,6 +93,7 @@ class LabInterpreter:
         except OSError as error:
             self._app.status.show(f"cannot write {path}: {error.strerror}", BAD)
             return False
+        self._on_saved()
         hint = "see your downloads" if IN_BROWSER else f"run `kvctl lab {path}` to reopen it"
         self._app.status.show(f"saved {path}", OK, hint)
         return True

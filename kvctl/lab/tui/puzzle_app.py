@@ -36,7 +36,7 @@ def play_puzzles(first: Puzzle, progress: PuzzleProgress) -> ExitCode:
         app = create_puzzle_app(Attempt(puzzle), progress)
         app.run()
         puzzle = app.chosen_puzzle
-    return ExitCode(app.return_code or 0)
+    return ExitCode.DONE
 
 
 def following_puzzle(puzzle: Puzzle) -> Puzzle | None:

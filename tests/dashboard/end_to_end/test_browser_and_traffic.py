@@ -93,6 +93,13 @@ def test_keys_are_listed_by_prefix_and_paged(cluster: Cluster, client: Client) -
         await press_until(dashboard, "b slash u slash enter", "'u/'  page 1, 100 keys")
         assert r"[b]\x1b" in dashboard.text
         await press_until(dashboard, "right right", "page 2 (last), 7 keys")
+        await dashboard.press("down", "down")
+        selected = dashboard.app.screen.query_one(FixedTable).cursor_key
+        await dashboard.press("I")
+        await dashboard.until(lambda: dashboard.app.page.NAME == "key")
+        assert dashboard.app.page.key == selected
+        await press_until(dashboard, "escape", "'u/'  page 2 (last), 7 keys")
+        assert dashboard.app.screen.query_one(FixedTable).cursor_key == selected
         await press_until(dashboard, "left", "page 1, 100 keys")
         for key in ("p", "e", "D"):
             await press_until(dashboard, key, "this dashboard is read-only")

@@ -82,7 +82,8 @@ class LabTab:
 
         async for _ in async_attempts(describe):
             shown = await self.browser.evaluate("document.body.innerText") or ""
-            assert "the lab has stopped" not in shown, (shown, self.browser.console)
+            for failure in ("the lab has stopped", "internal error"):
+                assert failure not in shown, (shown, self.browser.console)
             if shown and (text in " ".join(shown.split())) == present:
                 return
 

@@ -13,6 +13,7 @@ pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import pathlib, sys, time
+from kvctl.cli.error_handler import report_exception
 from kvctl.dashboard.app import KvctlApp
 from tests.dashboard.dashboard_pilot import NOW_MS, busy_cluster
 from tests.dashboard.scripted_feed import ScriptedFeed
@@ -23,18 +24,23 @@ class FailingApp(KvctlApp):
             time.sleep(0.01)
 
     def action_help(self):
-        local_variable = "-".join(("large", "value"))
         raise RuntimeError("deliberate crash")
 
-app = FailingApp(ScriptedFeed(*busy_cluster()), clock=lambda: NOW_MS)
-app.run()
-sys.exit(app.return_code)
+    def action_undo(self):
+        self.monitor.feed._failed.set_exception(RuntimeError("broken feed"))
+
+try:
+    FailingApp(ScriptedFeed(*busy_cluster()), clock=lambda: NOW_MS).run()
+except Exception as error:
+    sys.exit(report_exception(error, json=False))
 """
 
 
 def start(release: Path) -> Terminal:
-    """Run a dashboard that blocks on Space until `release` exists, and crashes on `?`."""
-    return Terminal([str(release)], program=(sys.executable, "-c", PROGRAM))
+    """Run a dashboard that blocks on Space until `release` exists, and has bugs on `?` and `U`."""
+    program = (sys.executable, "-c", PROGRAM)
+    environment = {"KVCTL_FAIL_FAST": "", "TMPDIR": str(release.parent)}
+    return Terminal([str(release)], program=program, environment=environment)
 
 
 @pytest.mark.long
@@ -50,11 +56,15 @@ def test_a_blocked_dashboard_does_not_say_live(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-def test_a_crash_prints_its_traceback_without_local_variables(tmp_path: Path) -> None:
+def test_a_failed_action_is_survived_and_a_failed_feed_exits_briefly(tmp_path: Path) -> None:
     with start(tmp_path / "release") as terminal:
         terminal.until(lambda text: text.startswith("LIVE"))
         terminal.press("?")
-        assert terminal.wait_for_exit() == 1
-        assert b"deliberate crash" in terminal.output
-        assert b"large-value" not in terminal.output
+        terminal.until(lambda text: "deliberate crash" in text)
+        terminal.press("U")
+        assert terminal.wait_for_exit() == 74
+        assert b"error: internal error: RuntimeError: broken feed" in terminal.output
+        assert b"Traceback" not in terminal.output
         assert terminal.settings == terminal.settings_before
+    (log,) = tmp_path.glob("kvctl-error-*.log")
+    assert log.read_text().count("Traceback") == 2

@@ -55,6 +55,7 @@ def test_an_ascii_terminal_is_readable_and_can_send_any_byte(tmp_path):
 @pytest.mark.long
 def test_a_crash_of_the_input_thread_is_a_failure(tmp_path):
     program = (sys.executable, "-c", CRASHING_INPUT_THREAD)
-    with Terminal(["lab"], program=program, environment={"KVCTL_HOME": str(tmp_path)}) as terminal:
-        assert terminal.wait_for_exit() == 1
+    environment = {"KVCTL_HOME": str(tmp_path), "TMPDIR": str(tmp_path)}
+    with Terminal(["lab"], program=program, environment=environment) as terminal:
+        assert terminal.wait_for_exit() == 74
         assert b"ZeroDivisionError" in terminal.output
