@@ -1,0 +1,144 @@
+"""The applications that the search drives, and the states in which their clusters start."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from typing import NamedTuple
+from unittest import mock
+
+from kvctl.analysis.cluster_view.observation import Observation
+from kvctl.api import Cluster
+from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.cli import create_live_app
+from kvctl.dashboard.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
+from kvctl.dashboard.feeds.replay import Recording, ReplayFeed
+from kvctl.lab.steps.session import Run
+from kvctl.lab.steps.settings import parse_settings
+from kvctl.lab.tui.app import LabApp
+from kvctl.lab.tui.cluster_view import build_view, cluster_observation, node_observations
+from kvctl.lab.tui.lookups import LabLookups
+from kvctl_node.errors import InvalidRequestError
+from tests.dashboard.search.sample_keys import (
+    LINEARIZABLE_PREFIX,
+    SampleKey,
+    lab_steps,
+    write_sample,
+)
+
+
+class Start(NamedTuple):
+    """A cluster's initial state."""
+
+    nodes: int = 3
+    dcs: str = ""
+    """A letter for each node's data center."""
+    has_keys: bool = True
+    dead: tuple[str, ...] = ()
+    sides: tuple[str, ...] = ()
+    """The sides of a network partition."""
+
+    @property
+    def has_fault(self) -> bool:
+        return bool(self.dead or self.sides)
+
+
+STARTS = {
+    "healthy": Start(),
+    "empty": Start(has_keys=False),
+    "one-node": Start(nodes=1),
+    "dead-nodes": Start(nodes=5, dead=("n1", "n4")),
+    "partition": Start(nodes=5, sides=("n1,n2", "n3,n4,n5")),
+    "two-dcs": Start(nodes=4, dcs="aabb"),
+}
+Target = Callable[[Start, Sequence[SampleKey]], AbstractContextManager[KvctlApp]]
+"""A function that creates a cluster with the given keys, and an application that shows it."""
+
+
+def _lab_run(start: Start) -> Run:
+    settings = [f"nodes={start.nodes}", f"linearizable={LINEARIZABLE_PREFIX}"]
+    return Run(parse_settings([*settings, f"dc={start.dcs}"] if start.dcs else settings))
+
+
+def _setup_steps(start: Start, samples: Sequence[SampleKey]) -> Iterator[str]:
+    """Yield steps that write half of the samples before the fault, and half during it."""
+    samples = [sample for sample in samples if sample.is_text and start.has_keys]
+    for sample in samples[1::2]:
+        yield from lab_steps(sample)
+    yield from (f"crash {node}" for node in start.dead)
+    if start.sides:
+        yield f"cut {' '.join(start.sides)}"
+    if start.has_fault:
+        yield "time 6s"
+    for sample in samples[::2]:
+        yield from lab_steps(sample)
+
+
+@contextmanager
+def lab(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
+    run = _lab_run(start)
+    for line in _setup_steps(start, samples):
+        run.take(line)
+    # The undo states would be computed whenever a step is slow, which only wastes time here.
+    with mock.patch.object(run, "prepare_undo", return_value=False):
+        yield LabApp(run, paints_per_s=0)
+
+
+@contextmanager
+def replay(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
+    """Record a simulated cluster, and replay it from the end. The position moves only on a seek."""
+    run = _lab_run(start)
+    header = RecordingHeader(FORMAT_NAME, FORMAT_VERSION, "recorded", run.cluster.wall_ms)
+    observations: list[Observation] = [cluster_observation(run.cluster)]
+    for line in (*_setup_steps(start, samples), "time 1s"):
+        run.take(line)
+        if line.startswith("time"):
+            observations += node_observations(run.cluster)
+    observations += (*run.cluster.node_events, *build_view(run).operations)
+    observations.append(LabLookups(run).conflicts())
+    recording = Recording(header, sorted(observations, key=lambda item: item.at_ms))
+    feed = ReplayFeed(recording, clock=lambda: 0)
+    feed.seek(recording.ended_ms)
+    yield KvctlApp(feed, clock=lambda: 0, paints_per_s=0)
+
+
+@contextmanager
+def live(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
+    with _running(start, linearizable=[LINEARIZABLE_PREFIX]) as cluster:
+        yield _prepare(cluster, start, samples)
+
+
+@contextmanager
+def cassandra(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
+    with _running(start, engine="cassandra", timeout_s=300) as cluster:
+        yield _prepare(cluster, start, samples)
+
+
+@contextmanager
+def _running(start: Start, **options: object) -> Iterator[Cluster]:
+    dcs = {name: start.dcs.count(name) for name in start.dcs}
+    with (
+        Cluster(None if dcs else start.nodes, dc=dcs, **options) as cluster,
+        mock.patch.dict("os.environ", KVCTL_HOME=str(cluster.home)),
+    ):
+        yield cluster
+
+
+def _prepare(cluster: Cluster, start: Start, samples: Sequence[SampleKey]) -> KvctlApp:
+    with cluster.client() as client:
+        for sample in samples if start.has_keys else ():
+            with suppress(InvalidRequestError):  # Cassandra lacks some kinds.
+                write_sample(client, sample)
+        if start.dead:
+            cluster.kill(*start.dead)
+            for sample in samples:  # Leave hints.
+                if len(sample.values) > 1 and sample.kind == "value":
+                    write_sample(client, sample)
+    if start.sides:
+        cluster.partition(*start.sides)
+    return create_live_app(cluster.name, paints_per_s=0)
+
+
+TARGETS: dict[str, Target] = {"lab": lab, "replay": replay, "live": live, "cassandra": cassandra}
+SIMULATED_TARGETS = ("lab", "replay")
+"""The targets on which the same steps always have the same result."""
