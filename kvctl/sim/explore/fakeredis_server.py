@@ -15,19 +15,21 @@ from typing import Any, cast
 from unittest import mock
 
 from fakeredis import FakeRedis, FakeServer
-from fakeredis._core import Database
 from fakeredis._helpers import NoResponse
 from fakeredis.model import ExpiringMembersSet
 
 from kvctl.gateway.redis.lua_interpreter import LuaInterpreter, ScriptLimits
 from kvctl.gateway.redis.resp_encoder import OK
 from kvctl.gateway.settings import HOST, REDIS_PORT
+from kvctl.sim.explore.before_images import BeforeImages, RevertibleDatabase
 from kvctl.sim.explore.clocks import serving_run
 from kvctl.sim.explore.expiries import Field, KeyUse
-from kvctl.sim.explore.fakeredis_commands import CorrectedSocket, encode_reply, is_write
+from kvctl.sim.explore.fakeredis_commands import encode_reply, is_write
+from kvctl.sim.explore.fakeredis_refusals import RefusingSocket
 from kvctl.sim.explore.hash_fields import FieldAccess
 from kvctl.sim.explore.redis_backend import Executed, LackingFeatureError, Listener
 from kvctl.sim.explore.run import Run
+from kvctl.sim.explore.script_reloads import ScriptReloads
 from kvctl.sim.explore.versions import install_hint, is_tested, private_api
 
 SCRIPT_LIMITS = ScriptLimits(instructions=10**8, calls=10**8, memory_bytes=1 << 30, is_local=True)
@@ -37,6 +39,7 @@ _IGNORED_SETUP = ([b"CLIENT", b"SETINFO"], [b"CLIENT", b"MAINT_NOTIFICATIONS"])
 Clients send them on every connection, so they would be a large part of the work of a short test.
 """
 _CLIENT_FIELDS = {"laddr": f"{HOST}:{REDIS_PORT}", "name": "", "flags": "N", "ssub": 0, "multi": -1}
+_EMPTY_REPLIES = (b"_\r\n", b"$-1\r\n", b"*-1\r\n", b"*0\r\n", b"%0\r\n")
 
 
 def ordered_sets() -> AbstractContextManager[object]:
@@ -49,11 +52,11 @@ class _Blocked(Exception):
     """A command has to wait."""
 
 
-class _Database(Database):
+class _Database(RevertibleDatabase):
     """A database that notes the keys that a command reads and changes."""
 
     def __init__(self, server: FakeredisServer) -> None:
-        super().__init__(server.fake.lock)
+        super().__init__(server.fake.lock, server.before_images)
         self._server = server
 
     def __getitem__(self, key: bytes) -> Any:
@@ -95,6 +98,7 @@ class FakeredisServer:
         self.run = run
         with private_api("fakeredis"), serving_run.holding(run):
             self.fake = FakeServer()
+        self.before_images, self.reloads = BeforeImages(), ScriptReloads()
         self.databases: dict[int, Any] = defaultdict(partial(_Database, self))
         self.fake.dbs, self.fake.run_id = self.databases, f"{run.schedule.seed:040x}"
         self.used: dict[bytes, None] = {}
@@ -103,6 +107,8 @@ class FakeredisServer:
         self.blocked: list[_Session] = []
         self.may_unblock = False
         self.connections_received = self.commands_processed = 0
+        self._loading_ends_s = 0.0
+        run.restarts.server = self
 
     @cached_property
     def lua(self) -> LuaInterpreter:
@@ -129,8 +135,41 @@ class FakeredisServer:
     def drain(self) -> None:
         self.run.scheduler.sleep(self.run.latency_s[1])
 
+    # ------------------------------------------------------------ restarts and failovers
 
-class _Session(CorrectedSocket):
+    def is_loading(self) -> bool:
+        return self.run.clock.time_s < self._loading_ends_s
+
+    def restart(self, loading_s: float) -> None:
+        for session in list(self.fake.sockets):
+            session.drop()
+        self._replace_process(loading_s)
+
+    def fail_over(self, read_only_s: float) -> None:
+        for session in list(self.fake.sockets):
+            if read_only_s and not (session in self.blocked or session.is_in_multi):
+                session.demote()
+                self.run.clock.after(read_only_s, session.drop)
+            else:
+                session.drop()
+        self._replace_process(0)
+
+    def recover(self) -> None:
+        self._loading_ends_s = 0.0
+        for session in list(self.fake.sockets):
+            if session.is_demoted:
+                session.drop()
+
+    def _replace_process(self, loading_s: float) -> None:
+        """Forget what Redis neither persists nor replicates."""
+        fake, kept = self.fake, self.reloads.digests
+        fake.script_cache = {sha: text for sha, text in fake.script_cache.items() if sha in kept}
+        fake.run_id = f"{self.run.restarts.count:08x}{self.run.schedule.seed:032x}"
+        fake.started_at = self.run.scheduler.wall()
+        self._loading_ends_s = self.run.clock.time_s + loading_s
+
+
+class _Session(RefusingSocket):
     """A connection's state in fakeredis, without its waits and its decoding of replies."""
 
     def __init__(self, server: FakeredisServer, listener: Listener) -> None:
@@ -140,7 +179,7 @@ class _Session(CorrectedSocket):
         self._owner, self._listener = server, listener
         self._output: list[bytes] | None = None
         """The replies to the command that is being executed."""
-        self.get_lua = lambda: server.lua
+        self.get_lua, self.is_loading = lambda: server.lua, server.is_loading
         self._words: list[bytes] = []
         self._attempt: Callable[[bool], Any] | None = None
         """The next attempt of the blocked command."""
@@ -157,6 +196,7 @@ class _Session(CorrectedSocket):
             return Executed(OK)
         server = self._owner
         server.used, server.changed = {}, {}
+        server.before_images.start(is_enabled=server.run.restarts.can_lose_writes)
         output: list[bytes] = []
         self._words = words
         self._output = output
@@ -171,6 +211,9 @@ class _Session(CorrectedSocket):
             with serving_run.holding(server.run):
                 self._process_command(words)
             written = {key: database.ttl_s(key) for key, database in server.changed.items()}
+            undo = server.before_images.finish()
+        except LackingFeatureError:
+            raise
         except _Blocked:
             return Executed(None, KeyUse(tuple(server.used)))
         except Exception as error:
@@ -185,10 +228,21 @@ class _Session(CorrectedSocket):
         server.may_unblock |= bool(written)
         use = KeyUse(tuple(server.used), written, is_conditional=self._has_used_nx)
         self._has_used_nx = False
-        return Executed(b"".join(output), use, self._field_uses)
+        reply = b"".join(output)
+        server.reloads.on_reply(self, words, reply)
+        if words[0] == b"XREADGROUP" and reply in _EMPTY_REPLIES:
+            undo = None  # The poll has only touched its consumer.
+        return Executed(reply, use, self._field_uses, undo)
+
+    def drop(self) -> None:
+        """Close the connection from the server's end, unless it is already closed."""
+        if self in self._owner.fake.sockets:
+            self.disconnect()
+            self._listener.on_dropped()
 
     def disconnect(self) -> None:
         self._stop_blocking()
+        self._owner.reloads.on_disconnect(self)
         with private_api("fakeredis"):
             self.reset()  # This ends the subscriptions.
             sockets = self._owner.fake.sockets
@@ -200,6 +254,7 @@ class _Session(CorrectedSocket):
         # In fakeredis 2.42.1, EXEC itself reads the watched keys, in an order that differs between
         # a run and its replay. Those reads must therefore not be recorded.
         self._owner.notes_reads = sig.name != "exec"
+        self._owner.before_images.before_command(sig.name, self)
         options = map(bytes.upper, args[2:]) if sig.name == "set" else ()
         if sig.name == "setnx" or b"NX" in options:
             self._has_used_nx = True
@@ -221,6 +276,8 @@ class _Session(CorrectedSocket):
         for field, lines in (
             (b"os", b"os:simulated"),
             (b"process_id", b"process_id:1\r\ntcp_port:%d" % REDIS_PORT),
+            (b"loading", b"loading:%d" % server.is_loading()),
+            (b"role", b"role:slave" if self.is_demoted else b"role:master"),
             (b"connected_clients", b"\\g<0>\r\nblocked_clients:%d" % len(server.blocked)),
         ):
             text = re.sub(rb"(?m)^%b:[^\r]*" % field, lines, text)

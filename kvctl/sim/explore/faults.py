@@ -6,7 +6,7 @@ they strike where the application can notice them, and do not depend on the leng
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from enum import Enum, StrEnum, auto
 from typing import NamedTuple
 
@@ -30,6 +30,8 @@ class Kind(StrEnum):
     APP_PAUSE = "app-pause"
     APP_CRASH = "app-crash"
     OUTAGE = "outage"
+    REDIS_RESTART = "redis-restart"
+    REDIS_FAILOVER = "redis-failover"
 
 
 class Action(Enum):
@@ -52,11 +54,13 @@ class Until(StrEnum):
 
 
 NODE_FAULTS = (Kind.NODE_CRASH, Kind.PARTITION)
+SERVER_FAULTS = (Kind.REDIS_RESTART, Kind.REDIS_FAILOVER)
+"""These are never enabled by default. At a request, they strike once the server has executed it."""
 _EVEN = {**dict.fromkeys(Kind, 1.0), Kind.OUTAGE: 0.4}
 _AT_READ = {**_EVEN, Kind.LOST_REQUEST: 0.5, Kind.LOST_REPLY: 0.5}
 _WEIGHTS: dict[Action, dict[Kind, float]] = {
-    Action.START: {Kind.NODE_CRASH: 1, Kind.PARTITION: 5},
-    Action.SLEEP: {Kind.APP_PAUSE: 2, Kind.APP_CRASH: 1},
+    Action.START: {Kind.NODE_CRASH: 1, Kind.PARTITION: 5, **dict.fromkeys(SERVER_FAULTS, 1)},
+    Action.SLEEP: {Kind.APP_PAUSE: 2, Kind.APP_CRASH: 1, **dict.fromkeys(SERVER_FAULTS, 1)},
     Action.READ: _AT_READ,
     Action.WRITE: {**_EVEN, Kind.LOST_REPLY: 2.5, Kind.APP_CRASH: 1.5},
     Action.SUBSCRIBE: {**_AT_READ, Kind.OUTAGE: 4},
@@ -94,6 +98,8 @@ class Step(NamedTuple):
     """
     request: Hashable = None
     """The step's logical request (see `step_log`)."""
+    unreplicated: int = 0
+    """How many writes a failover could lose, if every command of this step is a write."""
 
     @property
     def weights(self) -> Mapping[Kind, float]:
@@ -107,13 +113,18 @@ class Fault(NamedTuple):
     position: Position
     kind: Kind
     seconds: float = 0
-    """The fault's duration, or for an application crash, the time from the start of the step."""
+    """The fault's duration, or for an application crash, the time from the start of the step.
+
+    A restart lasts while commands get LOADING, and a failover while writes get READONLY.
+    """
     nodes: tuple[str, ...] = ()
     until: Until | None = None
     steps: int = 0
     """If positive, a pause ends once the other functions have taken this many steps."""
     delay_s: float = 0
     """The time from the step to the start of an outage."""
+    writes: int = 0
+    """The most writes that a failover loses."""
 
     def __str__(self) -> str:
         parts = ["{}.{}".format(*self.position), str(self.kind)]
@@ -127,6 +138,8 @@ class Fault(NamedTuple):
             parts.append(str(self.until))
         elif self.steps:
             parts.append(f"{self.steps}steps")
+        elif self.writes:
+            parts.append(f"{self.writes}lost")
         return ":".join(parts)
 
 
@@ -134,7 +147,7 @@ def parse_kinds(names: str | Sequence[str] | None, *, has_redis: bool) -> list[K
     """Parse the `faults` argument. Raises `InvalidRequestError`."""
     if names is None:
         excluded = NODE_FAULTS if has_redis else (Kind.OUTAGE,)
-        return [kind for kind in Kind if kind not in excluded]
+        return [kind for kind in Kind if kind not in (*excluded, *SERVER_FAULTS)]
     names = names.replace(",", " ").split() if isinstance(names, str) else list(names)
     for name in names:
         if name not in list(Kind):
@@ -145,3 +158,20 @@ def parse_kinds(names: str | Sequence[str] | None, *, has_redis: bool) -> list[K
             hint="pass `redis=True`, or use 'lost-request' for kvctl's client",
         )
     return [Kind(name) for name in names]
+
+
+def check_server_faults(kinds: Collection[Kind], *, has_redis: bool, gateway_reason: str) -> None:
+    """Raise `InvalidRequestError` if a test has no server that `kinds` could restart."""
+    kind = next((kind for kind in SERVER_FAULTS if kind in kinds), None)
+    if kind and not has_redis:
+        raise InvalidRequestError(
+            f"the fault '{kind}' affects only the Redis server",
+            hint="pass `redis=True`, or use 'node-crash' to restart one of kvctl's nodes",
+        )
+    if kind and gateway_reason:
+        raise InvalidRequestError(
+            f"the fault '{kind}' needs the complete Redis server, but this test runs on kvctl's "
+            f"Redis gateway, because {gateway_reason}",
+            hint="use 'node-crash' to restart a node behind the gateway, or see "
+            "`kvctl help simulate-reference` for how to use the complete server",
+        )

@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from kvctl.sim.explore.faults import (
     ORDINARY_PAUSE_S_MAX,
     PAUSES_S,
+    SERVER_FAULTS,
     Action,
     Expiry,
     Fault,
@@ -32,6 +33,8 @@ second fault can hide the first, for example by crashing a function that would w
 """
 INITIAL_FAULT_PROBABILITY = 0.3
 """How often `sim.run` starts on a cluster that has already detected a fault."""
+INITIAL_RESTART_PROBABILITY = 0.1
+"""How often a Redis server without a cluster restarts or fails over as `sim.run` starts."""
 UNIFORM_SHARE = 0.4
 """The share of runs whose first fault is at a uniformly chosen step."""
 TAKEOVER_PROBABILITY = 0.8
@@ -51,6 +54,11 @@ REPEATED_OUTAGE_WEIGHT = 0.05
 """The weight of an outage at a site that has already had every variant.
 
 It is low because the retries make a run with an outage slow.
+"""
+RECOVERIES_S = (0, 0, 0.05, 1)
+"""How long a restart replies with LOADING, or a failover with READONLY.
+
+It is often 0, because those errors end a function whose client does not retry, hiding its bugs.
 """
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
 """Multiples of this ratio spread the late starts of a search evenly."""
@@ -111,6 +119,10 @@ class RandomSchedule(Schedule):
             if rng.random() < UNIFORM_SHARE:
                 self._first_fault_index = index
 
+    @property
+    def may_fail_over(self) -> bool:
+        return Kind.REDIS_FAILOVER in self._kinds
+
     def late_start_among(self, first: int, count: int) -> LateStart | None:
         expected = self._plan.steps
         functions = range(first, first + count)
@@ -145,7 +157,8 @@ class RandomSchedule(Schedule):
     def _visit(self, step: Step) -> float:
         """Count a step, and return the probability of a fault at it."""
         if step.action is Action.START:
-            probability = INITIAL_FAULT_PROBABILITY
+            has_nodes = bool(self._plan.nodes)
+            probability = INITIAL_FAULT_PROBABILITY if has_nodes else INITIAL_RESTART_PROBABILITY
         else:
             self._visits[step.position[0], step.site] += 1
             share = self._importance(step) / self._visits[step.position[0], step.site]
@@ -255,6 +268,12 @@ class RandomSchedule(Schedule):
             return self._draw_outage(step)
         if kind in (Kind.LOST_REQUEST, Kind.LOST_REPLY):
             return Fault(position, kind)
+        if kind is Kind.REDIS_RESTART:
+            return Fault(position, kind, rng.choice(RECOVERIES_S))
+        if kind is Kind.REDIS_FAILOVER:
+            most = max(step.unreplicated, 1)
+            writes = rng.choice((1, rng.randint(1, most), most))
+            return Fault(position, kind, rng.choice(RECOVERIES_S), writes=writes)
         half = len(self._plan.nodes) // 2
         count = 1 if kind is Kind.NODE_CRASH else rng.choice((half, rng.randint(1, half)))
         is_initial = position[1] == 0  # Such a fault must last until the nodes have detected it.
@@ -270,7 +289,8 @@ def _pause(step: Step, seconds: float) -> Fault:
 
 def _favoring_pauses(weights: Mapping[Kind, float]) -> Mapping[Kind, float]:
     """Make about half of the faults pauses, at a step where time matters."""
-    total = sum(weight for kind, weight in weights.items() if kind is not Kind.OUTAGE)
+    uncounted = (Kind.OUTAGE, *SERVER_FAULTS)
+    total = sum(weight for kind, weight in weights.items() if kind not in uncounted)
     return {**weights, Kind.APP_PAUSE: total}
 
 

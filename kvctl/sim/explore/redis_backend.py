@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
 from kvctl.sim.explore.expiries import Field, KeyUse
+from kvctl.sim.explore.restarts import Undo
 from kvctl.sim.explore.run import Run
 
 
@@ -26,6 +27,8 @@ class Executed(NamedTuple):
     use: KeyUse[bytes] = KeyUse()
     field_uses: Sequence[KeyUse[Field]] = ()
     """What it did to hash fields. A script or a transaction has an item for each command."""
+    undo: Undo | None = None
+    """Set if the command changed data, and a failover may lose that change."""
 
 
 class Listener(Protocol):
@@ -36,6 +39,9 @@ class Listener(Protocol):
 
     def on_unblocked(self, executed: Executed, *, has_timed_out: bool) -> None:
         """Receive the outcome of the command that blocked."""
+
+    def on_dropped(self) -> None:
+        """Learn that the server has closed the connection."""
 
 
 class Session(Protocol):

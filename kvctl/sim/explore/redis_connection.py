@@ -17,7 +17,7 @@ from typing import NamedTuple
 from kvctl.errors import SimulationError
 from kvctl.gateway.redis.resp_parser import FrameError, RespParser
 from kvctl.sim.explore.expiries import KeyUse
-from kvctl.sim.explore.faults import Action, Kind
+from kvctl.sim.explore.faults import SERVER_FAULTS, Action, Fault, Kind
 from kvctl.sim.explore.redis_backend import Executed, LackingFeatureError, Server
 from kvctl.sim.explore.run import Actor, ClusterNeededError, actor_of, current_actor
 from kvctl.sim.explore.steps import sleep, take_step
@@ -65,6 +65,8 @@ class _Unit(NamedTuple):
     location: str
     reply_s: float
     loss: str
+    restart: Fault | None
+    """A restart or a failover that strikes once the server has executed this unit."""
 
 
 class RedisConnection:
@@ -82,6 +84,8 @@ class RedisConnection:
         self._blocked: tuple[_Unit, Event] | None = None
         self._loses_requests = self._loses_replies = self._has_new_reply = False
         self._is_severed = False
+        self.is_dropped = False
+        """Whether a restart or a failover has closed the connection."""
         process = actor_of(self._run).process
         process.after_exit.append(self.close)
         self._outage = process.outage
@@ -108,9 +112,10 @@ class RedisConnection:
         with take_step(actor, action, key, command=names, keys=keys) as fault:
             if self._outage.is_active:
                 self._sever()
-            self._loses_requests |= fault is Kind.LOST_REQUEST
-            self._loses_replies |= fault in (Kind.LOST_REQUEST, Kind.LOST_REPLY)
-            self._transmit(actor, commands)
+            kind = fault.kind if fault else None
+            self._loses_requests |= kind is Kind.LOST_REQUEST
+            self._loses_replies |= kind in (Kind.LOST_REQUEST, Kind.LOST_REPLY)
+            self._transmit(actor, commands, fault if kind in SERVER_FAULTS else None)
 
     def close(self) -> None:
         """Disconnect the session, after the requests that are on their way."""
@@ -139,6 +144,15 @@ class RedisConnection:
         self._complete(unit, event, [executed])
         self._execute_arrived()
 
+    def on_dropped(self) -> None:
+        """Execute nothing more, and close the connection after the replies in flight."""
+        self.is_dropped = True
+        if self._blocked:
+            (_, event), self._blocked = self._blocked, None
+            event.result += " (connection closed)"
+        self._execute_arrived()
+        self._respond(0, self._sever)
+
     def _action(self, commands: Commands) -> Action:
         if commands[0][0] in (b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE"):
             return Action.SUBSCRIBE
@@ -152,7 +166,7 @@ class RedisConnection:
             self._deliver(b"")
             self.close()
 
-    def _transmit(self, actor: Actor, commands: Commands) -> None:
+    def _transmit(self, actor: Actor, commands: Commands, restart: Fault | None) -> None:
         """Schedule a request. Other clients' commands can run between those of a pipeline."""
         run, now_s = self._run, self._run.clock.time_s
         rng = random.Random(f"redis {run.schedule.seed} {actor.number} {actor.steps}")
@@ -173,8 +187,9 @@ class RedisConnection:
                 event.result = f"not executed ({loss})"
             else:
                 self._last_request_s = max(self._last_request_s, now_s + delay_s)
-                job = partial(self._receive, _Unit(unit, actor, actor.location, reply_s, loss))
-                self._server.submit(self._last_request_s, job)
+                after = restart if unit is units[-1] else None
+                sent = _Unit(unit, actor, actor.location, reply_s, loss, after)
+                self._server.submit(self._last_request_s, partial(self._receive, sent))
 
     def _receive(self, unit: _Unit) -> None:
         self._arrived.append(unit)
@@ -185,6 +200,10 @@ class RedisConnection:
             unit = self._arrived.popleft()
             text = _describe_commands(unit.commands)
             event = self._run.record(unit.actor.task.name, text, unit.location)
+            if self.is_dropped:
+                event.result = "not executed (connection closed)"
+                self._run.step_log.mark_failed(unit.actor.number)
+                continue
             try:
                 results = [self._session.execute(words) for words in unit.commands]
             except LackingFeatureError as error:
@@ -196,6 +215,9 @@ class RedisConnection:
                 event.result, event.keys = "blocks", results[-1].use.keys
             else:
                 self._complete(unit, event, results)
+            if unit.restart:  # As a separate job, it follows the commands that the unit unblocks.
+                strike = partial(self._run.restarts.strike, unit.restart)
+                self._server.submit(self._run.clock.time_s, strike)
 
     def _complete(self, unit: _Unit, event: Event, results: list[Executed]) -> None:
         reply = results[-1].reply or b"_"
@@ -205,6 +227,8 @@ class RedisConnection:
         is_refused = not written and self._action(unit.commands) is Action.WRITE
         use = KeyUse(event.keys, written, results[-1].use.is_conditional, is_refused)
         is_lost = bool(unit.loss) or self._is_severed
+        if undo := results[-1].undo:
+            self._run.restarts.add_write(undo, event, is_acknowledged=not is_lost)
         # Ignore a read whose reply is lost, because the function first sees the key in its retry.
         if written or is_refused or not is_lost:
             function = unit.actor.process.number
@@ -216,7 +240,8 @@ class RedisConnection:
             event.result += f" ({unit.loss or 'connection closed'})"
             return
         is_script_cache = unit.commands[0][0] == b"SCRIPT" and not reply.startswith(b"-")
-        event.is_noise = is_script_cache or reply.startswith(b"-NOSCRIPT")
+        if not self._run.restarts.count:  # After a restart, the script cache may explain a failure.
+            event.is_noise = is_script_cache or reply.startswith(b"-NOSCRIPT")
         data = b"".join(result.reply or b"" for result in results)
         self._respond(unit.reply_s, partial(self._arrive, data))
 

@@ -159,7 +159,7 @@ class SimulatedRedis(ExitStack):
             if isinstance(error, library.WatchError):  # A lost connection also ends a WATCH.
                 return error.__context__ is not None and self._is_outage(error.__context__)
             if isinstance(error, library.ResponseError):
-                return bool(_OUTAGE.search(str(error)))
+                return isinstance(error, library.ReadOnlyError) or bool(_OUTAGE.search(str(error)))
             if isinstance(error, library.ConnectionError | library.TimeoutError):
                 return True
         return False
@@ -382,12 +382,24 @@ class _Writer:
         self.transport = self
         self._reader, self._loop = reader, asyncio.get_running_loop()
         self._is_closed = False
+        self._unfed = 0
 
     def _receive(self, data: bytes) -> None:
         if not (self._is_closed or self._loop.is_closed()):
-            feed = partial(self._reader.feed_data, data) if data else self._reader.feed_eof
-            self._loop.call_soon(feed)
+            self._unfed += 1
+            if not data and self.connection.is_dropped and self._unfed == 1:
+                # `sim.run` blocks the loop of an async test, whose pool must still see the close.
+                self._feed(data)
+            else:
+                self._loop.call_soon(self._feed, data)
         self._is_closed |= not data
+
+    def _feed(self, data: bytes) -> None:
+        self._unfed -= 1
+        if data:
+            self._reader.feed_data(data)
+        else:
+            self._reader.feed_eof()
 
     def writelines(self, parts: list[bytes]) -> None:
         self.connection.send(b"".join(parts))

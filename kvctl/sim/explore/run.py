@@ -22,6 +22,7 @@ from kvctl.sim.explore.expiries import Expiries
 from kvctl.sim.explore.late_start import HURRIED_LATENCY_S, StartGate
 from kvctl.sim.explore.locations import Line, find_caller, locate_caller, locate_error
 from kvctl.sim.explore.process import Process
+from kvctl.sim.explore.restarts import Restarts
 from kvctl.sim.explore.schedule import STARTUP_MS, Schedule
 from kvctl.sim.explore.step_log import StepLog
 from kvctl.sim.explore.timeline import FAULT, Event
@@ -82,6 +83,7 @@ class Run:
         self.limits, self.schedule, self.has_separate_pids = limits, schedule, has_separate_pids
         self.events: list[Event] = []
         self.step_log = StepLog()
+        self.restarts = Restarts(self.events, self.record)
         self.actors: list[Actor] = []
         self.clients: list[object] = []
         """Kept alive, or the garbage collector would end their open steps at arbitrary times."""

@@ -7,17 +7,28 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from kvctl.sim.explore.faults import NODE_FAULTS, ORDINARY_PAUSE_S_MAX, Fault, Kind, Step, Until
+from kvctl.sim.explore.faults import (
+    NODE_FAULTS,
+    ORDINARY_PAUSE_S_MAX,
+    SERVER_FAULTS,
+    Fault,
+    Kind,
+    Step,
+    Until,
+)
 from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.errors import InvalidRequestError
 
 STARTUP_MS = 100
 """The time from the start of the cluster to that of the test, which is what a replay shows."""
+EXHAUSTIVE_LOSS_MAX = 16
+"""Shrinking tries every loss of up to this many writes, and bisects a larger one."""
 _SEED = re.compile(r"(\d{1,20})(?:@(2\d{3}-[\d-]{5}T[\d:.]{8,12}Z))?")
 _FAULT = re.compile(
     r"(?P<actor>\d{1,9})\.(?P<step>\d{1,9}):(?P<kind>[a-z-]+)"
     r"(?::(?P<seconds>\d{1,4}(?:\.\d+)?)s)?(?::\+(?P<delay>\d{1,4}(?:\.\d+)?)s)?"
-    r"(?::(?:(?P<nodes>[n\d,]+)|(?P<until>takeover|error)|(?P<steps>\d{1,9})steps))?"
+    r"(?::(?:(?P<nodes>[n\d,]+)|(?P<until>takeover|error)|(?P<steps>\d{1,9})steps"
+    r"|(?P<writes>\d{1,9})lost))?"
 )
 _LATE_START = re.compile(r"(\d{1,9}):after:(\d{1,9})")
 
@@ -54,12 +65,16 @@ class Schedule:
         """Return a schedule with the same seed and start times."""
         return Schedule(self.seed, faults, self.start_ms, self.late_start)
 
+    @property
+    def may_fail_over(self) -> bool:
+        """Whether the run can have a failover, so that its writes must be revertible."""
+        return any(fault.kind is Kind.REDIS_FAILOVER for fault in self.faults)
+
     def simplifications(self) -> Iterator[Schedule]:
-        """Yield this schedule with each long pause shortened, and with simpler start times."""
-        for long in self.faults:
-            if long.kind is Kind.APP_PAUSE and long.seconds > ORDINARY_PAUSE_S_MAX:
-                short = Fault(long.position, long.kind, ORDINARY_PAUSE_S_MAX)
-                yield self.with_faults([short if f is long else f for f in self.faults])
+        """Yield this schedule with each fault made milder, and with simpler start times."""
+        for fault in self.faults:
+            for milder in _milder(fault):
+                yield self.with_faults([milder if f is fault else f for f in self.faults])
         if self.start_ms != WALL_START_MS:
             yield Schedule(self.seed, self.faults, WALL_START_MS, self.late_start)
         if self.late_start:
@@ -73,6 +88,19 @@ class Schedule:
         """Return the fault for a step, if there is one."""
         matches = (fault for fault in self.faults if fault.position == step.position)
         return next((fault for fault in matches if fault.kind in step.weights), None)
+
+
+def _milder(fault: Fault) -> Iterator[Fault]:
+    """Yield the variants of a fault that are shorter or lose fewer writes, the mildest first."""
+    if fault.kind is Kind.APP_PAUSE and fault.seconds > ORDINARY_PAUSE_S_MAX:
+        yield Fault(fault.position, fault.kind, ORDINARY_PAUSE_S_MAX)
+    if fault.kind in SERVER_FAULTS and fault.seconds:
+        yield fault._replace(seconds=0)
+    for writes in range(min(fault.writes, EXHAUSTIVE_LOSS_MAX + 1)):
+        yield fault._replace(writes=writes)
+    spared = fault.writes - EXHAUSTIVE_LOSS_MAX
+    while (spared := spared // 2) > 0:
+        yield fault._replace(writes=fault.writes - spared)
 
 
 def format_time(unix_ms: int) -> str:
@@ -119,6 +147,7 @@ def _parse_fault(word: str, nodes: Sequence[str]) -> Fault | None:
         Until(match["until"]) if match["until"] else None,
         int(match["steps"] or 0),
         float(match["delay"] or 0),
+        int(match["writes"] or 0),
     )
     if bool(fault.nodes) != (fault.kind in NODE_FAULTS) or not set(fault.nodes) <= set(nodes):
         return None
@@ -127,5 +156,7 @@ def _parse_fault(word: str, nodes: Sequence[str]) -> Fault | None:
         return None
     has_outage_option = fault.delay_s or fault.until is Until.ERROR
     if has_outage_option and fault.kind is not Kind.OUTAGE:
+        return None
+    if fault.writes and fault.kind is not Kind.REDIS_FAILOVER:
         return None
     return fault

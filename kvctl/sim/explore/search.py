@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import warnings
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -24,7 +24,7 @@ from kvctl.sim.explore.clocks import simulated_clocks
 from kvctl.sim.explore.earlier_threads import EarlierThreads
 from kvctl.sim.explore.excuses import describe, has_crashed, has_outage
 from kvctl.sim.explore.execution import execute
-from kvctl.sim.explore.faults import NODE_FAULTS, Kind, parse_kinds
+from kvctl.sim.explore.faults import NODE_FAULTS, Kind, check_server_faults, parse_kinds
 from kvctl.sim.explore.finalizers import finalize_garbage, manual_collections
 from kvctl.sim.explore.handoffs import context_sender
 from kvctl.sim.explore.locks import await_real_threads
@@ -104,15 +104,16 @@ def simulate(
         test: The test, if the decorator is used without parentheses.
         faults: The kinds of fault to inject, out of `"lost-request"`, `"lost-reply"`,
             `"node-crash"`, `"partition"`, `"app-pause"`, `"app-crash"` and, with `redis`,
-            `"outage"`. The default is all, but a failure that needs an outage is then only a note,
-            unless a function's error handling crashes.
+            `"outage"`, `"redis-restart"` and `"redis-failover"`. The default is all but the last
+            two. A failure that needs an outage is then only a note, unless a function's error
+            handling crashes.
         redis: Connect redis-py to a simulated Redis server, or with `"gateway"`, to the cluster's
             Redis gateway. By default, nodes then do not fail, and `network` is `"deny"`.
         network: What to do about real network I/O: `"deny"` it, `"allow"` it, or by default,
             `"warn"` once, and fail if the test makes no simulated request.
         separate_pids: Give each function its own `os.getpid()`.
         runs: The number of random runs. Up to half as many systematic runs follow, each with one
-            crash or lost reply at a write.
+            fault at a write.
         seed: The seed from which all runs are derived.
         replay: A run to execute before the search, from the last line of a report.
         timeout_s: The limit on a run's simulated time, not counting injected pauses. By default,
@@ -135,11 +136,13 @@ def simulate(
     config = _cluster_config(options)
     kinds = parse_kinds(faults, has_redis=bool(redis))
     pinned = None if replay is None else parse_schedule(replay, config.names)
-    has_node_faults = _has_node_faults(kinds, pinned)
+    possible = {*kinds, *(fault.kind for fault in (pinned.faults if pinned else ()))}
+    has_node_faults = not possible.isdisjoint(NODE_FAULTS)
     excuses_outages = faults is None and not (pinned and has_outage(pinned))
     relied_on_s = None if pause_s_max else math.inf  # See `Expiries`.
 
     def search_on(test: Callable[[Simulation], object], name: str, gateway_reason: str) -> None:
+        check_server_faults(possible, has_redis=bool(redis), gateway_reason=gateway_reason)
         server = partial(simulated_redis, gateway_reason, has_node_faults=has_node_faults)
         with (
             server() if redis else nullcontext() as serve_redis,
@@ -184,13 +187,6 @@ def _patched(
         manual_collections() as collect_garbage,
     ):
         yield collect_garbage, reset_clocks, mark_output, earlier_threads
-
-
-def _has_node_faults(kinds: Iterable[str], pinned: Schedule | None) -> bool:
-    possible = set(kinds)
-    if pinned:
-        possible.update(fault.kind for fault in pinned.faults)
-    return not possible.isdisjoint(NODE_FAULTS)
 
 
 def _gateway_reason(redis: bool | str, linearizable: Sequence[str], has_node_faults: bool) -> str:

@@ -28,7 +28,7 @@ def symptom(run: Run) -> object:
 
 
 def shrink(run: Run, execute: Execute) -> Run:
-    """Return a run that fails in the same way, with no unnecessary fault or delay."""
+    """Return a run that fails in the same way, with no unnecessary fault, delay or lost write."""
     smallest = run
 
     def still_fails(faults: Sequence[Fault]) -> bool:
@@ -73,6 +73,10 @@ class _RetargetedSchedule(Schedule):
     def __init__(self, original: Schedule, targets: Sequence[_Target]) -> None:
         super().__init__(original.seed, (), original.start_ms, original.late_start)
         self._pending = list(targets)
+
+    @property
+    def may_fail_over(self) -> bool:
+        return any(fault.kind is Kind.REDIS_FAILOVER for fault, _ in self._pending)
 
     def fault_at(self, step: Step) -> Fault | None:
         for fault, request in self._pending:

@@ -154,6 +154,7 @@ class Simulation:
 
     def _converge(self) -> None:
         run = self._run
+        run.restarts.end()
         run.drain_redis()
         if run.cluster is None:
             return

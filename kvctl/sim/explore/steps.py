@@ -8,7 +8,15 @@ from contextlib import contextmanager
 from functools import partial
 
 from kvctl.sim.explore.cluster import FAULT_DELAY_HOPS, POLL_INTERVAL_S
-from kvctl.sim.explore.faults import ORDINARY_PAUSE_S_MAX, Action, Fault, Kind, Step, Until
+from kvctl.sim.explore.faults import (
+    ORDINARY_PAUSE_S_MAX,
+    SERVER_FAULTS,
+    Action,
+    Fault,
+    Kind,
+    Step,
+    Until,
+)
 from kvctl.sim.explore.locations import locate_caller
 from kvctl.sim.explore.run import Actor, Run
 from kvctl.sim.explore.step_log import Site
@@ -26,12 +34,12 @@ def take_step(
     command: str = "",
     wait_s: float = 0,
     keys: Collection[bytes] = (),
-) -> Iterator[Kind | None]:
+) -> Iterator[Fault | None]:
     """Run the enclosed request or sleep as a step, and inject any fault that is scheduled for it.
 
-    Yield the kind of that fault, because the caller must itself lose a request or a reply. `key`
-    identifies a request, and is the same for its retries. `command` names its operation, and `keys`
-    includes the keys that it uses.
+    Yield that fault, because the caller must itself lose a request or a reply, or restart the
+    server after a request. `key` identifies a request, and is the same for its retries. `command`
+    names its operations, separated by spaces, and `keys` includes the keys that it uses.
     """
     actor.task.raise_if_crashed()
     run = actor.run
@@ -48,9 +56,9 @@ def take_step(
         site = Site(actor.number, actor.location, command, key)
         fault = _scheduled_fault(actor, action, site, keys)
     if fault:
-        _inject(actor, fault)
+        _inject(actor, action, fault)
     try:
-        yield fault.kind if fault else None
+        yield fault
     finally:
         if fault and fault.kind is Kind.APP_CRASH:
             _crash(actor)
@@ -77,11 +85,12 @@ def _scheduled_fault(
         has_read_wall_clock=run.has_read_wall_clock,
         steps_early=actor.steps_early if actor.steps == 1 else 0,
         request=request,
+        unreplicated=run.restarts.unreplicated + len(site.command.split()),
     )
     return run.schedule.fault_at(step)
 
 
-def _inject(actor: Actor, fault: Fault) -> None:
+def _inject(actor: Actor, action: Action, fault: Fault) -> None:
     run, name = actor.run, actor.task.name
     run.deadline_s += fault.seconds
     if fault.kind is Kind.APP_PAUSE:
@@ -95,6 +104,9 @@ def _inject(actor: Actor, fault: Fault) -> None:
             run.clock.after(fault.delay_s, partial(_start_outage, actor, fault))
         else:
             _start_outage(actor, fault)
+    elif fault.kind in SERVER_FAULTS:
+        if action is Action.SLEEP:
+            run.restarts.strike(fault)
     elif fault.nodes and (cluster := run.cluster):
         # Strike within the request's first round trips, without disturbing the actor's draws.
         share = random.Random(f"{run.schedule.seed} {fault}").random() ** 2
@@ -172,8 +184,11 @@ def sleep(actor: Actor, seconds: float) -> None:
 
 def inject_initial_fault(run: Run) -> None:
     """Inject any fault that precedes the next function, and let the nodes detect it."""
+    run.restarts.begin(may_fail_over=run.schedule.may_fail_over)
     fault = run.schedule.fault_at(Step((len(run.actors), 0), Action.START, run.clock.time_s))
-    if fault and run.cluster:
+    if fault and fault.kind in SERVER_FAULTS:
+        run.restarts.strike(fault)
+    elif fault and run.cluster:
         run.deadline_s += fault.seconds
         run.cluster.inject(fault)
         while not run.cluster.has_detected_faults():

@@ -23,9 +23,20 @@ class _Variant(NamedTuple):
 
     kind: Kind
     seconds: float = 0
+    writes: int = 0
+
+    def at(self, write: LoggedStep) -> Fault:
+        return Fault(write.position, self.kind, self.seconds, writes=self.writes)
 
 
-_CRASH, _LOST_REPLY = _Variant(Kind.APP_CRASH), _Variant(Kind.LOST_REPLY)
+_CRASH = _Variant(Kind.APP_CRASH)
+_DESCRIPTIONS = {
+    _CRASH: "crashed at",
+    _Variant(Kind.LOST_REPLY): "lost the reply to",
+    _Variant(Kind.REDIS_RESTART): "restarted Redis after",
+    _Variant(Kind.REDIS_FAILOVER, writes=1): "failed over after",
+}
+"""The variants that every write gets, and their words in the coverage line."""
 _CRASH_AFTER = _Variant(Kind.APP_CRASH, CRASH_AFTER_REQUEST_S)
 """This leaves the same data as a crash at the next write, so it only gets the runs that are left.
 
@@ -42,12 +53,12 @@ class SystematicSearch:
         """`schedule` and `log` are those of a run without faults."""
         writes = _most_distinct_first(log.writes())
         self._write_count, self._random_runs = len(writes), random_runs
-        self._variants = [variant for variant in (_CRASH, _LOST_REPLY) if variant.kind in kinds]
+        self._variants = [variant for variant in _DESCRIPTIONS if variant.kind in kinds]
         self._struck: Counter[_Variant] = Counter()
-        faults = [Fault(write.position, *variant) for write in writes for variant in self._variants]
+        faults = [variant.at(write) for write in writes for variant in self._variants]
         self._runs_needed = len(faults) * RANDOM_RUNS_PER_SYSTEMATIC_RUN
         if Kind.APP_CRASH in kinds:
-            faults += [Fault(write.position, *_CRASH_AFTER) for write in writes]
+            faults += [_CRASH_AFTER.at(write) for write in writes]
         budget = random_runs // RANDOM_RUNS_PER_SYSTEMATIC_RUN
         self.schedules = [schedule.with_faults([fault]) for fault in faults[:budget]]
 
@@ -56,7 +67,7 @@ class SystematicSearch:
         (fault,) = schedule.faults
         step = log.steps.get(fault.position)
         if step and step.action is Action.WRITE:
-            self._struck[_Variant(fault.kind, fault.seconds)] += 1
+            self._struck[_Variant(fault.kind, fault.seconds, fault.writes)] += 1
 
     def describe_coverage(self) -> str:
         """Return one line that says what the whole search has covered."""
@@ -72,10 +83,8 @@ class SystematicSearch:
 
     def _describe(self, variant: _Variant) -> str:
         share = f"{self._struck[variant]} of {pluralize(self._write_count, 'write')}"
-        if variant is _LOST_REPLY:
-            return f"lost the reply to {share}"
-        after = self._struck[_CRASH_AFTER]
-        return f"crashed at {share}" + (f" (and just after {after})" if after else "")
+        after = self._struck[_CRASH_AFTER] if variant is _CRASH else 0
+        return f"{_DESCRIPTIONS[variant]} {share}" + (f" (and just after {after})" if after else "")
 
 
 def _most_distinct_first(writes: Sequence[LoggedStep]) -> list[LoggedStep]:

@@ -37,11 +37,20 @@ class Event:
     """Whether only a full timeline shows the event."""
     is_essential: bool = False
     """Whether a shortened timeline always shows the event, as it does a fault."""
+    is_lost: bool = False
+    """Whether a failover has reverted this write."""
+    number: int = 0
+    """The event's row in the full timeline, counted from 1. `render` sets it."""
 
 
 def render(events: Sequence[Event], *, in_full: bool) -> list[str]:
-    """Return the lines of a timeline. Unless `in_full`, they are only a selection."""
-    rows = list(events) if in_full else _merge_repeats(events)
+    """Return the lines of a timeline. Unless `in_full`, they are only a selection.
+
+    If writes were lost, the rows are numbered, because the row of a failover refers to them.
+    """
+    rows = [replace(event, number=number) for number, event in enumerate(events, 1)]
+    rows = rows if in_full else _merge_repeats(rows)
+    number_width = len(str(len(events))) + 2 if any(row.is_lost for row in rows) else 0
     kept = set(range(len(rows))) if in_full else _select(rows)
     actor_width = max(len(rows[index].actor) for index in kept)
     location_width = max(len(rows[index].location) for index in kept)
@@ -52,26 +61,30 @@ def render(events: Sequence[Event], *, in_full: bool) -> list[str]:
             text = f"{row.text} -> {row.result}" if row.result else row.text
             text += f" after {row.duration_s:.1f}s" if row.duration_s >= 0.5 else ""
             text += f" ({row.count} times)" if row.count > 1 else ""
+            text += " (lost)" if row.is_lost else ""
+            number = f"{row.number:{number_width}}" if number_width else ""
             source = f"{row.actor:{actor_width}}  {row.location:{location_width}}"
-            lines.append(f"{row.time_s:{time_width}.3f}s  {source}  {text}")
+            lines.append(f"{number}{row.time_s:{time_width}.3f}s  {source}  {text}")
         elif index + 1 in kept:
-            lines.append("     ...")
+            lines.append(" " * number_width + "     ...")
     return lines
 
 
 def _merge_repeats(events: Sequence[Event]) -> list[Event]:
+    """Drop the noise, and count each repeated request in its first event, which is modified."""
     rows: list[Event] = []
     latest: dict[str, Event] = {}
     for event in (event for event in events if not event.is_noise):
         last = latest.get(event.actor)
         call = event.text, event.location, event.result
-        if last and event.result and call == (last.text, last.location, last.result):
+        can_merge = event.result and not event.is_lost
+        if last and can_merge and call == (last.text, last.location, last.result):
             last.count += 1
             continue
         if event.actor == FAULT:
             latest.clear()
-        latest[event.actor] = replace(event)
-        rows.append(latest[event.actor])
+        latest[event.actor] = event
+        rows.append(event)
     return rows
 
 

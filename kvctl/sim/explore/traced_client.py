@@ -36,9 +36,9 @@ def trace_request(
     keys = (_encode_key(key),)
     step = take_step(actor, action, repr(key), command=text.partition("(")[0], keys=keys)
     with step as fault, ExitStack() as at_end:
-        if fault in (Kind.LOST_REQUEST, Kind.LOST_REPLY):
+        if fault and fault.kind in (Kind.LOST_REQUEST, Kind.LOST_REPLY):
             for node in links.hosts.hosts:
-                link = (client, node) if fault is Kind.LOST_REQUEST else (node, client)
+                link = (client, node) if fault.kind is Kind.LOST_REQUEST else (node, client)
                 links.faults[link] = StreamFault(drop=True)
                 at_end.callback(links.faults.pop, link, None)
         event = run.record(actor.task.name, text, actor.location)
