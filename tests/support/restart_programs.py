@@ -9,7 +9,7 @@ import kvctl
 from tests.support.redis_programs import PORT
 
 RESTART, FAILOVER = "redis-restart", "redis-failover"
-COUNT = "return redis.call('incr', KEYS[1])"
+COUNT = "local count = redis.call('incr', KEYS[1]) return count"
 LIBRARY = "#!lua name=jobs\nredis.register_function('one', function() return 1 end)"
 
 store = redis.Redis(host="127.0.0.1", port=PORT)

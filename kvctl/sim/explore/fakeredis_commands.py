@@ -163,7 +163,8 @@ class CorrectedSocket(FakeSocket):
                 raise SimpleError(
                     f"{text.decode(errors='replace')} in XREADGROUP with GROUP option"
                 )
-        return super().xreadgroup(keyword, group, consumer, *options)
+        # With RESP3, fakeredis replies with an empty map where Redis replies with nil.
+        return super().xreadgroup(keyword, group, consumer, *options) or None
 
     def _xreadgroup(self, *arguments: Any, **options: Any) -> Any:
         """Reset the idle time of a pending entry that is read again. Ignore a deleted one."""

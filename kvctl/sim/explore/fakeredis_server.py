@@ -19,7 +19,7 @@ from fakeredis._helpers import NoResponse
 from fakeredis.model import ExpiringMembersSet
 
 from kvctl.gateway.redis.lua_interpreter import LuaInterpreter, ScriptLimits
-from kvctl.gateway.redis.resp_encoder import OK
+from kvctl.gateway.redis.resp_encoder import NULL, OK
 from kvctl.gateway.settings import HOST, REDIS_PORT
 from kvctl.sim.explore.before_images import BeforeImages, RevertibleDatabase
 from kvctl.sim.explore.clocks import serving_run
@@ -39,7 +39,6 @@ _IGNORED_SETUP = ([b"CLIENT", b"SETINFO"], [b"CLIENT", b"MAINT_NOTIFICATIONS"])
 Clients send them on every connection, so they would be a large part of the work of a short test.
 """
 _CLIENT_FIELDS = {"laddr": f"{HOST}:{REDIS_PORT}", "name": "", "flags": "N", "ssub": 0, "multi": -1}
-_EMPTY_REPLIES = (b"_\r\n", b"$-1\r\n", b"*-1\r\n", b"*0\r\n", b"%0\r\n")
 
 
 def ordered_sets() -> AbstractContextManager[object]:
@@ -230,7 +229,7 @@ class _Session(RefusingSocket):
         self._has_used_nx = False
         reply = b"".join(output)
         server.reloads.on_reply(self, words, reply)
-        if words[0] == b"XREADGROUP" and reply in _EMPTY_REPLIES:
+        if words[0] == b"XREADGROUP" and reply in NULL.values():
             undo = None  # The poll has only touched its consumer.
         return Executed(reply, use, self._field_uses, undo)
 

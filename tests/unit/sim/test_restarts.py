@@ -4,6 +4,7 @@ import asyncio
 import re
 import time
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 import redis
@@ -403,3 +404,15 @@ def test_the_timeline_tells_a_write_without_a_reply_from_an_acknowledged_one():
 def test_a_time_series_is_refused_instead_of_being_reverted_wrongly():
     with pytest.raises(SimulationError, match="cannot revert writes to a time series"):
         simulate(lambda: execute(store, "TS.ADD load 1 1"), redis=True, faults=[FAILOVER], runs=2)
+
+
+def test_the_lock_in_the_guide_has_two_holders():
+    page = (Path(kvctl.__file__).parent / "manual/guides/simulate.md").read_text(encoding="utf-8")
+    [(code, shown)] = re.findall(
+        r"(?s)## Redis restarts.*?```python\n(.*?)```.*?(failover: .*?)\n", page
+    )
+    names = {"kvctl": kvctl, "store": store}
+    exec(code, names)
+    with pytest.raises(AssertionError) as failure:
+        names["test_a_lock_has_one_holder"]()
+    assert shown in failure.value.__notes__[0]
