@@ -22,6 +22,7 @@ shrinks a failure by replaying it with fewer.
 * `random_schedule`: the heuristics that choose them.
 * `outage`: the loss of a function's Redis connections.
 * `restarts`: restarts and failovers of the Redis server, and the writes that they lose.
+* `script_reloads`: the scripts that survive them, because a client is reloading them.
 * `expiries`: the expiry times at which pauses aim.
 * `late_start`: the delay that lets a short function run at any point of a long one.
 * `replay_check`: detection of state that leaks between runs.
@@ -34,7 +35,6 @@ shrinks a failure by replaying it with fewer.
 * `hash_fields`: the fields that its commands use, which can expire as keys do.
 * `fakeredis_refusals`: its LOADING and READONLY replies.
 * `before_images`: what its commands change, so that a failover can revert them.
-* `script_reloads`: the scripts that it keeps through a restart, because a client is reloading them.
 * `redis_server`: the Redis gateway, behaving like a single Redis server.
 * `redis_connection`: a connection to a server, with each request reported to the run.
 * `redis_patches`: simulated sockets for redis-py and valkey-py.

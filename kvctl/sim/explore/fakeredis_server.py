@@ -29,7 +29,6 @@ from kvctl.sim.explore.fakeredis_refusals import RefusingSocket
 from kvctl.sim.explore.hash_fields import FieldAccess
 from kvctl.sim.explore.redis_backend import Executed, LackingFeatureError, Listener
 from kvctl.sim.explore.run import Run
-from kvctl.sim.explore.script_reloads import ScriptReloads
 from kvctl.sim.explore.versions import install_hint, is_tested, private_api
 
 SCRIPT_LIMITS = ScriptLimits(instructions=10**8, calls=10**8, memory_bytes=1 << 30, is_local=True)
@@ -97,7 +96,7 @@ class FakeredisServer:
         self.run = run
         with private_api("fakeredis"), serving_run.holding(run):
             self.fake = FakeServer()
-        self.before_images, self.reloads = BeforeImages(), ScriptReloads()
+        self.before_images = BeforeImages()
         self.databases: dict[int, Any] = defaultdict(partial(_Database, self))
         self.fake.dbs, self.fake.run_id = self.databases, f"{run.schedule.seed:040x}"
         self.used: dict[bytes, None] = {}
@@ -161,7 +160,7 @@ class FakeredisServer:
 
     def _replace_process(self, loading_s: float) -> None:
         """Forget what Redis neither persists nor replicates."""
-        fake, kept = self.fake, self.reloads.digests
+        fake, kept = self.fake, self.run.restarts.reloads.digests
         fake.script_cache = {sha: text for sha, text in fake.script_cache.items() if sha in kept}
         fake.run_id = f"{self.run.restarts.count:08x}{self.run.schedule.seed:032x}"
         fake.started_at = self.run.scheduler.wall()
@@ -228,7 +227,6 @@ class _Session(RefusingSocket):
         use = KeyUse(tuple(server.used), written, is_conditional=self._has_used_nx)
         self._has_used_nx = False
         reply = b"".join(output)
-        server.reloads.on_reply(self, words, reply)
         if words[0] == b"XREADGROUP" and reply in NULL.values():
             undo = None  # The poll has only touched its consumer.
         return Executed(reply, use, self._field_uses, undo)
@@ -241,7 +239,6 @@ class _Session(RefusingSocket):
 
     def disconnect(self) -> None:
         self._stop_blocking()
-        self._owner.reloads.on_disconnect(self)
         with private_api("fakeredis"):
             self.reset()  # This ends the subscriptions.
             sockets = self._owner.fake.sockets

@@ -10,7 +10,7 @@ import io
 import random
 import re
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from functools import lru_cache, partial
 from typing import NamedTuple
 
@@ -20,6 +20,7 @@ from kvctl.sim.explore.expiries import KeyUse
 from kvctl.sim.explore.faults import SERVER_FAULTS, Action, Fault, Kind
 from kvctl.sim.explore.redis_backend import Executed, LackingFeatureError, Server
 from kvctl.sim.explore.run import Actor, ClusterNeededError, actor_of, current_actor
+from kvctl.sim.explore.script_reloads import calling_task
 from kvctl.sim.explore.steps import sleep, take_step
 from kvctl.sim.explore.summaries import short_repr
 from kvctl.sim.explore.time_ordered_ids import elide
@@ -62,6 +63,7 @@ class _Unit(NamedTuple):
 
     commands: Commands
     actor: Actor
+    task: Hashable
     location: str
     reply_s: float
     loss: str
@@ -188,7 +190,7 @@ class RedisConnection:
             else:
                 self._last_request_s = max(self._last_request_s, now_s + delay_s)
                 after = restart if unit is units[-1] else None
-                sent = _Unit(unit, actor, actor.location, reply_s, loss, after)
+                sent = _Unit(unit, actor, calling_task.get(), actor.location, reply_s, loss, after)
                 self._server.submit(self._last_request_s, partial(self._receive, sent))
 
     def _receive(self, unit: _Unit) -> None:
@@ -239,6 +241,7 @@ class RedisConnection:
         if is_lost:
             event.result += f" ({unit.loss or 'connection closed'})"
             return
+        self._run.restarts.reloads.on_reply((unit.actor.number, unit.task), unit.commands[0], reply)
         is_script_cache = unit.commands[0][0] == b"SCRIPT" and not reply.startswith(b"-")
         if not self._run.restarts.count:  # After a restart, the script cache may explain a failure.
             event.is_noise = is_script_cache or reply.startswith(b"-NOSCRIPT")

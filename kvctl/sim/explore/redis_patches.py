@@ -31,6 +31,7 @@ from kvctl.sim.explore.polling import EMPTY_POLLS_MAX, Poller, allocate_fileno
 from kvctl.sim.explore.redis_backend import Server
 from kvctl.sim.explore.redis_connection import RedisConnection, is_handshake, parse_request
 from kvctl.sim.explore.run import Actor, actor_of
+from kvctl.sim.explore.script_reloads import calling_task
 from kvctl.sim.explore.versions import private_api
 from kvctl.sim.tasks import Signal
 
@@ -281,6 +282,7 @@ async def _send_async(
 ) -> None:
     data = _join(command)
     if not is_handshake(parse_request(actor, data)):
+        calling_task.set(asyncio.current_task())
         await think(actor)
         _count_attempt(library, actor, connection)
     await send(connection, [data], check_health)

@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
 from kvctl.sim.explore.faults import Fault, Kind
+from kvctl.sim.explore.script_reloads import ScriptReloads
 from kvctl.sim.explore.timeline import FAULT, Event
 from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
@@ -53,6 +54,7 @@ class Restarts:
         """The number of restarts and failovers so far."""
         self.can_lose_writes = False
         """Whether the server must provide an `Undo` for each write."""
+        self.reloads = ScriptReloads()
         self._events, self._record = events, record
         self._writes: list[_Write] = []
         self._is_active = False

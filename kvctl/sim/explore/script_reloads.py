@@ -7,41 +7,27 @@ once in a server's lifetime. The script survives instead, as if it had been load
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Collection, Hashable
+from contextvars import ContextVar
 
-from kvctl.gateway.redis.lua_interpreter import digest_of
+calling_task: ContextVar[Hashable] = ContextVar("calling_task", default=None)
+"""The asyncio task that sends a request. redis-py may hand the write itself to another task."""
 
 
 class ScriptReloads:
     """The reloads of one run."""
 
     def __init__(self) -> None:
-        self._missed: set[bytes] = set()
-        """The digests that have had a NOSCRIPT reply."""
-        self._open: dict[Hashable, bytes] = {}
-        """The digest of each session whose latest command was a reload."""
-        self._interrupted: set[bytes] = set()
-        """The digests of closed sessions, whose clients may retry on a new connection."""
+        self._missed: dict[Hashable, bytes] = {}
 
     @property
-    def digests(self) -> set[bytes]:
-        """The scripts that have been reloaded, but not yet called."""
-        return {*self._open.values(), *self._interrupted}
+    def digests(self) -> Collection[bytes]:
+        """The scripts whose callers have had a NOSCRIPT reply, and have not yet moved on."""
+        return self._missed.values()
 
-    def on_reply(self, session: Hashable, words: list[bytes], reply: bytes) -> None:
-        """Note a command that the server has executed or refused."""
-        if words[0] in (b"EVALSHA", b"EVALSHA_RO") and len(words) > 1:
-            digest = words[1].lower()
-            if reply.startswith(b"-NOSCRIPT"):
-                self._missed.add(digest)
-            elif not reply.startswith(b"-LOADING"):
-                self._interrupted.discard(digest)
-        if words[0] != b"PING":  # A health check can precede the retry.
-            self._open.pop(session, None)
-        is_load = words[0] == b"SCRIPT" and len(words) == 3 and words[1].upper() == b"LOAD"
-        if is_load and self._missed and (digest := digest_of(words[2])) in self._missed:
-            self._open[session] = digest
-
-    def on_disconnect(self, session: Hashable) -> None:
-        if digest := self._open.pop(session, None):
-            self._interrupted.add(digest)
+    def on_reply(self, caller: Hashable, words: list[bytes], reply: bytes) -> None:
+        """Note a reply that reaches `caller`, which is a thread or one of its tasks."""
+        if reply.startswith(b"-NOSCRIPT") and words[0].startswith(b"EVALSHA"):
+            self._missed[caller] = words[1].lower()
+        elif words[0] not in (b"SCRIPT", b"PING") and not reply.startswith(b"-LOADING"):
+            self._missed.pop(caller, None)  # A PING may be a health check before the retry.

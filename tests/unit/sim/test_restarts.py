@@ -254,12 +254,15 @@ def test_a_script_survives_only_until_its_reload_has_been_used(fault):
         return store.script_exists(script.sha)
 
     assert outcome_of(f"1.2:{fault}", work).value == [True]
+    assert outcome_of(f"1.3:lost-reply 1.4:{fault}", work).value == [True]  # At the backoff.
     assert outcome_of(f"1.2:{fault} 1.9:{fault}", work).value == [False]
 
 
-@pytest.mark.ci
-def test_asyncio_clients_reconnect_and_reload_scripts():
-    @kvctl.simulate(redis=True, faults=[RESTART, FAILOVER], runs=30)
+@pytest.mark.parametrize(
+    "runs", [pytest.param(20, marks=pytest.mark.ci), pytest.param(600, marks=pytest.mark.long)]
+)
+def test_asyncio_clients_reconnect_and_reload_scripts(runs):
+    @kvctl.simulate(redis=True, faults=[RESTART, FAILOVER], runs=runs)
     async def test(sim):
         client = redis.asyncio.from_url(URL)
         script = client.register_script(COUNT)
