@@ -82,8 +82,9 @@ def test_a_watch_of_several_keys_replays(monkeypatch):
 def test_a_change_in_fakeredis_names_the_version_to_install(name, monkeypatch):
     simulate(store.ping, redis=True)
     if name.endswith("Database"):
-        monkeypatch.delitem(sys.modules, "kvctl.sim.explore.fakeredis_server")
-        monkeypatch.delattr("kvctl.sim.explore.fakeredis_server")
+        for module in "kvctl.sim.explore.fakeredis_server", "kvctl.sim.explore.before_images":
+            monkeypatch.delitem(sys.modules, module)
+            monkeypatch.delattr(module)
         monkeypatch.delattr(name)
     else:
         monkeypatch.setattr(name, lambda self, renamed: None)
