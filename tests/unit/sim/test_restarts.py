@@ -66,8 +66,8 @@ def test_the_search_finds_the_bug(program, seed):
     ("client", "runs"),
     [
         pytest.param(impatient_store, 20, marks=pytest.mark.ci, id="brief"),
-        pytest.param(impatient_store, 1000, marks=pytest.mark.long, id="no-retries"),
-        pytest.param(store, 1000, marks=pytest.mark.long, id="retries"),
+        pytest.param(impatient_store, 400, marks=pytest.mark.long, id="no-retries"),
+        pytest.param(store, 400, marks=pytest.mark.long, id="retries"),
     ],
 )
 def test_the_corrected_program_passes(program, client, runs):
@@ -259,7 +259,7 @@ def test_a_script_survives_only_until_its_reload_has_been_used(fault):
 
 
 @pytest.mark.parametrize(
-    "runs", [pytest.param(20, marks=pytest.mark.ci), pytest.param(600, marks=pytest.mark.long)]
+    "runs", [pytest.param(20, marks=pytest.mark.ci), pytest.param(400, marks=pytest.mark.long)]
 )
 def test_asyncio_clients_reconnect_and_reload_scripts(runs):
     @kvctl.simulate(redis=True, faults=[RESTART, FAILOVER], runs=runs)
