@@ -7,7 +7,6 @@ import math
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Iterable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -18,7 +17,7 @@ from tests.mutation.functions import changed_lines, digest, read_functions
 from tests.mutation.mutants import Mutant, generate
 from tests.mutation.offline import go_offline
 from tests.mutation.runner import Runner, Verdict
-from tests.mutation.scopes import SCOPES
+from tests.mutation.scopes import SCOPES, modules
 from tests.mutation.traces import Tracer
 
 CAUGHT = (Verdict.KILLED, Verdict.TIMED_OUT)
@@ -31,7 +30,7 @@ def main() -> int:
     if SCOPES[args.scope].is_offline:
         go_offline()
     args.state.mkdir(parents=True, exist_ok=True)
-    traced = _modules([*args.paths, *filter(Path.exists, SCOPES[args.scope].code)])
+    traced = modules([*args.paths, *filter(Path.exists, SCOPES[args.scope].code)])
     tracer = Tracer([function for path in traced for function in read_functions(path)])
     with (
         SqliteDict(args.state / "mutants.sqlite", autocommit=True, outer_stack=False) as cache,
@@ -51,16 +50,11 @@ def main() -> int:
     return 2 if status else int(any(verdict not in CAUGHT for verdict in runner.verdicts.values()))
 
 
-def _modules(paths: Iterable[Path]) -> list[Path]:
-    found = (path.rglob("*.py") if path.is_dir() else [path] for path in paths)
-    return sorted({module for modules in found for module in modules})
-
-
 def _select_mutants(args: argparse.Namespace, cache: SqliteDict) -> list[Mutant]:
     """Return mutants in random order, so that an interrupted run is a random sample too."""
     mutants = [
         mutant
-        for path in _modules(args.paths)
+        for path in modules(args.paths)
         for function in read_functions(path)
         for mutant in generate(function, cache)
         if not args.diff or mutant.line in args.changed[path]

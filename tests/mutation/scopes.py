@@ -3,6 +3,7 @@
 A mutant does not reach a subprocess, so these tests run that code in their own process.
 """
 
+from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -190,3 +191,68 @@ SCOPES = {
     ),
     "membership": Scope(_MEMBERSHIP_CODE, _MEMBERSHIP_TESTS, is_offline=True),
 }
+
+
+def modules(paths: Iterable[Path]) -> list[Path]:
+    """Return the modules at or below the paths."""
+    found = (path.rglob("*.py") if path.is_dir() else [path] for path in paths)
+    return sorted({module for below in found for module in below})
+
+
+def _remaining(root: str, packages: str) -> list[Path]:
+    """Return the modules of these packages that no scope has yet, which includes any new one."""
+    taken = set(modules(path for scope in SCOPES.values() for path in scope.code))
+    candidates = modules(Path(root, name) for name in packages.split())
+    return [module for module in candidates if module not in taken]
+
+
+SCOPES["node-rest"] = Scope(
+    _remaining(
+        "node/kvctl_node",
+        "causality consensus coordinator core membership replication ring storage topology",
+    ),
+    [
+        "tests/contracts",
+        "tests/scenarios",
+        "tests/simulation/consensus",
+        "tests/simulation/test_simulation_seeds.py::test_seed_violates_no_invariant",
+        "tests/unit/node",
+    ],
+    is_offline=True,
+)
+SCOPES["client-rest"] = Scope(
+    _remaining("kvctl", "check client gateway transfer"), _CLIENT_TESTS, is_offline=True
+)
+
+_PROCESSES = "It starts processes or runs in them, and mutants do not reach a subprocess."
+_DECLARATIONS = "It mostly declares types, names and tables, which mypy and snapshots check."
+_PRESENTATION = "It lays out or words results, so most mutants would change only the wording."
+_SIMULATED = "It acts only on a simulated cluster, so a bug cannot lose a user's data."
+_PLUMBING = "It passes arguments on to code that is in a scope, or that runs in another process."
+EXCLUDED = {
+    _PROCESSES: (
+        *("node/kvctl_node/runtime", "node/kvctl_node/launcher.py", "node/kvctl_node/server.py"),
+        *("node/kvctl_node/__main__.py", "kvctl/__main__.py", "kvctl/deferred.py"),
+        *("kvctl/autoscaler", "kvctl/bench", "kvctl/cassandra", "kvctl/cluster", "kvctl/demos"),
+        *("kvctl/harness", "kvctl/processes", "kvctl/pytest_plugin", "kvctl/tcp_faults"),
+    ),
+    _DECLARATIONS: (
+        *("node/kvctl_node/__init__.py", "node/kvctl_node/_compat", "node/kvctl_node/errors.py"),
+        *("node/kvctl_node/ports", "node/kvctl_node/protocol"),
+        *("kvctl/__init__.py", "kvctl/_compat", "kvctl/engine", "kvctl/schemas"),
+    ),
+    _PRESENTATION: (
+        *("kvctl/analysis", "kvctl/dashboard", "kvctl/manual", "kvctl/metrics"),
+        *("kvctl/terminal", "kvctl/text"),
+    ),
+    _SIMULATED: ("kvctl/lab", "kvctl/sim"),
+    _PLUMBING: ("kvctl/api.py", "kvctl/cli"),
+    "It validates settings, and most mutants would only move an arbitrary limit.": (
+        "node/kvctl_node/config",
+    ),
+    "A mutant could turn a temporary path into that of a real cluster, and delete it.": (
+        "kvctl/paths",
+    ),
+    "Its requests are tested against real servers, in the `long` tier.": ("kvctl/stores",),
+}
+"""The packages and modules that are not mutated, by reason, except for their parts in a scope."""
