@@ -293,7 +293,9 @@ def _describe_queue(queue: QueueStatus) -> str:
     if not queue.pending:
         return f"{queue.holder} has no more hints for {queue.target}."
     summary = f"{queue.holder} has {pluralize(queue.pending, 'hint')} for {queue.target}"
-    return summary + (f", but {queue.reason}." if queue.is_blocked else " and is sending them.")
+    if queue.is_blocked:
+        return f"{summary}, but {queue.reason}."
+    return f"{summary} and is sending {'it' if queue.pending == 1 else 'them'}."
 
 
 def _describe_other_holders(context: RenderContext, queue: QueueStatus) -> str:
