@@ -974,7 +974,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.dashboard.widgets.ring_pane": {
         "Inside": "RingOverlay",
-        "MARK_REACH": "MARK_HALF_WIDTH",
+        "MARK_REACH": "kvctl._compat.constants:RING_MARK_HALF_WIDTH",
         "SERVED": "kvctl.analysis.cluster_view.reducer:SUCCESS_OUTCOMES",
         "drawn_inside": "draw_overlay",
     },

@@ -49,6 +49,8 @@ class DashboardReporter(ScenarioReporter):
         self._switches_pages = switches_pages
         self._is_view_named = False
         """Whether the narrated step has named its view, which then applies to all its commands."""
+        self._is_output_on_page = False
+        """Whether the page shows the current command's table, which the pane would have to cut."""
         self._passed = 0
         """The number of checks that `_passed_line` summarizes."""
         self._passed_line: Text | None = None
@@ -70,11 +72,17 @@ class DashboardReporter(ScenarioReporter):
 
     def on_command(self, line: str, waits_s: float) -> None:
         _, command, *arguments = split_posix(line)
+        self._is_output_on_page = False
         if not self._is_view_named and (view := COMMAND_VIEWS.get(command)):
-            self._show(_command_subject(view, command, arguments))
+            subject = _command_subject(view, command, arguments)
+            self._show(subject)
+            self._is_output_on_page = self._switches_pages and subject.page == "key"
         self._narration.add_lines(Text(f"$ {line}", "bold"))
 
     def on_output(self, lines: Sequence[str]) -> None:
+        if self._is_output_on_page:
+            self.on_notes(["the page above shows these copies"])
+            return
         # A hint suggests another command, which the viewer of a demo cannot run.
         lines = [line for line in lines if not line.startswith("hint: ")]
         # Plain output separates columns with tabs, which the pane would display as escapes.

@@ -59,7 +59,7 @@ def test_keys_work_when_pressed_and_when_their_labels_are_clicked() -> None:
 def test_help_starts_with_the_symbols_of_the_current_page() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("question_mark")
-        for text in ("✓ · ✗", "n3 for n1", "28+", "▂ degraded", "white mark", "K kill"):
+        for text in ("✓ · ✗", "n3 for n1", "28+", "▂ degraded", "n4(2)", "K kill"):
             assert text in dashboard.text, "the first screen has the symbols and the keys"
         await dashboard.press("escape", "v", "question_mark")
         assert "n5*" in dashboard.text and "n3 for n1" not in dashboard.text

@@ -164,8 +164,11 @@ def test_inspect_opens_the_page_of_its_key() -> None:
         app = dashboard.app
         reporter.on_command("kvctl inspect cart", 0)
         await dashboard.until(lambda: app.page.NAME == "key")
-        assert app.page.key == "cart"
+        reporter.on_output(["a table"])
+        assert app.page.key == "cart" and "a table" not in narration_lines(narration)
         reporter.on_command("kvctl inspect --node n1", 0)
         await dashboard.until(lambda: app.page.NAME == "nodes")
+        reporter.on_output(["a table"])
+        assert "a table" in narration_lines(narration)
 
     run_dashboard(scenario, *busy_cluster(), narration=narration)
