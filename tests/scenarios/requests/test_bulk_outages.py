@@ -59,13 +59,20 @@ def prepare_load(disks, rng, directory):
     return run, expected_after(earlier + records)
 
 
+def back_up_other_cluster(records, directory):
+    with pytest.MonkeyPatch.context() as patch:
+        source = SlowDisks(patch)
+        with source.driver:
+            source.load(records)
+            write_backup(source.client, "source", directory, r="all")
+
+
 def prepare_restore(disks, rng, directory):
     records = draw_records(rng, RECORDS)
-    disks.load(records)
-    write_backup(disks.client, "source", directory, r="all")
+    back_up_other_cluster(records, directory)
     saved = expected_after(records)
-    later = [record for record in draw_records(rng, RECORDS) if record.key in saved]
-    disks.load(later + plain_records(8))
+    existing = [record for record in draw_records(rng, RECORDS) if record.key in saved]
+    disks.load(rng.choice([[], existing + plain_records(8)]))
 
     def run():
         restorer = Restorer(disks.client, Mock(), disks.backpressure())
@@ -211,12 +218,7 @@ def test_an_attempt_counts_although_its_node_died_before_responding(disks):
 
 @pytest.fixture
 def backup(tmp_path):
-    """A backup of two keys from another cluster."""
-    with pytest.MonkeyPatch.context() as patch:
-        source = SlowDisks(patch)
-        with source.driver:
-            source.load(plain_records(2))
-            write_backup(source.client, "source", tmp_path, r="all")
+    back_up_other_cluster(plain_records(2), tmp_path)
     return tmp_path
 
 
@@ -243,6 +245,17 @@ def test_a_restore_keeps_its_first_attempt_only_once_a_write_quorum_holds_it(bac
     disks.cluster.kill("n1")
     assert restorer.tally.loaded == 2
     assert contents(disks.client.scan()) == {"k0": [b"v"], "k1": [b"v"]}
+
+
+def test_a_restore_keeps_its_first_attempt_although_one_node_is_down(backup, disks):
+    disks.cluster.kill("n3")
+    disks.cluster.run_for(6)
+    disks.add_backlog(["n2"], 0, 1)
+    restorer = Restorer(disks.client, Mock(), disks.backpressure())
+    restorer.restore(backup, replace=False)
+    assert restorer.tally.loaded == 2
+    clocks = [result.siblings[0].version for result in disks.client.scan()]
+    assert [[count for _, count in clock] for clock in clocks] == [[1], [1]]
 
 
 def test_keys_stay_deleted_if_the_first_attempts_are_on_a_dead_node(disks):
