@@ -16,7 +16,7 @@ from functools import partial
 from tests.dashboard.search.explorer import choose_case, explore
 from tests.dashboard.search.sample_keys import SAMPLES_BY_NAME
 from tests.dashboard.search.session import Case, Crash, run_steps, shrink
-from tests.dashboard.search.sweep import sweep
+from tests.dashboard.search.sweep import START, sweep
 from tests.dashboard.search.targets import TARGETS
 
 
@@ -38,7 +38,7 @@ def search(arguments: argparse.Namespace) -> Iterator[tuple[str, Crash | None]]:
     if arguments.sweep is not None:
         for name in arguments.sweep or SAMPLES_BY_NAME:
             steps = partial(sweep, sample=SAMPLES_BY_NAME[name], every_key=True)
-            yield name, run_steps(Case(arguments.target, samples=(name,)), steps)
+            yield name, run_steps(Case(arguments.target, START, (name,)), steps)
         return
     for seed in range(arguments.start, arguments.start + arguments.seeds):
         yield f"seed {seed}", explore(choose_case(arguments.target, seed), seed, arguments.steps)

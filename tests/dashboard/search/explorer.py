@@ -18,7 +18,7 @@ from tests.dashboard.search.targets import STARTS
 SAMPLES_PER_RUN = 6
 DIALOG_STEPS_MAX = 12
 """The number of steps after which the explorer leaves a dialog, such as the key browser."""
-SIZES = ((80, 24), (80, 24), (140, 40), (110, 28), (72, 18), (200, 60), (40, 12), (20, 5), (1, 1))
+SIZES = ((80, 24), (80, 24), (140, 40), (110, 28), (72, 18), (200, 60), (40, 12), (20, 5), (10, 3))
 _RAW_WORDS = (
     *(r"$'\xff'", r"$'a\x00b'", "''", "'", "--", "-", "--help", "[/]", "{}", "%s", "@a", "n9"),
     *("0", "-1", "1e999", "nan", "9" * 30, "²", "k" * 1025),

@@ -15,6 +15,8 @@ from tests.dashboard.search.session import Step
 
 PAGES = ("key", "conflicts", "hints", "timeline", "overview", "vnodes", "lab", "browser")
 """The screens that show keys."""
+START = "dead-nodes"
+"""The initial state, in which the sample has hints."""
 _ROW_KEYS = ("enter", "I", "question_mark")
 """The application's bindings whose effect depends on the selected row."""
 _CLUSTER_KEYS = {key.name for key in GLOBAL_KEYS if key.modifies_cluster} | {"t"}
@@ -103,3 +105,5 @@ def _select(app: KvctlApp, page: str, key: str) -> Iterator[Step]:
         if page in ("overview", "vnodes"):
             yield ("prompt", "w", key)
         yield ("prompt", "colon", page)
+        if page == "hints" and app.focused is app.page.table:
+            yield ("press", "tab")  # to the keys in the selected queue

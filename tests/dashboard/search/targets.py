@@ -18,7 +18,7 @@ from kvctl.lab.steps.settings import parse_settings
 from kvctl.lab.tui.app import LabApp
 from kvctl.lab.tui.cluster_view import build_view, cluster_observation, node_observations
 from kvctl.lab.tui.lookups import LabLookups
-from kvctl_node.errors import InvalidRequestError
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 from tests.dashboard.search.sample_keys import (
     LINEARIZABLE_PREFIX,
     SampleKey,
@@ -47,7 +47,8 @@ STARTS = {
     "healthy": Start(),
     "empty": Start(has_keys=False),
     "one-node": Start(nodes=1),
-    "dead-nodes": Start(nodes=5, dead=("n1", "n4")),
+    "dead-nodes": Start(nodes=4, dead=("n1",)),
+    "no-quorum": Start(dead=("n1", "n3")),
     "partition": Start(nodes=5, sides=("n1,n2", "n3,n4,n5")),
     "two-dcs": Start(nodes=4, dcs="aabb"),
 }
@@ -132,7 +133,7 @@ def _prepare(cluster: Cluster, start: Start, samples: Sequence[SampleKey]) -> Kv
         if start.dead:
             cluster.kill(*start.dead)
             for sample in samples:  # Leave hints.
-                if len(sample.values) > 1 and sample.kind == "value":
+                with suppress(InvalidRequestError, UnavailableError, IndeterminateError):
                     write_sample(client, sample)
     if start.sides:
         cluster.partition(*start.sides)

@@ -14,7 +14,7 @@ from tests.cluster.engines.contract_clusters import skip_without_cassandra
 from tests.dashboard.search.explorer import choose_case, explore
 from tests.dashboard.search.sample_keys import SAMPLES_BY_NAME
 from tests.dashboard.search.session import Case, Crash, replay_steps, run_steps, shrink
-from tests.dashboard.search.sweep import PAGES, sweep
+from tests.dashboard.search.sweep import PAGES, START, sweep
 from tests.dashboard.search.targets import SIMULATED_TARGETS, STARTS
 
 pytestmark = pytest.mark.slow
@@ -31,7 +31,7 @@ def sweep_samples(target: str, *names: str, **options: object) -> Crash | None:
         for name in names:
             yield from sweep(app, SAMPLES_BY_NAME[name], **options)
 
-    return run_steps(Case(target, samples=names), steps)
+    return run_steps(Case(target, START, names), steps)
 
 
 @pytest.mark.sample("absent", ci=("markup", "deleted", "set", "long"))
