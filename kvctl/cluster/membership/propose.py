@@ -233,6 +233,7 @@ def _connect_new_nodes(
     """
     names = [item.name for item in request.add]
     staying = [name for name in nodes.names if name not in request.remove]
+    request = msgspec.structs.replace(request, connect_only=True)
     connecting = nodes.query(dict.fromkeys(staying, request), CHANGE, may_refuse=True)
     with cluster.admin() as all_nodes:
         for _ in cluster.poll(_CONNECT_TIMEOUT_S):

@@ -325,8 +325,10 @@ class ConsensusCoordinator:
             self._outbox.record("map_chain_read", epoch=self.topology_log.newest.epoch)
 
     def on_map_news(self, sender: str, message: MapNews, now: Instant) -> None:
-        """Learn a decided topology."""
-        self._learn(ClusterMap.from_document(message.document), now)
+        """Learn a decided topology. Many peers announce the same one, and decoding it is costly."""
+        log = self.topology_log
+        if log.is_provisional or message.document != log.newest.document:
+            self._learn(ClusterMap.from_document(message.document), now)
 
     def _learn(self, cluster_map: ClusterMap, now: Instant) -> None:
         previous = self.topology_log.newest

@@ -487,6 +487,11 @@ class ChangeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Whether to plan as if the nodes in `remove` were already lost. It affects only planning."""
     commit: str | None = None
     """The version of the plan to start, or None to only compute a plan."""
+    connect_only: bool = False
+    """Whether to only open links to the nodes in `add`, and respond with an empty plan.
+
+    Nodes up to release 0.14.0 also compute the plan.
+    """
 
 
 class ConfiguredRequest(msgspec.Struct, frozen=True):

@@ -163,6 +163,8 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             for member in request.add
         ]
         self.addresses.add_joining(joiners)
+        if request.connect_only:
+            return PlanAnswer(version="", epoch=current.epoch, moves=0, keys=0, bytes=0, shares={})
         staying = [member for member in current.members if member.name not in request.remove]
         plan = self._plan(
             current,

@@ -120,7 +120,7 @@ def test_a_change_is_recorded_and_committed_with_the_disks_of_its_new_nodes():
     assert cluster.members.begin(change, version=change.plan_version("4-a")) == PLAN
     request = change.request([NodeSpec("n4", client_port=1)], {"n4": "disk-of-n4"})
     assert cluster.sent(CHANGE)[1:] == [
-        *((name, request) for name in ("n1", "n2")),
+        *((name, replace(request, connect_only=True)) for name in ("n1", "n2")),
         ("n1", replace(request, commit="4-a")),
     ]
     assert cluster.run.change == ChangeRecord(4, ("n4",), {"n1": 1.0}, {"n4": 1.0})
