@@ -6,15 +6,17 @@ only, so that its keys and siblings are those that a `get` through the same coor
 
 The first page is small, because many callers need no more. The rest are *bulk pages*, which are
 larger and name the token range at which to stop (see `kvctl_node.coordinator.scan`). Keys are
-hashed, so the ranges that have been read predict how many more will fill a page.
+hashed, so the ranges that have been read predict how many more will fill a page. A bulk page also
+lets the nodes read one replica of a range, and compare the others by hash.
 
 Each page is requested only when the caller needs it. The exception is `pages_of`, whose callers
 read everything: once they are past the first page, it requests one bulk page ahead, so that the
 nodes read while the caller prints.
 
 A bulk page can fail where small pages would not. It may include corrupt records of two different
-replicas, or take too long on a slow link. Its error is therefore never reported. The scan continues
-from the same position with small pages, and only those can fail it or leave gaps.
+replicas, take too long on a slow link, or lose a replica between its two rounds. Its error is
+therefore never reported. The scan continues from the same position with small pages, and only those
+can fail it or leave gaps.
 """
 
 from __future__ import annotations
@@ -119,7 +121,7 @@ class ScanState:
         self._via = via
         self._gaps = gaps
         self.allows_digests = True
-        """Whether the nodes may read one replica of a range, and compare the others by hash."""
+        """Whether bulk pages may read one replica of a range, and compare the others by hash."""
         self._keys_read = self._bytes_read = 0
         self._may_use_bulk_pages = True
         if gaps is not None:
@@ -183,7 +185,7 @@ class ScanState:
             return None
         factor = min(max(len(self._config.nodes) // 2, BULK_PAGE_FACTOR_MIN), BULK_PAGE_FACTOR_MAX)
         limit = factor * SCAN_PAGE_KEYS
-        query = self._query(cursor)._replace(limit=limit)
+        query = self._query(cursor)._replace(limit=limit, digests=self.allows_digests)
         # What the scan has read so far, measured in bulk pages, predicts the ranges per page.
         pages_read = max(
             self._keys_read / (BULK_PAGE_FILL * limit), self._bytes_read / BULK_PAGE_BYTES
@@ -195,9 +197,7 @@ class ScanState:
         return query._replace(stop_partition=partition + ranges_per_page)
 
     def _query(self, cursor: ScanCursor, *, partial: bool = False) -> PageQuery:
-        return PageQuery(
-            cursor, self._r, self._via, partial, SCAN_PAGE_KEYS, digests=self.allows_digests
-        )
+        return PageQuery(cursor, self._r, self._via, partial, SCAN_PAGE_KEYS)
 
     def _small_page(self, cursor: ScanCursor) -> PageSteps:
         """Read one small page.

@@ -378,12 +378,15 @@ def _with_keys(options: Options, modes: set[str], rng: random.Random) -> Options
 
 def _with_limits(options: Options, modes: set[str], rng: random.Random) -> Options:
     share = rng.choice([0.2, 0.5]) if "tiny" in modes else 0.0
-    return replace(
+    options = replace(
         options,
         clock_entries=rng.choice([1, 1, 2, 3]) if "pruning" in modes else 100,
         limits=draw_some(rng, SETTINGS, share),
         constants=draw_constants(rng, share),
     )
+    if Transfer.SCAN in options.transfers and rng.random() < 0.8:
+        options.constants["SCAN_PAGE_KEYS"] = 1  # Only the pages after the first use digests.
+    return options
 
 
 def _with_zones(options: Options, modes: set[str], rng: random.Random) -> Options:

@@ -113,6 +113,7 @@ class ScanCoordinator(RequestCoordinator):
     ) -> None:
         super().__init__(here, origin, request.deadline_ms, now)
         self._request = request
+        self._started = now
         self._limit = max(1, min(request.limit, MERGED_KEYS_MAX))
         share = max(REPLICA_LIMIT_MIN, ROUND_RECORDS_MAX // len(here.ring.map.members))
         self._replica_limit_max = min(share, PAGE_KEYS_MAX)
@@ -237,7 +238,7 @@ class ScanCoordinator(RequestCoordinator):
         self._query(here.liveness.filter_reachable(tuple(pages)), now)
 
     def _compare_hashes(self, now: Instant) -> None:
-        """Finish the page, after reading the omitted ranges whose hashes match no records."""
+        """Finish the page, after reading the omitted ranges for which a hash does not suffice."""
         here = self.here
         self._is_comparing_hashes = False
         unmatched = find_unmatched(self._pages, self._horizon())
@@ -245,7 +246,6 @@ class ScanCoordinator(RequestCoordinator):
             here.digest_backoff.on_match()
             self._check_progress(now)
             return
-        here.digest_backoff.on_mismatch(now)
         self._earlier_pages = [(node, self._pages.pop(node)) for node in unmatched]
         self._renew_round(now)
         hash_only = {
@@ -272,6 +272,8 @@ class ScanCoordinator(RequestCoordinator):
         if self._is_comparing_hashes:
             self._compare_hashes(now)
             return
+        if self._uses_digests and self._earlier_pages:
+            self.here.digest_backoff.on_second_round(self._started, now)
         entries, horizon = self._merged_page(self._horizon())
         short = None if self._request.partial else next(self._ranges_without_quorum(horizon), None)
         if short is not None:

@@ -7,7 +7,14 @@ from msgspec.structs import replace
 
 from kvctl.sim.cluster import SimulatedCluster, expect_reply
 from kvctl.sim.network import LinkQuality
-from kvctl_node.coordinator.scan_digests import DIGEST_PAUSE_MAX_MS
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT
+from kvctl_node.causality.dvvset import EMPTY_OBJECT, decode_object, encode_object, put_version
+from kvctl_node.causality.idempotency import (
+    IdempotencyLog,
+    IdempotencyRecord,
+    encode_idempotency_log,
+)
+from kvctl_node.coordinator.scan_digests import DigestBackoff
 from kvctl_node.errors import UnavailableError
 from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.protocol.client_messages import ScanDone
@@ -37,7 +44,7 @@ def scan(cluster, via="n1", *, limit=1000, **fields):
     """Return the entries of all pages. No page waits for the pause after a second round."""
     cursor, entries = (0, b""), []
     while cursor[0] >= 0:
-        cluster.node(via).parts.requests.router._here.digest_backoff.on_match()
+        cluster.node(via).parts.requests.router._here.digest_backoff = DigestBackoff()
         page = expect_reply(cluster.scan(via, cursor, limit=limit, **fields), ScanDone)
         cursor = page.next_partition, page.next_key
         entries += page.entries
@@ -92,16 +99,41 @@ def test_some_scans_read_every_replica(fields):
     assert {request.hash_only for _, _, request in requests} == {None}
 
 
-def test_replica_that_differs_sends_only_that_range_again():
+def test_second_round_reads_only_the_range_that_differs():
     cluster = filled_cluster()
-    key, _, other, _ = remote_key(cluster)
-    change(cluster, other, key)
+    key, _, *others = remote_key(cluster)
+    change(cluster, others[0], key)
     expected = scan(cluster)
     replies = watch(cluster, ReplicaScanReply)
     assert scan(cluster, digests=True, r=1) == expected
-    sender, _, last = replies[-1]
-    assert (sender, rounds(replies)) == (other, 2)
-    assert {entry.partition for entry in last.entries} == {position_of(cluster, key)[0]}
+    second = {name: reply for name, _, reply in replies if reply.id != replies[0][2].id}
+    assert second.keys() == set(others)
+    ranges = {entry.partition for reply in second.values() for entry in reply.entries}
+    assert ranges == {position_of(cluster, key)[0]}
+
+
+def test_idempotency_records_of_a_matching_replica_take_part_in_a_merge():
+    cluster = SimulatedCluster(3, partitions=PARTITIONS, repair=MANUAL_REPAIR_ONLY)
+    request, position = (7, 1), position_of(cluster, b"key")
+
+    def attempt(actor, number):
+        options = {"seen": EMPTY_CONTEXT, "stamp_ms": 1, "request": request, "attempt": number}
+        return put_version(EMPTY_OBJECT, b"retried", actor=actor, **options)[0]
+
+    # n3 holds a retry of a write that the others have overwritten. Only n2 remembers that write.
+    first = attempt("n2#1", 0)
+    newer = put_version(first, b"newer", actor="n1#1", seen=first.context, stamp_ms=2)[0]
+    log = IdempotencyLog(applied=(IdempotencyRecord(1, *request, "n2#1", 1, 0, 0),))
+    for name, stored, recent in [
+        ("n1", newer, b""),
+        ("n2", newer, encode_idempotency_log(log)),
+        ("n3", attempt("n3#1", 1), b""),
+    ]:
+        cluster.node(name).parts.replica.apply(*position, encode_object(stored), recent)
+        cluster.hosts[name].storage.commit()
+    for digests in (False, True):
+        [(_, content)] = scan(cluster, digests=digests)
+        assert [sibling.value for sibling in decode_object(content).siblings] == [b"newer"]
 
 
 @pytest.mark.parametrize("fault", ["pause", "kill", "corrupt"])
@@ -171,8 +203,10 @@ def test_range_that_was_rebuilding_in_the_first_round_does_not_count():
         scan(cluster, digests=True)
 
 
-def test_second_round_pauses_digest_reads():
+@pytest.mark.parametrize("delay_s", [0.01, 0.5])
+def test_second_round_pauses_digest_reads_for_several_pages(delay_s):
     cluster = filled_cluster(3)
+    cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=delay_s)
     change(cluster, "n2", b"key000000")
     requests = watch(cluster, ReplicaScan)
 
@@ -180,8 +214,8 @@ def test_second_round_pauses_digest_reads():
         expect_reply(cluster.scan("n1", limit=1000, digests=True), ScanDone)
         return requests[-1][2].hash_only is not None
 
-    assert [uses_digests(), uses_digests()] == [True, False]
-    cluster.run_for(DIGEST_PAUSE_MAX_MS / 1000)
+    assert [uses_digests() for _ in range(10)] == [True] + 9 * [False]
+    cluster.run_for(20 * delay_s)
     assert uses_digests()
 
 

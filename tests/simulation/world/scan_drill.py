@@ -60,8 +60,9 @@ class ScanDrill:
         world.extra_keys += self._keys
         contexts = {key: self._user.put(key).context for key in self._keys[: KEYS // 2]}
         world.nemesis.is_lost = self._is_lost
-        constants = {"DIGEST_PAUSE_MAX_MS": 0, "SCAN_PAGE_KEYS": rng.choice([1, 2, 500, 500])}
-        with patched_constants(constants):
+        constants = {"DIGEST_PAUSE_MAX_S": 0, "SCAN_PAGE_KEYS": 1}
+        constants["BULK_PAGE_FACTOR_MIN"] = rng.choice([2, 8])
+        with patched_constants(constants):  # Only the pages after the first use digests.
             self._scan()
             for key in rng.sample(self._keys, rng.randint(1, KEYS)):
                 self._write_to_one_replica(key, contexts.get(key))

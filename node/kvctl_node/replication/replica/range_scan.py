@@ -51,8 +51,8 @@ def read_range(ring: ActiveRing, replica: Replica, scan: ReplicaScan) -> Replica
         ranges = range(scan.partition, stop)
         sent = range_hashes(replica, ranges)
         omitted = {number: sent.pop(number) for number in sent.keys() & scan.hash_only}
-        spans = _spans_to_read(replica, ranges, omitted)
-        page = _read_spans(replica, scan, spans, limit, bytes_max)
+        skipped = {*omitted, *filter(replica.merkle.is_empty, sent)}
+        page = _read_spans(replica, scan, _spans_to_read(ranges, skipped), limit, bytes_max)
         after = page.next or at_stop
     else:
         page = replica.storage.scan(
@@ -95,16 +95,10 @@ def range_hashes(replica: Replica, ranges: range) -> dict[int, bytes]:
     }
 
 
-def _spans_to_read(
-    replica: Replica, ranges: range, omitted: Container[int]
-) -> Iterator[tuple[int, int]]:
-    """Yield (first, stop) for each run of ranges that are neither omitted nor known to be empty."""
-
-    def is_skipped(partition: int) -> bool:
-        return partition in omitted or replica.merkle.is_empty(partition)
-
-    for skipped, run in groupby(ranges, is_skipped):
-        if not skipped:
+def _spans_to_read(ranges: range, skipped: Container[int]) -> Iterator[tuple[int, int]]:
+    """Yield (first, stop) for each run of ranges that are not skipped."""
+    for is_skipped, run in groupby(ranges, skipped.__contains__):
+        if not is_skipped:
             partitions = list(run)
             yield partitions[0], partitions[-1] + 1
 
