@@ -2,7 +2,8 @@
 
 A get that has waited `HEDGE_AFTER_S` is also sent to a second node in the same data center, once,
 and the first success completes it. Both reads have the same options and run during the same call,
-so either result is valid. A failed hedge changes nothing. Writes are never hedged.
+so either result is valid. A failed hedge changes nothing. Writes are never hedged, and neither is a
+traced read: its trace follows one request ID, and is usually meant to explain the delay.
 
 Hedging must not add load to a cluster that is slow everywhere. A client that knows the topology
 hedges only while another node is known to respond promptly (`slow_nodes`), and every client has a
@@ -21,7 +22,7 @@ from msgspec.structs import replace
 from kvctl.client.replies import ReplyHandler
 from kvctl.client.request import OutrunAttempt, Pending, PendingGet, PendingRead
 from kvctl.client.routing import TO_CONNECT
-from kvctl_node.protocol.client_messages import ClientGet, Failed, GetDone
+from kvctl_node.protocol.client_messages import TRACED, ClientGet, Failed, GetDone
 
 HEDGE_AFTER_S = 0.2
 BUDGET_MAX = 256
@@ -65,6 +66,7 @@ class ReadHedger(ReplyHandler):
             and read.node in nodes
             and read.started_at <= cutoff
             and read.is_movable
+            and read.request.id < TRACED
         ]
 
     def _hedge(self, read: PendingGet, now: float) -> None:

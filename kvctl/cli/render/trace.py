@@ -34,16 +34,10 @@ from kvctl.client.request import PendingGet, PendingPut
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.processes.polling import poll
 from kvctl.terminal.streams import print_error
-from kvctl_node.protocol.client_messages import ClientPut, GetDone, PutDone
+from kvctl_node.protocol.client_messages import TRACED, ClientPut, GetDone, PutDone
 from kvctl_node.protocol.otlp import AttributeValue, Span, SpanKind, encode_trace
 from kvctl_node.protocol.request_facts import EXPLAIN, ExplainRequest, RequestFacts
-from kvctl_node.protocol.trace_messages import (
-    TRACE,
-    TRACED,
-    TraceAnswer,
-    TraceRequest,
-    request_span_id,
-)
+from kvctl_node.protocol.trace_messages import TRACE, TraceAnswer, TraceRequest, request_span_id
 
 if TYPE_CHECKING:
     from kvctl.client import KeyValueClient

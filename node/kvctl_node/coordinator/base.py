@@ -24,6 +24,7 @@ from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import (
+    TRACED,
     ClientGet,
     ClientPut,
     ClientReply,
@@ -43,7 +44,6 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.register_messages import RegisterReply
 from kvctl_node.protocol.request_facts import RequestFacts
-from kvctl_node.protocol.trace_messages import TRACED
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import MintedVersion, Replica
 from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults

@@ -18,9 +18,9 @@ from typing import Final
 from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.identity import NodeIdentity
-from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate, Failed
+from kvctl_node.protocol.client_messages import TRACED, ClientPut, ClientUpdate, Failed
 from kvctl_node.protocol.peer_messages import Forward, ForwardReply
-from kvctl_node.protocol.trace_messages import IDS_PER_GENERATION, TRACED
+from kvctl_node.protocol.trace_messages import IDS_PER_GENERATION
 
 SEEN_FORWARDS_MAX: Final = 8192
 """Maximum number of forwarded puts remembered for duplicate detection."""

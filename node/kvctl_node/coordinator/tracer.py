@@ -35,7 +35,7 @@ from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import OperationsAnswer, OperationsRequest
-from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed, PutDone
+from kvctl_node.protocol.client_messages import TRACED, ClientPut, ClientReply, Failed, PutDone
 from kvctl_node.protocol.otlp import AttributeValue, Span, SpanKind
 from kvctl_node.protocol.peer_messages import (
     Forward,
@@ -53,7 +53,6 @@ from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
 from kvctl_node.protocol.storage_paths import PRIMARIES_ATTRIBUTE
 from kvctl_node.protocol.trace_messages import (
     ROUND_BITS,
-    TRACED,
     TraceAnswer,
     TraceRequest,
     replica_span_id,

@@ -21,6 +21,8 @@ RESET_FRAME = b""
 """The frame with which a node tells a client to close its connection, under `link --reset`."""
 HEALTH_CHECK_PREFIX = b".kvctl/health-check/"
 """A client reads absent keys with this prefix to test whether a node can coordinate requests."""
+TRACED: Final = 1 << 62
+"""The ID bit that marks a request or message as traced (see `trace_messages`)."""
 
 
 class PutKind(IntEnum):

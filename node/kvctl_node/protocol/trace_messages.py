@@ -1,6 +1,6 @@
 """Trace and span IDs, which link the spans that different nodes record for one request.
 
-A bit in the request ID marks a request as traced. The client sets the bit, and the coordinator
+The bit `TRACED` in its ID marks a request as traced. The client sets the bit, and the coordinator
 copies it to the IDs of the resulting messages, so every node knows that the request is traced.
 
 A span ID is derived from the sender of a message and the message ID. Each node can therefore
@@ -22,8 +22,6 @@ import msgspec
 from kvctl_node.protocol.admin_messages import AdminCommand
 from kvctl_node.protocol.otlp import Span
 
-TRACED: Final = 1 << 62
-"""The ID bit that marks a request or message as traced."""
 NEXT_ROUND: Final = 1 << 59
 """The increment that gives each further replication round of a put its own message ID."""
 ROUND_BITS: Final = 7 * NEXT_ROUND

@@ -13,6 +13,7 @@ from kvctl.client import GetResult
 from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.causality.dvvset import StoredObject, ValueType, supersedes
 from kvctl_node.errors import IndeterminateError, StoreError
+from kvctl_node.protocol.client_messages import TRACED
 from kvctl_node.protocol.peer_messages import (
     ReplicaGet,
     ReplicaGetReply,
@@ -31,7 +32,7 @@ from kvctl_node.protocol.register_messages import (
     KeyRead,
     KeyState,
 )
-from kvctl_node.protocol.trace_messages import ROUND_BITS, TRACED, request_span_id
+from kvctl_node.protocol.trace_messages import ROUND_BITS, request_span_id
 from tests.scenarios.explanations.explained_cluster import KEY, Explained, Turn
 
 READS = (ReplicaGet, KeyRead, KeyPrepare)

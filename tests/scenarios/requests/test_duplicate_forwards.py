@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from kvctl_node.coordinator import forward_filter
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import PutDone
+from kvctl_node.protocol.client_messages import TRACED, PutDone
 from kvctl_node.protocol.peer_messages import (
     Forward,
     ForwardReply,
@@ -13,7 +13,7 @@ from kvctl_node.protocol.peer_messages import (
     GossipDigest,
     GossipReply,
 )
-from kvctl_node.protocol.trace_messages import IDS_PER_GENERATION, TRACED
+from kvctl_node.protocol.trace_messages import IDS_PER_GENERATION
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import inject, non_replica_for, restart
 from tests.scenarios.responses import failure_kind, values

@@ -9,12 +9,13 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client import hedging
+from kvctl.client.operations import GET
 from kvctl.sim.client_links import StreamFault
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
 from kvctl.sim.network import LinkQuality
 from kvctl_node.config import LimitsConfig, QuorumConfig
-from kvctl_node.protocol.client_messages import HEALTH_CHECK_PREFIX, ClientGet, ClientScan
+from kvctl_node.protocol.client_messages import HEALTH_CHECK_PREFIX, TRACED, ClientGet, ClientScan
 
 DETECTION_S = 0.3
 RECOVERY_S = 0.5
@@ -303,6 +304,10 @@ def test_hedge_completes_a_read_and_the_first_node_still_times_out(app):
     get, first = stall_get(app, "k")
     assert get.result().value == b"v" and 0.2 <= latency_s(get) < 0.3
     assert app.readers_of("k") == [first, get.result().coordinator]
+    assert get.reply.id == get.request.id
+    attempt = app.client._loop._in_flight[get.request.id]
+    assert (attempt.driver, attempt.key, attempt.via) == (get.driver, b"k", first)
+    assert attempt.started_at == get.started_at
     connection = app.client._loop.router.connections[first]
     assert not connection.silent
     app.run_for(2.5)
@@ -345,3 +350,97 @@ def test_hedges_stay_within_their_budget(app, monkeypatch):
     assert sum(app.batch.get(key).node == "n2" for key in keys) > 10
     app.run_for(1)
     assert 5 <= sum(len(app.readers_of(key)) - 1 for key in keys) <= 6
+
+
+def test_traced_read_is_not_hedged(app):
+    app.client.set_next_request_id(TRACED)
+    get = app.batch.get("k")
+    first = get.node
+    app.driver.links.faults[first, "app"] = StreamFault(delay_s=0.6)
+    assert get.result().coordinator == first and app.readers_of("k") == [first]
+
+
+def test_requests_earn_hedges_up_to_the_budget(app, monkeypatch):
+    def count_hedges():
+        keys = [app.key_on("n2") for _ in range(30)]
+        assert sum(app.batch.get(key).node == "n2" for key in keys) > 6
+        app.drop_replies("n2")
+        app.run_for(0.5)
+        app.driver.links.faults.clear()
+        hedges = sum(len(app.readers_of(key)) - 1 for key in keys)
+        app.batch.wait()
+        app.run_for(1.5)
+        return hedges
+
+    monkeypatch.setattr(hedging, "BUDGET_MAX", 3)
+    monkeypatch.setattr(hedging, "BUDGET_SHARE", 0.001)
+    assert count_hedges() == 3
+    assert count_hedges() == 0
+    app.client.set_next_request_id(2600)
+    assert count_hedges() == 2
+
+
+def test_last_hedge_of_the_budget_can_be_spent(app, monkeypatch):
+    monkeypatch.setattr(hedging, "BUDGET_MAX", 1)
+    get, first = stall_get(app, "k")
+    assert get.result().coordinator != first and latency_s(get) < 0.3
+
+
+def test_read_is_not_hedged_without_a_second_node():
+    with Driver(SimulatedCluster(1, r=1, w=1), seed=0) as driver:
+        driver.links.faults["n1", "app"] = StreamFault(delay_s=0.6)
+        received = []
+        driver.links.on_request = lambda _, node, request: received.append(request)
+        assert not driver.client("app").get("k").found and len(received) == 1
+
+
+def test_read_is_not_hedged_to_a_silent_node(app):
+    get, first = stall_get(app, "k")
+    app.run_for(0.19)
+    for name, connection in app.client._loop.router.connections.items():
+        if name != first:
+            connection.mark_silent()
+            connection.probed_at = app.cluster.time_s
+    app.run_for(0.2)
+    assert not get.done and app.readers_of("k") == [first]
+
+
+def test_read_survives_the_death_of_the_node_that_has_its_hedge(app):
+    get = app.batch.get("k")
+    first = get.node
+    app.driver.links.faults[first, "app"] = StreamFault(delay_s=0.6)
+    app.run_for(0.19)
+    app.drop_replies(*(node for node in app.cluster.hosts if node != first))
+    app.run_for(0.1)
+    app.cluster.kill(app.readers_of("k")[1])
+    assert get.result().coordinator == first and len(app.readers_of("k")) == 2
+
+
+def test_read_is_hedged_once_and_a_failed_hedge_changes_nothing(app):
+    def reject_hedge(_, node, request):
+        if getattr(request, "key", b"") == b"k":
+            hedges.append(node)
+            app.cluster.isolate([node])
+
+    hedges = []
+    get = app.batch.get("k")
+    first = get.node
+    app.driver.links.faults[first, "app"] = StreamFault(delay_s=2.4)
+    app.run_for(0.19)
+    app.driver.links.on_request = reject_hedge
+    assert get.result().coordinator == first and len(hedges) == 1
+
+
+def test_read_is_not_hedged_for_time_that_the_client_was_paused(app):
+    def lose_first_reply(_, node, request):
+        app.driver.links.faults[node, "new"] = StreamFault(drop=True)
+        app.driver.links.on_request = None
+
+    app.driver.links.on_request = lose_first_reply
+    loop = (client := app.driver.client("new"))._loop
+    get = client._send(client._builder.build, GET, "k", None, {})
+    while app.driver.links.on_request is not None:
+        loop.turn_for(0.01)
+    app.driver.sleep(1)
+    resumed_s = app.cluster.time_s
+    assert not get.result().found and 0.2 < get.finished_at - resumed_s < 0.3

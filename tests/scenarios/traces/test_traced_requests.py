@@ -11,6 +11,7 @@ from kvctl.cli.render.trace import SILENT_ATTRIBUTE, assemble_trace
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.coordinator.tracer import LEASE_S
 from kvctl_node.protocol.client_messages import (
+    TRACED,
     ClientGet,
     ClientPut,
     Failed,
@@ -20,7 +21,7 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.protocol.otlp import Span, SpanKind, encode_trace
 from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutAck
-from kvctl_node.protocol.trace_messages import TRACE, TRACED, TraceAnswer, request_span_id
+from kvctl_node.protocol.trace_messages import TRACE, TraceAnswer, request_span_id
 from tests.scenarios.frames import send_batch
 from tests.scenarios.repair.helpers import drop_tap, non_replica_for
 from tests.support.simulated_disks import primary_records
