@@ -8,8 +8,9 @@ The request loop belongs to one event loop for as long as a call is in progress 
 calls, any other event loop can take it over, even from another thread. A lock guards every step
 that touches the request loop, and is never held across an `await`.
 
-The request loop detaches from the event loop at the first sweep without a call in progress. An idle
-client thus costs nothing and can be garbage-collected.
+The request loop detaches from the event loop at the first sweep without a call in progress or a
+health check to evaluate (`slow_nodes`). An idle client thus costs nothing and can be
+garbage-collected.
 """
 
 from __future__ import annotations
@@ -227,7 +228,7 @@ class AsyncRequestLoop(RequestLoop):
         with self._lock:
             if attachment is not self._attachment:
                 return
-            if not attachment.calls:
+            if not (attachment.calls or self._detector.is_measuring):
                 self._detach()
                 return
             # Aim at the sweep itself. A turn that comes just before it would delay it by a period.

@@ -191,6 +191,7 @@ class RequestLoop(ReadHedger, TimeoutHandler):
                 self._fences.add(pending, sent=sent)
                 if sent and connection is not None:
                     connection.add_backlog(pending)
+                    self._detector.on_withdrawn(pending, connection.name)
             abandon_request(pending, reason)
             if pending.is_paced:
                 self._reads.release(pending)

@@ -10,7 +10,9 @@ is a quorum read of an absent key, so only a node that can coordinate passes it.
     0.2 s   A peer has passed promptly, n2 has not, and the request is still unanswered: n2 is slow.
 
 The request is the oldest that the node owes. A node that is working through a long queue keeps
-answering its oldest request, so it gets no checks and does not count as slow.
+answering its oldest request, so it gets no checks and does not count as slow. A request that is
+canceled, times out or is rejected is no such progress: it starts a comparison at the next sweep,
+and counts as unanswered. Otherwise, an impatient caller would never give the detector time.
 
 The suspect gets checks in several of its replica sets, and needs to pass only one. During a network
 partition, every node can lose the quorum for some of its keys. Bypassing such a node would not
@@ -18,7 +20,13 @@ help, and would move keys across the partition, which leaves siblings.
 
 Comparisons continue while a node is slow, and the first check that it passes in time ends that
 state. So does a lack of evidence for `VERDICT_LIFETIME_S`, as when the other nodes become slow too.
-Time for which the client itself was not running does not count against any node.
+
+**Time for which the client was not running is no evidence, for or against a node.** It does not age
+a verdict, and a response that arrived during it may have taken any time. A client that idles
+between requests starts a comparison with each call, and a node that has recovered usually passes
+before the call returns. A gap discards a running comparison, because the node may have been
+suspended along with the client. The exception is a comparison whose request has failed, since a
+blocking caller that gives up early is never running when the result is due.
 
 All of this runs in the sweep, and costs nothing per request. Unlike a silent node (`connection`), a
 slow one is still healthy. Only `detours` and `hedging` act on the results.
@@ -55,8 +63,9 @@ INTERVAL_S = 0.2
 BACKOFF_MIN_S, BACKOFF_MAX_S = 0.025, 2.0
 """The range of the pause after any other comparison. It doubles each time."""
 VERDICT_LIFETIME_S = 2.0
+"""A gap of more than `PROMPT_S` between sweeps does not count, since it can hide a prompt peer."""
 SWEEP_GAP_MAX_S = 0.15
-"""After a longer gap between two sweeps, the client was not running and starts measuring again."""
+"""After a longer gap between two sweeps, the client starts measuring again."""
 CHECK_DEADLINE_MS = 1000
 """The time for which a node works on a health check. It allows for a client's clock being off."""
 IN_FLIGHT_LIMIT_MIN = 64
@@ -84,8 +93,8 @@ class _Suspect:
         self.checks: list[PendingRead] = []
         """The node's own checks, if a comparison is running."""
         self.peer_checks: list[PendingRead] = []
-        self.oldest_id = 0
-        """The ID of the node's oldest unanswered request when the comparison began."""
+        self.stalled: Pending | None = None
+        """The request that started the running comparison, unless the node was already slow."""
         self.slow_until = -inf
         self.outpaced_until = -inf
         """The time until which the node's overdue reads may be hedged."""
@@ -98,6 +107,11 @@ class _Suspect:
         pause_s = min(self.backoff_s, max_s)
         self.due_at, self.backoff_s = now + pause_s, 2 * pause_s
 
+    def clear_if_recovered(self) -> None:
+        """End the verdict if the node has passed a check of the running comparison in time."""
+        if any(_time_to_pass_s(check) <= PROMPT_S for check in self.checks):
+            self.slow_until = -inf
+
 
 class SlowNodeDetector:
     """The detector of one request loop. It needs the topology, and is inactive without it."""
@@ -107,8 +121,8 @@ class SlowNodeDetector:
         self._is_multi_dc = bool(config.replicas)
         self._has_room = config.limits.requests_in_flight_max >= IN_FLIGHT_LIMIT_MIN
         self._suspects: dict[str, _Suspect] = {}
-        self._oldest: dict[str, tuple[int, float]] = {}
-        """The ID of each node's oldest request, and the time since which it has been the oldest."""
+        self._oldest: dict[str, tuple[Pending, float]] = {}
+        """Each node's oldest request, and the time since which it has been the oldest."""
         self._keys = (b"%s%d" % (HEALTH_CHECK_PREFIX, number) for number in count())
         self._swept_at = loop.monotonic()
         self.running_since = self._swept_at
@@ -116,49 +130,71 @@ class SlowNodeDetector:
 
     def on_sweep(self, in_flight: Mapping[int, Pending], now: float, wall_ms: int) -> None:
         """Start and finish comparisons, and tell the router which nodes are slow."""
-        if now - self._swept_at > SWEEP_GAP_MAX_S:
-            self.running_since = now
-            for suspect in self._suspects.values():
-                self._end_comparison(suspect, now)
-        self._swept_at = now
+        self._discount_gap(now)
         stalls = self._find_stalls(in_flight.values(), now)
         for node in stalls:
             self._suspects.setdefault(node, _Suspect())
         for node, suspect in list(self._suspects.items()):
             if suspect.checks:
-                oldest = in_flight.get(suspect.oldest_id)
-                self._judge(suspect, now, is_stuck=oldest is not None and oldest.node == node)
+                self._judge(suspect, now, is_stuck=_is_stuck(suspect.stalled, node, in_flight))
             elif now < suspect.due_at:
                 continue
             elif now < suspect.slow_until:
                 self._compare(node, now, wall_ms)
             elif node in stalls:
-                suspect.oldest_id = stalls[node].request.id
                 suspect.reads = self._build_checks(node, stalls[node])
-                self._compare(node, now, wall_ms)
+                self._compare(node, now, wall_ms, stalls[node])
             elif now >= suspect.due_at + BACKOFF_MAX_S:
                 del self._suspects[node]
         slow = {node for node, suspect in self._suspects.items() if now < suspect.slow_until}
         self._loop.router.detours.update(slow, in_flight.values())
 
+    def on_withdrawn(self, pending: Pending, node: str) -> None:
+        """Record that the caller has stopped waiting for a request that was sent to `node`."""
+        if pending.is_movable:
+            self._oldest[node] = pending, pending.started_at
+
+    @property
+    def is_measuring(self) -> bool:
+        """Whether a comparison is running or about to start, so that the sweeps should continue."""
+        return any(suspect.checks for suspect in self._suspects.values()) or any(
+            _has_failed(pending, node) for node, (pending, _) in self._oldest.items()
+        )
+
     def outpaced_nodes(self, now: float) -> set[str]:
         """Return the nodes that are keeping a request waiting while a peer responds promptly."""
         return {node for node, suspect in self._suspects.items() if now < suspect.outpaced_until}
 
+    def _discount_gap(self, now: float) -> None:
+        """Disregard the time since the last sweep, if the client was not running."""
+        gap_s = now - self._swept_at
+        if gap_s > PROMPT_S:
+            for suspect in self._suspects.values():
+                suspect.slow_until += gap_s
+        if gap_s > SWEEP_GAP_MAX_S:
+            self.running_since = now
+            for node, suspect in self._suspects.items():
+                suspect.clear_if_recovered()
+                if suspect.stalled is None or not _has_failed(suspect.stalled, node):
+                    self._end_comparison(suspect, now)
+        self._swept_at = now
+
     def _find_stalls(self, requests: Iterable[Pending], now: float) -> dict[str, Pending]:
-        """Return the oldest request of each node that has made no progress for `STALL_S`."""
+        """Return the oldest request of each node, if it has failed or is stuck for `STALL_S`."""
         previous = self._oldest
         self._oldest = oldest = {}
-        cutoff = now - AGE_MIN_S
-        if cutoff < self.running_since or self._loop.router.topology is None:
+        if self._loop.router.topology is None:
             return {}
-        stalls: dict[str, Pending] = {}
+        stalls = {node: last for node, (last, _) in previous.items() if _has_failed(last, node)}
+        cutoff = now - AGE_MIN_S
+        if cutoff < self.running_since:
+            return stalls
         for pending in requests:
             node = pending.node
             if node not in oldest and node and pending.started_at <= cutoff and pending.is_movable:
-                request_id, since = previous.get(node, (None, now))
-                since = since if request_id == pending.request.id else now
-                oldest[node] = pending.request.id, since
+                last, since = previous.get(node, (pending, now))
+                since = since if last.request.id == pending.request.id else now
+                oldest[node] = pending, since
                 if now - since >= STALL_S:
                     stalls[node] = pending
         return stalls
@@ -167,7 +203,7 @@ class SlowNodeDetector:
         """Return reads in different replica sets of `node`, with the quorum of `waiting`."""
         topology, request = self._loop.router.topology, waiting.request
         assert topology is not None and isinstance(request, ClientGet | ClientPut)
-        if topology.quorum.n == 1 or not self._has_room:
+        if not self._has_room:
             return []
         quorum = request.r if isinstance(request, ClientGet) else request.w
         if waiting.writes and not self._is_multi_dc:  # Otherwise, R and W share a default level.
@@ -181,7 +217,7 @@ class SlowNodeDetector:
                     break
         return [ClientGet(0, key, 0, quorum, request.mode, lists=True) for key in keys.values()]
 
-    def _compare(self, node: str, now: float, wall_ms: int) -> None:
+    def _compare(self, node: str, now: float, wall_ms: int, stalled: Pending | None = None) -> None:
         """Start a comparison, unless the node is disconnected or has no peer."""
         suspect, connection = self._suspects[node], self._loop.router.connections.get(node)
         if connection is None or connection.state is not ConnectionState.READY:
@@ -190,6 +226,7 @@ class SlowNodeDetector:
             suspect.back_off(now)
             return
         reads = [replace(read, deadline_ms=wall_ms + CHECK_DEADLINE_MS) for read in suspect.reads]
+        suspect.stalled = stalled
         suspect.checks = [self._loop.send_read(read, node, now) for read in reads]
         suspect.peer_checks = [self._loop.send_read(reads[0], peer, now) for peer in peers]
 
@@ -207,12 +244,11 @@ class SlowNodeDetector:
         ][:PEERS_MAX]
 
     def _judge(self, suspect: _Suspect, now: float, *, is_stuck: bool) -> None:
-        """Finish the comparison if its result is known. `is_stuck` describes the oldest request."""
+        """Finish the comparison if its result is known. `is_stuck` describes `suspect.stalled`."""
         fastest_s = min(map(_time_to_pass_s, suspect.peer_checks))
         elapsed_s = now - suspect.checks[0].started_at
         has_passed = min(map(_time_to_pass_s, suspect.checks)) < inf
-        if has_passed:
-            suspect.slow_until = -inf
+        suspect.clear_if_recovered()
         if fastest_s > PROMPT_S:
             if elapsed_s >= PROMPT_S:
                 self._end_comparison(suspect, now)
@@ -234,6 +270,20 @@ class SlowNodeDetector:
         if suspect.checks:
             self._loop.discard([*suspect.checks, *suspect.peer_checks])
             suspect.checks, suspect.peer_checks, suspect.due_at = [], [], due_at
+            suspect.stalled = None
+
+
+def _has_failed(pending: Pending, node: str) -> bool:
+    """Return whether a request that was waiting for `node` has failed or has given up on it."""
+    return pending.error is not None or node in pending.avoided
+
+
+def _is_stuck(pending: Pending | None, node: str, in_flight: Mapping[int, Pending]) -> bool:
+    """Return whether `node` has yet to serve a request, even one that a hedge has completed."""
+    if pending is None:
+        return False
+    attempt = in_flight.get(pending.request.id)
+    return _has_failed(pending, node) or (attempt is not None and attempt.node == node)
 
 
 def _time_to_pass_s(check: PendingRead) -> float:
