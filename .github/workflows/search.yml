@@ -29,6 +29,10 @@ jobs:
         run: >-
           python -m tests.simulation --start "${GITHUB_RUN_ID}0000" --jobs "$(nproc)"
           --seeds 10000 | tee search.log
+      - name: Run fresh seeds of the client's reactions to slow nodes
+        run: >-
+          python -m tests.simulation.slow_nodes --start "${GITHUB_RUN_ID}0000" --jobs "$(nproc)"
+          --seeds 1000 | tee -a search.log
       - name: Show how to replay the failures
         if: failure()
         run: |

@@ -1,0 +1,37 @@
+"""Compare the client with and without detours and hedged reads, for a range of seeds."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from concurrent.futures import ProcessPoolExecutor
+
+from tests.simulation.slow_nodes.properties import find_violations
+from tests.simulation.slow_nodes.scenario import draw_scenario
+
+COMMAND = "python -m tests.simulation.slow_nodes"
+
+
+def main() -> int:
+    """Return 1 if any seed violates a property, otherwise 0."""
+    parser = argparse.ArgumentParser(prog=COMMAND, description=__doc__)
+    parser.add_argument("--seeds", type=int, default=100, help="Number of seeds to run.")
+    parser.add_argument("--start", type=int, default=0, help="First seed to run.")
+    parser.add_argument("--jobs", type=int, default=1, help="Number of worker processes.")
+    options = parser.parse_args()
+    seeds = range(options.start, options.start + options.seeds)
+    scenarios = [draw_scenario(seed) for seed in seeds]
+    failed = 0
+    with ProcessPoolExecutor(options.jobs) as pool:
+        results = pool.map(find_violations, scenarios, chunksize=8)
+        for scenario, violations in zip(scenarios, results, strict=True):
+            if violations:
+                failed += 1
+                print(scenario, *violations, sep="\n  ")
+                print(f"replay: {COMMAND} --start {scenario.seed} --seeds 1", flush=True)
+    print(f"{len(seeds)} seeds, {failed} failed")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
