@@ -8,7 +8,7 @@ from kvctl.client.connection import Connection
 from kvctl.client.dispatch import RESET, Dispatcher
 from kvctl.client.outcome import is_retryable, rejection_error
 from kvctl.client.read_window import SMALL_BYTES
-from kvctl.client.request import Pending
+from kvctl.client.request import Pending, PendingRead
 from kvctl_node.errors import FailureKind, ProtocolError
 from kvctl_node.protocol.client_messages import (
     ClientDescribe,
@@ -179,5 +179,10 @@ class ReplyHandler(Dispatcher):
 
 
 def _proves_responsive(connection: Connection, pending: Pending) -> bool:
-    """Return whether a response to `pending` shows that the node serves data requests in time."""
-    return pending.is_data_request and connection.name not in pending.late
+    """Return whether a response to `pending` shows that the node serves data requests in time.
+
+    The reads of `slow_nodes` are left out. They would end the silence several times per second,
+    only for the timeout of an older request to start it again, and keys would move each time.
+    """
+    is_own_read = type(pending) is PendingRead
+    return pending.is_data_request and not is_own_read and connection.name not in pending.late

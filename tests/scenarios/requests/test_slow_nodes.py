@@ -134,6 +134,18 @@ def test_isolated_node_is_bypassed_until_it_can_coordinate_again(app):
     assert app.first_choice(app.key_on("n2")) == "n2"
 
 
+def test_silent_node_waits_for_its_probe_even_if_it_is_no_longer_slow(app):
+    app.drop_replies("n2")
+    app.stall_put_on("n2").wait()
+    app.run_for(0.1)  # The first probe is lost too.
+    app.driver.links.faults.clear()
+    app.run_for(RECOVERY_S)
+    assert not app.client._loop.router.detours.is_active
+    assert app.first_choice(app.key_on("n2")) != "n2"
+    app.run_for(1)
+    assert app.first_choice(app.key_on("n2")) == "n2"
+
+
 def test_sent_write_is_not_resent_before_its_attempt_has_expired(app):
     app.drop_replies("n2")
     put = app.stall_put_on("n2")

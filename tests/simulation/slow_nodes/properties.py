@@ -16,14 +16,20 @@ The costs are bounded for each episode of the fault, however long it lasts:
 * One more failed request for each key that moves, because its new coordinator may need a second
   round to replace versions that it had not seen. If no key moves, still one more: the two runs
   proceed at different speeds, so different requests meet the fault.
+
+A node that responds promptly only some of the time has a new episode whenever the client can notice
+a change, which takes `REACTION_S` and a request. With a short timeout, chance decides whether the
+node's rejection arrives before the client marks the node as silent. Any two runs then differ, so
+their costs are compared only if the client took a detour.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from math import ceil
 
 from tests.simulation.slow_nodes.run import RECOVERY_REQUESTS, Observations, Request, Run
-from tests.simulation.slow_nodes.scenario import NODE_FAULTS, Scenario
+from tests.simulation.slow_nodes.scenario import DEFAULT_TIMEOUT_S, NODE_FAULTS, Scenario
 
 STALL_S = 0.1
 REACTION_S = 0.4
@@ -100,8 +106,21 @@ def _keys_not_returned(actual: Observations, plain: Observations) -> Iterator[st
         yield f"recovery: {puts[-1]} still avoids its first replica"
 
 
+def _count_episodes(scenario: Scenario) -> int:
+    is_borderline = scenario.fault in _DELAY_FAULTS and scenario.delay_s < SLOW_DELAY_S
+    # A node with slow turns responds at once if it has been idle for a turn.
+    longest_gap_s = scenario.gap_s * (1 + scenario.jitter)
+    can_rest = scenario.fault == "slow turns" and longest_gap_s > scenario.delay_s
+    if is_borderline or can_rest:
+        period_s = max(scenario.gap_s, REACTION_S)
+        return sum(ceil((end_s - start_s) / period_s) for start_s, end_s in scenario.episodes)
+    return len(scenario.episodes)
+
+
 def _excess_costs(scenario: Scenario, actual: Observations, plain: Observations) -> Iterator[str]:
-    episodes = len(scenario.episodes)
+    if scenario.timeout_s < DEFAULT_TIMEOUT_S and not actual.has_detoured:
+        return
+    episodes = _count_episodes(scenario)
     moved = [key for key in actual.first_replicas if actual.coordinator_changes(key)]
     costs = [
         ("failures", actual.failures, plain.failures, episodes * max(len(moved), 1)),

@@ -45,6 +45,7 @@ class Observations:
     conflicts: set[frozenset[bytes]] = field(default_factory=set)
     """The sets of siblings that a node other than the victim has held, even briefly."""
     first_replicas: dict[bytes, str] = field(default_factory=dict)
+    has_detoured: bool = False
 
     @property
     def failures(self) -> int:
@@ -146,7 +147,7 @@ class Run:
         for start_s, end_s in self._scenario.episodes:
             self._driver.clock.after(start_s, self._inject)
             self._driver.clock.after(end_s, self._heal)
-        self._sample_conflicts()
+        self._sample()
 
     def _inject(self) -> None:
         cluster, faults, delay_s = self._cluster, self._driver.links.faults, self._scenario.delay_s
@@ -183,8 +184,9 @@ class Run:
         cluster.hosts[VICTIM].turn_s = 0.0
         cluster.resume(VICTIM)
 
-    def _sample_conflicts(self) -> None:
-        """Read the nodes' storage directly, because a get would repair the replicas."""
+    def _sample(self) -> None:
+        """Look for detours, and for conflicts in storage, since a get would repair the replicas."""
+        self._observed.has_detoured |= self._client._loop.router.detours.is_active
         for key in self._keys:
             partition = self._cluster.ring.partition_of(key)
             for node in set(self._replicas(key)) - {VICTIM}:
@@ -193,4 +195,4 @@ class Run:
                     self._contents.add(record.content)
                     if len(values := GetResult(key, record.content, cluster_id="").values) > 1:
                         self._observed.conflicts.add(frozenset(values))
-        self._driver.clock.after(SAMPLE_INTERVAL_S, self._sample_conflicts)
+        self._driver.clock.after(SAMPLE_INTERVAL_S, self._sample)
