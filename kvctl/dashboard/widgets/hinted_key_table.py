@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+from textual.actions import SkipAction
 from textual.binding import Binding, BindingType
 
 from kvctl.dashboard.widgets.fixed_table import Cell, Column, FixedTable, Row
@@ -21,9 +22,13 @@ _MARGIN = 4
 class HintedKeyTable(FixedTable):
     """The keys in the order of their delivery. A row's key is the stored key."""
 
-    BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("enter", "app.inspect_selected", "open key", show=False)
-    ]
+    BINDINGS: ClassVar[list[BindingType]] = [Binding("enter", "open_key", "open key", show=False)]
+
+    async def action_open_key(self) -> None:
+        """Open the selected key's page. Without a key, Enter opens the queue's menu as usual."""
+        if not self.rows:
+            raise SkipAction
+        await self.app.run_action("inspect_selected")
 
     def paint(self, head: HintKeysAnswer | None, empty: str) -> None:
         """List the keys in `head`, or show the text `empty` if there are none."""
