@@ -77,7 +77,8 @@ def fetch_comparison(
     """Fetch the roots of the `serving` nodes, and the path through `target` if its pair is serving.
 
     The progress of the nodes' exchanges is read afterward. If one of the pair's repairs has begun
-    or ended meanwhile, the hashes are from a different stage, and are fetched again.
+    or ended meanwhile, the hashes are from a different stage, and are fetched again. So is a path
+    that took a wrong turn, which ends there if the repair overtakes every attempt.
 
     May raise `ClusterUnreachableError`.
     """
@@ -85,9 +86,11 @@ def fetch_comparison(
     for _ in range(FETCH_ATTEMPTS_MAX):
         comparison = _fetch_trees(nodes, target, progress)  # Wait for a silent node only once.
         before, progress = progress, _fetch_progress(nodes, progress)
-        if _repair_stages(before, target.pair) == _repair_stages(progress, target.pair):
+        levels = _until_wrong_turn(comparison.levels, target)
+        is_same_stage = _repair_stages(before, target.pair) == _repair_stages(progress, target.pair)
+        if is_same_stage and levels == comparison.levels:
             break
-    return comparison._replace(progress=progress)
+    return comparison._replace(levels=levels, progress=progress)
 
 
 def _fetch_progress(nodes: AdminQueries, names: Iterable[str]) -> dict[str, ComparisonsAnswer]:
@@ -108,14 +111,10 @@ def _fetch_trees(
     if silent := [name for name in target.pair if name not in responses]:
         problem = f"{silent[0]} is not responding"
         return TreeComparison((LevelDiff(TreePosition(target.pair), problem=problem),), roots_match)
-    for _ in range(FETCH_ATTEMPTS_MAX):
-        ranges = _fetch_ranges(nodes, target.pair)
-        if ranges.problem:
-            return TreeComparison((ranges,), roots_match)
-        path, newest = _fetch_path(nodes, target, ranges.children)
-        levels = _until_wrong_turn(path, target)
-        if levels == path:
-            break
+    ranges = _fetch_ranges(nodes, target.pair)
+    if ranges.problem:
+        return TreeComparison((ranges,), roots_match)
+    levels, newest = _fetch_path(nodes, target, ranges.children)
     # This root is newer, and is the one that the tree shows.
     roots_match |= dict.fromkeys((target.pair, target.pair[::-1]), not levels[0].differing)
     return TreeComparison(levels, roots_match, newest)

@@ -226,15 +226,16 @@ def test_tree_turns_green_and_agrees_with_itself_while_keys_arrive() -> None:
     query = nodes.query
 
     def query_slowly(*arguments, **options):
-        cluster.run_for(0.07)
+        cluster.run_for(0.02)
         return query(*arguments, **options)
 
     nodes.query = query_slowly
     equal_ranges = []
-    for _ in range(8):
+    for _ in range(24):
         tree = fetch_comparison(nodes, TreePosition(pair, TreeLevel.GROUPS), cluster.running())
         for above, below in pairwise(tree.levels):
             assert above.child(below.position.parent).is_equal == (not below.differing), below
+            assert below.differing or not above.differing, below
         equal_ranges.append(sum(child.is_equal for child in tree.ranges))
         assert tree.roots_match[pair] == (equal_ranges[-1] == len(tree.ranges))
     assert equal_ranges == sorted(equal_ranges) and len(set(equal_ranges)) > 3
