@@ -70,7 +70,8 @@ class Handoffs:
     def tracking(self) -> Iterator[None]:
         """Install the hooks."""
         hooks: list[tuple[type, str, Function]] = [
-            (asyncio.BaseEventLoop, "_call_soon", self._call_soon),
+            (asyncio.BaseEventLoop, "call_soon", self._call_soon),
+            (asyncio.BaseEventLoop, "call_soon_threadsafe", self._call_soon),
             (Thread, "start", self._start),
         ]
         for kind in queue.Queue, _queue.SimpleQueue:
@@ -121,9 +122,10 @@ class Handoffs:
 
     def _put(self, put: Function, items: Any, /, *arguments: Any, **options: Any) -> Any:
         is_simulated = type(getattr(items, "mutex", None)) is Lock
-        is_known = is_simulated or id(items) in self._queues
+        has_consumer = any(wait.items is items for wait in list(self._waits.values()))
+        is_known = is_simulated or (has_consumer and id(items) in self._queues)
         if not is_known and (sender := self._describe_caller()):
-            self._queues[id(items)] = items, sender
+            self._queues.setdefault(id(items), (items, sender))
             for thread in filter(partial(self._is_consumer, items), real_threads()):
                 self._recipients.setdefault(thread, sender)
         return put(items, *arguments, **options)
@@ -146,14 +148,14 @@ class Handoffs:
             self._recipients.setdefault(thread, known[1])
         return item
 
-    def _call_soon(self, call_soon: Function, loop: Any, /, *arguments: Any) -> Any:
+    def _call_soon(self, call_soon: Function, loop: Any, /, *arguments: Any, **options: Any) -> Any:
         is_other_thread = loop._thread_id != threading.get_ident()
         if is_other_thread and loop not in self._loops.values():
             for thread in real_threads():
                 if thread.ident == loop._thread_id and (sender := self._describe_caller()):
                     self._recipients.setdefault(thread, sender)
                     self._loops[thread] = loop
-        return call_soon(loop, *arguments)
+        return call_soon(loop, *arguments, **options)
 
     def _start(self, start: Function, thread: Thread, /) -> None:
         if sender := self._recipients.get(current_thread()):
@@ -189,10 +191,8 @@ def _awaited_condition(frame: FrameType | None) -> object:
     """Return the condition for which a thread waits, unless it has been notified, or else None."""
     if frame is None or frame.f_code is not _WAIT:
         return None
-    variables = frame.f_locals
-    return (
-        variables["self"] if variables.get("waiter") in list(variables["self"]._waiters) else None
-    )
+    condition, waiter = frame.f_locals["self"], frame.f_locals.get("waiter")
+    return condition if waiter in list(condition._waiters) else None
 
 
 def _seems_to_await(frame: FrameType, items: object) -> bool:

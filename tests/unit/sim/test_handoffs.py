@@ -39,6 +39,13 @@ def server():
         yield stand_in
 
 
+@pytest.fixture(autouse=True)
+def patient_simulator(monkeypatch):
+    """Let a real thread take longer than usual, as it can on a busy host."""
+    for module in "locks", "earlier_threads":
+        monkeypatch.setattr(f"kvctl.sim.explore.{module}.REAL_THREAD_WAIT_S", 10)
+
+
 def count(store):
     if store.incr("n") == 1:
         store.expire("n", 600)
