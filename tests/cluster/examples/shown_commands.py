@@ -14,7 +14,7 @@ the next `text` block is its output.
 
 A `lab` block is saved under the file name that ends the sentence before it.
 A `toml` block is saved as `mine.toml`. `python` blocks run last, and those that contain tests run
-together under pytest.
+together under pytest. A block that starts with a decorator is an excerpt, and is not run.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _CLUSTER_CREATING_COMMANDS = ("kvctl up", "kvctl check", "kvctl run")
 _TERMINAL_VARIABLES = ("COLUMNS", "LINES", "TERM")
 _INTERRUPT = "^C"
 _INTERRUPTED_EXIT_CODE = 130
-_PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)
+_PYTHON = re.compile(r"```python\n(?!@)(.*?)```", re.DOTALL)
 _LAB = re.compile(r"`(\w+\.lab)`:\n\n```lab\n(.*?)```", re.DOTALL)
 _TOML = re.compile(r"```toml\n(.*?)```", re.DOTALL)
 
