@@ -381,6 +381,26 @@ def test_a_key_expires_on_time_if_its_renewal_is_lost():
     assert replay("1.3:redis-failover:1lost", test)[0] == (0, 0)
 
 
+@pytest.mark.parametrize(
+    ("wait", "feed"),
+    [
+        ("BLPOP list 5", "RPUSH list a"),
+        ("XREADGROUP GROUP g c BLOCK 5000 STREAMS s >", "XADD s * f v"),
+    ],
+)
+def test_a_failover_can_lose_only_the_delivery_to_a_blocked_client(wait, feed):
+    def test(sim):
+        def produce():
+            time.sleep(1)
+            execute(store, feed)
+
+        store.xgroup_create("s", "g", mkstream=True)
+        consumer, _ = sim.run(lambda: execute(store, wait), produce)
+        return bool(consumer.value), bool(execute(impatient_store, wait))
+
+    assert replay("2.2:redis-failover:1lost", test)[0] == (True, True)
+
+
 def test_a_poll_of_an_empty_stream_is_not_a_write():
     def test(sim):
         def work():
