@@ -190,7 +190,7 @@ class HintsPage(Page):
         self.hasten_lookup((queue.holder, queue.target, queue.pending))
         head, problem = self._keys_of(context, queue)
         table.paint(head, problem or "none")
-        title = f"keys whose writes {queue.target} missed"
+        title = f"keys whose writes {queue.target} missed, held by {queue.holder}"
         if head is not None and head.count > len(head.keys):
             title += f" (the first {len(head.keys)}; {head.count - len(head.keys):,} not shown)"
         if title != table.border_title:
