@@ -135,8 +135,8 @@ class Simulation:
 
     def _call(self, actor: Actor, function: Callable[..., object]) -> object:
         parameter = client_parameter(function, has_redis=self._has_redis)
-        if self._has_redis and parameter and parameter.default is None:
-            _warn_if_unintended(actor, parameter.name)
+        if self._has_redis and parameter:
+            _warn_if_unintended(actor, parameter)
         if parameter is None:
             result = function()
         elif _is_async(function):
@@ -192,13 +192,21 @@ def _is_async(function: Callable[..., object]) -> bool:
     return any(map(inspect.iscoroutinefunction, candidates))
 
 
-def _warn_if_unintended(actor: Actor, name: str) -> None:
-    """Warn that an optional parameter, such as `ttl=None`, receives a client in a Redis test."""
-    if name != "client":
+def _warn_if_unintended(actor: Actor, parameter: inspect.Parameter) -> None:
+    """Warn that a Redis test's client replaces a default, as in `ttl=None` or `client=web`."""
+    name, default = parameter.name, parameter.default
+    if default is None and name != "client":
         actor.report_escape(
             "parameter",
             f"{actor.task.name} was passed kvctl's client as `{name}`, which defaults to None",
             "wrap the call in a `lambda`, or name the parameter `client` if this is intended",
+        )
+    elif not (default is None or default is parameter.empty or isinstance(default, RunClient)):
+        actor.report_escape(
+            "parameter",
+            f"{actor.task.name} was passed kvctl's client in place of the "
+            f"{type(default).__name__} that `{name}` defaults to",
+            "give the parameter another name, or wrap the call in a `lambda`",
         )
 
 
