@@ -138,8 +138,12 @@ class Backpressure:
             keys = [key for key in keys if reads[key].error is not None]
         return reads
 
-    def may_have_missed(self, result: GetResult, receivers: Set[str]) -> bool:
-        """Return whether a read may have missed a write that was sent to these nodes.
+    def may_have_missed(
+        self, result: GetResult, receivers: Set[str], rejected_by: Set[str] = frozenset()
+    ) -> bool:
+        """Return whether a read may have missed a write that was sent to `receivers`.
+
+        Those in `rejected_by` have replied that they did not store it.
 
         A write is stored first on its coordinator, which is normally one of the receivers. A client
         turns to other nodes only after the running primary replicas, and such a node forwards the
@@ -150,6 +154,8 @@ class Backpressure:
             return False
         self._topology = self._topology or self._client.describe()
         primaries = set(self._topology.owners_of(result.key))
+        if receivers - rejected_by <= primaries & replied:
+            return False
         if primaries & replied != primaries & receivers:
             return True  # A primary has failed, or has taken over from a fallback node.
         fallbacks = set(self._topology.members) - primaries

@@ -103,7 +103,8 @@ class RecordWriter:
         assert isinstance(self.batch, Batch) and self._backpressure is not None
         current = read.result()
         write.may_leave_sibling = not read.is_linearizable and any(
-            self._backpressure.may_have_missed(current, nodes) for nodes in write.indeterminate_at
+            self._backpressure.may_have_missed(current, receivers, rejected_by)
+            for receivers, rejected_by in write.indeterminate_at
         )
         if not write.can_keep(current):
             write.send_again(self.batch, read, partial(self._on_done, write))
@@ -130,7 +131,8 @@ class RecordWriter:
             return
         if isinstance(error, IndeterminateError) and isinstance(request, Pending):
             receivers = (request.node, request.unanswered_by, *request.avoided)
-            write.indeterminate_at += (frozenset(filter(None, receivers)),)
+            rejected_by = frozenset(request.avoided) - {request.unanswered_by, *request.late}
+            write.indeterminate_at += ((frozenset(filter(None, receivers)), rejected_by),)
         outage.on_failure(error)
         is_stalled = outage.is_stalled(request)
         if self._backpressure is None:

@@ -34,8 +34,8 @@ class RecordWrite(ABC):
     failed = False
     """Whether the current attempt has failed."""
     is_repeated = False
-    indeterminate_at: tuple[frozenset[str], ...] = ()
-    """For each request whose outcome is unknown, the nodes to which it was sent."""
+    indeterminate_at: tuple[tuple[frozenset[str], frozenset[str]], ...] = ()
+    """For each request whose outcome is unknown, its receivers, and those that rejected it."""
     may_leave_sibling = False
     """Whether the current attempt may not replace one of those requests."""
 

@@ -216,6 +216,16 @@ def test_an_attempt_counts_although_its_node_died_before_responding(disks):
     assert contents(disks.client.scan()) == {"k0": [b"v"]}
 
 
+def test_a_node_that_rejected_a_record_cannot_hold_its_first_attempt(disks):
+    disks.cluster.isolate(["n1"])
+    disks.cluster.run_for(6)
+    disks.add_backlog(["n3"], 0, 1)
+    records = plain_records(12)
+    assert disks.load(records) == {"loaded": 12}
+    disks.cluster.heal()
+    assert contents(disks.settled_results()) == expected_after(records)
+
+
 @pytest.fixture
 def backup(tmp_path):
     back_up_other_cluster(plain_records(2), tmp_path)
