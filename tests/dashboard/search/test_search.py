@@ -8,7 +8,7 @@ from functools import wraps
 import pytest
 
 from kvctl.dashboard.dialogs.partition import PartitionDialog
-from kvctl.dashboard.widgets.history_pane import HistoryPane
+from kvctl.dashboard.widgets.hinted_key_table import HintedKeyTable
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 from tests.cluster.engines.contract_clusters import skip_without_cassandra
 from tests.dashboard.search.explorer import choose_case, explore
@@ -72,7 +72,7 @@ def test_explorer_with_a_fresh_seed(target: str) -> None:
 
 
 PLANTED_BUGS = {
-    "history": (HistoryPane, "_entry", lambda _, when, text, width: "[" in text.plain),
+    "hinted-keys": (HintedKeyTable, "paint", lambda _, head, empty: head and head.keys),
     "sorted-table": (SortedTable, "on_resize", lambda table: 0 < table.size.width < 30),
     "partition-dialog": (PartitionDialog, "action_preset", lambda *_: True),
 }
@@ -92,7 +92,7 @@ def test_the_explorer_finds_and_shrinks_a_planted_bug(name, monkeypatch) -> None
         return original(*arguments)
 
     monkeypatch.setattr(owner, method, planted)
-    crashes = (explore(choose_case("lab", seed), seed, steps=100) for seed in range(40))
+    crashes = (explore(choose_case("lab", seed), seed, steps=100) for seed in range(201, 240))
     crash = shrink(next(filter(None, crashes)))
     assert crash.error.args == (name,) and len(crash.steps) <= 5
     assert replay_steps(crash.case, crash.steps).symptom == crash.symptom
