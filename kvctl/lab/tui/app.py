@@ -49,7 +49,7 @@ class LabApp(KvctlApp):
         **PAGES,
         "9": LabPage.NAME,
     }
-    FOOTER_KEYS = ("?", "q", "U", "K", "X", "H", ":", "/")
+    FOOTER_KEYS = ("?", "q", ":", "U", "K", "X", "H", "/")
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("9", f"show_page('{LabPage.NAME}')", LabPage.NAME, show=False)
     ]

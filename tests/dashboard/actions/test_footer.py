@@ -11,6 +11,7 @@ from kvctl.dashboard.keymap import GLOBAL_KEYS, active_keys, global_footer_keys
 from kvctl.dashboard.pages import PAGES, page_class
 from kvctl.dashboard.widgets.footer import footer_lines
 from kvctl.dashboard.widgets.key_hints import Key
+from kvctl.lab.tui.app import LabApp
 from kvctl.lab.tui.page import LabPage
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up
@@ -44,6 +45,12 @@ def test_the_footer_keeps_the_command_key_while_a_node_is_down() -> None:
     for width in range(80, 130):
         lines = footer_lines(tuple(PAGES.items()), "overview", keys, (), (width, 24))
         assert any(re.search(" : (cmd|command)", line.plain) for line in lines), width
+
+
+def test_the_lab_keeps_the_command_key_beside_its_nine_pages() -> None:
+    keys = global_footer_keys(can_act=True, names=LabApp.FOOTER_KEYS)
+    lines = footer_lines(tuple(LabApp.PAGES.items()), "lab", keys, (), (80, 24))
+    assert ": command  U undo" in lines[1].plain
 
 
 def test_the_footer_never_offers_partition_without_heal() -> None:
