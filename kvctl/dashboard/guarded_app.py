@@ -22,10 +22,12 @@ from textual.geometry import Region
 from textual.message import Message
 from textual.strip import Strip
 from textual.widget import Widget
-from textual.worker import Worker, WorkerFailed
+from textual.worker import WorkerFailed, get_current_worker
 
 from kvctl.dashboard.defects import LOG, DefectError, as_defect, contain, fails_fast
 from kvctl.dashboard.screens import Dialog
+
+_ESSENTIAL_GROUP = "essential"
 
 
 class GuardedApp(App[None]):
@@ -34,7 +36,6 @@ class GuardedApp(App[None]):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self._fatal_cause: BaseException | None = None
-        self._essential_workers: list[Worker[None]] = []
         self._guard_handlers(self)
 
     def show_defect(self, defect: DefectError) -> None:
@@ -110,13 +111,14 @@ class GuardedApp(App[None]):
 
     def run_essential_worker(self, work: Awaitable[None], *, name: str) -> None:
         """Start a worker without which the application cannot continue."""
-        self._essential_workers.append(self.run_worker(work, name=name))
+        self.run_worker(work, name=name, group=_ESSENTIAL_GROUP)
 
     def _handle_exception(self, error: Exception) -> None:
         cause = error.error if isinstance(error, WorkerFailed) else error
-        is_survivable = isinstance(error, WorkerFailed) and self.is_running
-        is_essential = any(worker.error is cause for worker in self._essential_workers)
-        if is_survivable and not (is_essential or fails_fast()):
+        is_survivable = (
+            isinstance(error, WorkerFailed) and get_current_worker().group != _ESSENTIAL_GROUP
+        )
+        if is_survivable and self.is_running and not fails_fast():
             self.call_later(self.show_defect, LOG.record(cause))
             return
         self._fatal_cause = self._fatal_cause or cause

@@ -155,10 +155,13 @@ def test_failing_fast_contains_nothing(place: str, monkeypatch: pytest.MonkeyPat
 def test_a_lab_that_must_exit_saves_any_new_steps(steps: list[str], log_directory: Path) -> None:
     app = LabApp(Run(steps=["put opened before"]), paints_per_s=0)
 
+    async def feed() -> None:
+        bug()  # Since Python 3.12, Textual runs this before `run_worker` has returned.
+
     async def crash(_: object) -> None:
         for step in steps:
             app.steps.take(step)
-        app.run_essential_worker(asyncio.to_thread(bug), name="feed")
+        app.run_essential_worker(feed(), name="feed")
 
     with pytest.raises(DefectError, match="planted") as caught:
         asyncio.run(app.run_async(headless=True, auto_pilot=crash))
@@ -166,6 +169,15 @@ def test_a_lab_that_must_exit_saves_any_new_steps(steps: list[str], log_director
     saved = {path.name: path.read_text() for path in log_directory.glob("*.lab")}
     assert saved == ({"kvctl-run.lab": app.lab.text} if steps else {})
     assert ("kvctl lab kvctl-run.lab" in caught.value.hint) == bool(steps)
+
+
+def test_a_failed_background_task_is_survived() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.run_worker(asyncio.to_thread(bug))
+        await dashboard.until(lambda: MESSAGE in dashboard.notice)
+        await assert_other_pages_work(dashboard)
+
+    run_dashboard(scenario, *busy_cluster())
 
 
 def test_a_lab_step_that_a_bug_interrupts_has_no_effect() -> None:
