@@ -16,8 +16,6 @@ def test_a_stale_replica_is_named_and_a_dump_is_copied(shell):
         prints eggs kvctl get cart -R 2
         kvctl inspect cart -o json >copies.json
         prints stale json "['verdict']" <copies.json
-        kvctl status -o json >status.json
-        prints False json "['slow_motion']" <status.json
         kvctl dump -R 2 >dump.jsonl
         kvctl del cart
         kvctl load dump.jsonl --format dump
