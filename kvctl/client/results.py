@@ -19,7 +19,12 @@ from kvctl_node.causality.causal_context import (
     fold_version,
     split_actor,
 )
-from kvctl_node.causality.context_token import encode_token, token_to_text
+from kvctl_node.causality.context_token import (
+    decode_token,
+    encode_token,
+    token_from_text,
+    token_to_text,
+)
 from kvctl_node.causality.crdt import elements_of, parse_integer, split_by_expiry, total_of
 from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
@@ -478,6 +483,12 @@ def plain_value(result: object) -> bytes | None:
         return None
     live = result._live_siblings()
     return live[0].value if len(live) == 1 and type(live[0].tail) is int else None
+
+
+def merge_context(result: GetResult, context: str) -> str:
+    """Return a causal context that covers a read's versions, and those that `context` covers."""
+    seen = decode_token(token_from_text(context), cluster_id=result._cluster_id, key=result.key)
+    return result._token(result._decoded_object().context.union(seen))
 
 
 def stored_object(result: GetResult) -> StoredObject:

@@ -117,7 +117,7 @@ class Backpressure:
         """Let the next `repeat` also consider the backlogs since a request was sent ahead."""
         self._since_s = min(self._since_s, sent_s)
 
-    def read_replicas(self, keys: Sequence[str]) -> dict[str, PendingGet]:
+    def read_replicas(self, keys: Sequence[Key]) -> dict[Key, PendingGet]:
         """Read keys from all replicas that can answer, and return the finished reads.
 
         Call this method and the next two only from the `write` function of `repeat`.
@@ -127,7 +127,7 @@ class Backpressure:
             sum(not self._usable[name].rebuilding for name in self._reachable_from(node))
             for node in self._usable
         )
-        reads: dict[str, PendingGet] = {}
+        reads: dict[Key, PendingGet] = {}
         for r in range(n, min(n, max(w, n - absent)) - 1, -1):
             with self._client.batch() as batch:
                 for key in keys:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from kvctl.client.results import merge_context
 from kvctl.transfer.backpressure import Backpressure
 from kvctl_node.config.data_centers import Quorum
-from kvctl_node.errors import StoreError
+from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client import GetResult, KeyValueClient
@@ -26,23 +27,46 @@ def delete_keys(
 ) -> dict[bytes, StoreError]:
     """Delete each key with its causal context, and return the errors of those that failed.
 
-    A repeated delete has the same context, so it removes nothing that was written since the scan.
-    One without a context is repeated only if it was rejected, because it could otherwise also
+    A repeated delete removes no value that was written since the scan. It also replaces the
+    tombstone of an earlier attempt. That may be on a single replica, where the next write of the
+    key would miss it, and later conflict with it.
+
+    A delete without a context is repeated only if it was rejected, because it could otherwise also
     delete a lock that was taken after its first attempt.
     """
+    indeterminate: set[bytes] = set()
 
-    def delete(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
+    def delete(chosen: Mapping[bytes, str | None]) -> dict[bytes, StoreError]:
         requests: list[BatchRequest] = []
         with client.batch() as batch:
-            for key in keys:
-                with_context: WriteOptions = {**options, "context": contexts[key]}
+            for key, context in chosen.items():
+                with_context: WriteOptions = {**options, "context": context}
                 requests.append(batch.delete(key, **with_context))
-        return {request.key: request.error for request in requests if request.error is not None}
+        errors = {request.key: request.error for request in requests if request.error is not None}
+        indeterminate.update(key for key in errors if isinstance(errors[key], IndeterminateError))
+        return errors
 
-    errors = delete(list(contexts))
+    def delete_again(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
+        assert backpressure is not None
+        chosen = {key: contexts[key] for key in keys}
+        errors: dict[bytes, StoreError] = {}
+        reads = backpressure.read_replicas([key for key in keys if key in indeterminate])
+        for key, read in reads.items():
+            context = chosen.pop(key)
+            assert context is not None
+            if read.error is not None:
+                errors[key] = read.error
+            else:
+                current = read.result()
+                chosen[key] = context if current.found else merge_context(current, context)
+        return errors | delete(chosen)
+
+    errors = delete(contexts)
     if backpressure is None:
         return errors
-    return backpressure.repeat(errors, delete, is_idempotent=lambda key: contexts[key] is not None)
+    return backpressure.repeat(
+        errors, delete_again, is_idempotent=lambda key: contexts[key] is not None
+    )
 
 
 def delete_scanned(

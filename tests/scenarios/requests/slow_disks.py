@@ -22,6 +22,7 @@ class SlowDisks:
         self.driver = Driver(self.cluster, 0)
         self.client = self.driver.client("user")
         self.notices = []
+        self.written = []
         self.on_wait = lambda: None
         self._backlogs = {name: [] for name in self.cluster.hosts}
         clock = SimpleNamespace(monotonic=self.driver.monotonic, sleep=self.driver.sleep)
@@ -72,6 +73,7 @@ class SlowDisks:
 
     def load(self, records, loader=None):
         loader = loader or self.loader()
+        self.written += records
         entries = [InputEntry(line, 1, record) for line, record in enumerate(records, 1)]
         loader.load(self.client, entries, lambda size: None)
         return {name: count for name, count in loader.tally.counts().items() if count}

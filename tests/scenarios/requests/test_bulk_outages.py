@@ -16,6 +16,7 @@ import pytest
 
 from kvctl.cli.commands.delete_prefix import PrefixDeletion
 from kvctl.cli.render.load_summary import load_exit_code
+from kvctl.client.results import stored_object
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.transfer.backup import write_backup
 from kvctl.transfer.bulk_delete import delete_scanned
@@ -148,9 +149,18 @@ def run_seed(seed, monkeypatch, directory):
                 assert contents_without_a_node(disks, rng) == expected
             end_fault()
             assert contents(disks.settled_results()) == expected
+            if fault in ("none", "down"):
+                assert not keys_with_concurrent_tombstones(disks)
     if fault in ("none", "down") and command != "delete":
         assert code == ExitCode.DONE, "no node has failed during the command"
     return command, fault, int(code)
+
+
+def keys_with_concurrent_tombstones(disks):
+    """Return the keys for which a write can miss a tombstone, and then conflict with it."""
+    keys = {record.key for record in disks.written if "lock" not in record.key}
+    stored = {key: stored_object(disks.client.get(key, r="all")) for key in sorted(keys)}
+    return [key for key in stored if stored[key].deleted and len(stored[key].siblings) > 1]
 
 
 def contents_without_a_node(disks, rng):
@@ -275,6 +285,24 @@ def test_keys_stay_deleted_if_the_first_attempts_are_on_a_dead_node(disks):
     assert delete_scanned(disks.client, results, backpressure=disks.backpressure()) == 5
     disks.cluster.start("n1")
     assert disks.settled_results() == []
+
+
+@pytest.mark.parametrize("coordinator", ["n1", "n2", "n3"])
+def test_a_repeated_delete_replaces_the_tombstone_of_its_first_attempt(disks, coordinator):
+    disks.load(plain_records(6))
+    results = list(disks.client.scan())
+    disks.add_backlog(set(disks.cluster.hosts) - {coordinator}, 0, 1)
+    assert delete_scanned(disks.client, results, backpressure=disks.backpressure()) == 6
+    assert not keys_with_concurrent_tombstones(disks)
+
+
+def test_a_repeated_delete_keeps_a_value_that_was_written_since_the_scan(disks):
+    disks.load(plain_records(1))
+    results = list(disks.client.scan())
+    disks.client.put("k0", b"newer")
+    disks.add_backlog(["n2", "n3"], 0, 1)
+    delete_scanned(disks.client, results, backpressure=disks.backpressure())
+    assert b"newer" in disks.client.get("k0", r="all").values
 
 
 def search(seeds):
