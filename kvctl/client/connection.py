@@ -14,7 +14,8 @@ request was never sent.
 
 A node is *silent* after a timeout or a reset, and is then used only as a last resort. Handshakes
 and topology requests can succeed on a link that drops reads and writes, so only a timely response
-to a data request or a probe ends that state.
+to a data request or a probe ends that state. Requests from before that response may still time out,
+but do not start the state again, or keys would move to and fro after a fault has ended.
 
 A node is *stopping* once it has said so in a rejection. It gets no more requests, but the channel
 stays open for the responses that it still owes.
@@ -26,6 +27,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from enum import IntEnum
+from math import inf
 
 from kvctl.client.environment import Channel, Disconnect, Transport
 from kvctl.client.request import Pending
@@ -78,6 +80,8 @@ class Connection:
         """Time of the last state change."""
         self.silent = False
         """True from a timeout or a reset until `mark_responsive`, even across reconnections."""
+        self.recovered_at = -inf
+        """Time of the last response that ended a silence."""
         self.is_stopping = False
         """True from the node's report that it is stopping until the channel closes."""
         self.probed_at = 0.0
@@ -158,6 +162,11 @@ class Connection:
         if self.healthy:
             self.silent = True
             self._group.on_health_change()
+
+    def on_timeout(self, started_at: float) -> None:
+        """Mark the node as silent, unless it has recovered since the unanswered request began."""
+        if started_at >= self.recovered_at:
+            self.mark_silent()
 
     def mark_responsive(self) -> None:
         """Stop treating the node as silent."""

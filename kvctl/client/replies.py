@@ -79,6 +79,7 @@ class ReplyHandler(Dispatcher):
                 self._lift_fence(request_id, now)
             return
         if connection.silent and _proves_responsive(connection, pending):
+            connection.recovered_at = now
             connection.mark_responsive()
         if type(reply) in pending.answer:
             pending.reply = reply
@@ -181,8 +182,7 @@ class ReplyHandler(Dispatcher):
 def _proves_responsive(connection: Connection, pending: Pending) -> bool:
     """Return whether a response to `pending` shows that the node serves data requests in time.
 
-    The reads of `slow_nodes` are left out. They would end the silence several times per second,
-    only for the timeout of an older request to start it again, and keys would move each time.
+    The reads of `slow_nodes` are left out. They never time out, so a response can be very late.
     """
     is_own_read = type(pending) is PendingRead
     return pending.is_data_request and not is_own_read and connection.name not in pending.late

@@ -259,10 +259,12 @@ class SlowNodeDetector:
             suspect.back_off(now, INTERVAL_S)
             return
         suspect.backoff_s = BACKOFF_MIN_S
+        if not has_passed and elapsed_s < PROMPT_S:
+            return  # A hedge could end a blocking call, and with it this comparison.
         suspect.outpaced_until = now + 2 * INTERVAL_S
         if has_passed:  # The request is waiting for another reason, such as a lost response.
             self._end_comparison(suspect, now + INTERVAL_S)
-        elif elapsed_s >= max(PROMPT_S, SLOW_FACTOR * fastest_s):
+        elif elapsed_s >= SLOW_FACTOR * fastest_s:
             suspect.slow_until = now + VERDICT_LIFETIME_S
             self._end_comparison(suspect, now + INTERVAL_S)
 

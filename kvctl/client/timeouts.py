@@ -94,7 +94,7 @@ class TimeoutHandler(Dispatcher):
         connection = self.router.current_connection(pending)
         sent = connection is not None and not self._dequeue(pending)
         if sent and connection is not None:
-            connection.mark_silent()
+            connection.on_timeout(pending.started_at)
             connection.add_backlog(pending)
         self._fail(pending, self._unanswered_error(pending, sent=sent), now)
 
@@ -109,9 +109,9 @@ class TimeoutHandler(Dispatcher):
         if pending.is_update:  # Only this node's response can still decide the outcome.
             if connection.name not in pending.late:
                 pending.late = (*pending.late, connection.name)
-                connection.mark_silent()
+                connection.on_timeout(pending.started_at)
             return
-        connection.mark_silent()
+        connection.on_timeout(pending.started_at)
         other = self.router.choose(pending, now, exclude=connection)
         if other is None and not pending.writes:
             pending.attempt_ends = pending.deadline
@@ -128,7 +128,7 @@ class TimeoutHandler(Dispatcher):
         for request_id, fence in list(self._fences.by_request.items()):
             if now >= fence.expires_at:
                 if (connection := self.router.connections.get(fence.node or "")) is not None:
-                    connection.mark_silent()
+                    connection.on_timeout(fence.started_at)
                 self._lift_fence(request_id, now)
 
     def _move_unsent(self, connection: Connection, now: float) -> None:

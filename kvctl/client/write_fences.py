@@ -25,6 +25,7 @@ class Fence(NamedTuple):
     """What remains of a withdrawn overwrite. It does not keep the value in memory."""
 
     key: bytes
+    started_at: float
     expires_at: float
     """Monotonic time at which the last attempt expires."""
     node: str | None
@@ -45,6 +46,7 @@ class WriteFences:
             return
         self.by_request[pending.request.id] = Fence(
             pending.key,
+            pending.started_at,
             pending.attempt_ends if sent else pending.retry_at,
             None if pending.unanswered_by else pending.node,
         )

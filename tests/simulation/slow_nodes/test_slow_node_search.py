@@ -47,6 +47,19 @@ def test_client_that_cancels_its_gets_leaves_a_paused_node(interface, cancel_aft
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(301443, id="older attempts time out after a recovery"),
+        pytest.param(301903, id="an older fence expires after a recovery"),
+        pytest.param(300705, id="a hedge ends the call before the verdict"),
+    ],
+)
+def test_seed_that_once_failed(seed):
+    assert not find_violations(draw_scenario(seed))
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
     ("owner", "name", "replacement", "violated"),
     [
         (SlowNodeDetector, "_find_stalls", lambda *_: {}, "stalls"),

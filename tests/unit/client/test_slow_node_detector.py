@@ -130,7 +130,7 @@ def test_stalled_node_is_compared_after_two_sweeps_and_slow_after_four(loop):
     assert sorted(check.node for check in loop.checks) == ["n1", "n2", "n3"]
     assert loop.detector.is_measuring and not loop.detector.outpaced_nodes(loop.now)
     loop.sweep()
-    assert not loop.is_slow and loop.detector.outpaced_nodes(loop.now) == {"n2"}
+    assert not loop.is_slow and not loop.detector.outpaced_nodes(loop.now)
     loop.sweep()
     assert loop.is_slow and not loop.detector.is_measuring
     assert all(check.done for check in loop.checks)
