@@ -43,21 +43,6 @@ def review_without_waiting(state: LockedState) -> list[str]:
     return _review(state, responses)
 
 
-def wait_until_serving(state: LockedState, names: Collection[str]) -> None:
-    """Wait until those of these nodes that have been released have noticed it.
-
-    A running node reads the record of removals only ten times per second.
-    """
-    released = [name for name in state.config.names if name in names and name not in state.removals]
-    if not released:
-        return
-    with AdminClient(state.directory, state.config) as nodes:
-        for _ in poll(_RESPONSE_TIMEOUT_S, every_s=_POLL_INTERVAL_S):
-            snapshots = nodes.status(running_nodes(state.processes(released)))
-            if not any(snapshot.blocked for snapshot in snapshots.values()):
-                break
-
-
 def _review(state: LockedState, responses: Responses) -> list[str]:
     release_nodes(state, responses)
     return stuck_nodes(state.removals, state.config.names, responses)

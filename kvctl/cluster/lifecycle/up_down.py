@@ -15,11 +15,7 @@ import msgspec
 
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle import nodes, scheduled_actions
-from kvctl.cluster.lifecycle.blocked_nodes import (
-    review_without_waiting,
-    wait_until_serving,
-    warn_of_blocked,
-)
+from kvctl.cluster.lifecycle.blocked_nodes import review_without_waiting, warn_of_blocked
 from kvctl.cluster.lifecycle.sidecars import SIDECAR_LABELS, missing_sidecars, start_sidecar
 from kvctl.cluster.membership.finalize import finalize_change, resume_change
 from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
@@ -69,7 +65,6 @@ def bring_up(
     with _open_or_create(directory, options, caller) as (state, is_new, announcements):
         if options.foreground:
             create_marker(directory)
-        blocked_before = set(state.removals)
         resumed = nodes.resume_nodes(state, ())
         if any(node.given_up for node in state.run.nodes.values()):
             finalize_change(LockedLocalDeployment(state))  # so that no removed node starts
@@ -86,7 +81,6 @@ def bring_up(
         if state.config.members_changed:
             resume_change(LockedLocalDeployment(state))
         warn_of_blocked(state, review_without_waiting(state))
-        wait_until_serving(state, blocked_before)
         snapshots = {
             name: state.snapshots[name] for name in state.config.names if name in state.snapshots
         }

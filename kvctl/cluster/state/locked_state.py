@@ -30,6 +30,7 @@ from kvctl.processes.discovery import (
     process_state,
     running_nodes,
 )
+from kvctl.processes.polling import poll
 from kvctl.processes.supervisor import ScheduledAction
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
@@ -38,6 +39,7 @@ from kvctl_node.config.loader import read_removals
 from kvctl_node.errors import ConfigError, OpenFilesError
 
 _REQUEST_TIMEOUT_S = 0.5
+_RELEASE_TIMEOUT_S, _RELEASE_POLL_INTERVAL_S = 10.0, 0.05
 
 
 class LockedState:
@@ -80,8 +82,15 @@ class LockedState:
         return read_removals(self.directory.path)
 
     def record_removals(self, removals: Removals) -> None:
-        """Durably replace the record of force-removals."""
+        """Durably replace the record of force-removals, and wait for the nodes that it releases.
+
+        A running node reads the record only ten times per second.
+        """
+        released = (self.removals.keys() - removals.keys()) & set(self.config.names)
         self.directory.save_removals(removals)
+        for _ in poll(_RELEASE_TIMEOUT_S, every_s=_RELEASE_POLL_INTERVAL_S):
+            if not any(snapshot.blocked for snapshot in self.query_running(released).values()):
+                break
 
     def is_from_other_release(self) -> bool:
         """Return True if another kvctl version or data format last wrote the directory."""
