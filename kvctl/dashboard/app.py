@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from textual.actions import ActionParseResult, SkipAction
 from textual.app import ComposeResult, SystemCommand
 from textual.binding import BindingType
-from textual.command import CommandPalette
 from textual.containers import Vertical
 from textual.dom import DOMNode
 from textual.events import Event
@@ -50,7 +49,7 @@ from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.painter import PAINTS_PER_S, Painter
 from kvctl.dashboard.pasted_commands import run_pasted_commands
 from kvctl.dashboard.platform import IN_BROWSER
-from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, is_typing
+from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, Palette, is_typing
 from kvctl.dashboard.slow_motion import POLL_INTERVAL_S, SlowMotionControl
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.terminal_encoding import use_terminal_encoding
@@ -517,8 +516,8 @@ class KvctlApp(GuardedApp):
         save_screenshot(self, self.page.NAME, self.status)
 
     def action_command_palette(self) -> None:
-        if not isinstance(self.screen, CommandPalette):
-            self.push_screen(CommandPalette(placeholder="search pages and commands"))
+        if not isinstance(self.screen, Palette):
+            self.push_screen(Palette())
 
     def action_go_on(self) -> None:
         if self.narration is not None:

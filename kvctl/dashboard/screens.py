@@ -1,4 +1,4 @@
-"""The main screen, which holds the pages, and the base class of dialogs."""
+"""The main screen, which holds the pages, the command palette, and the base class of dialogs."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from typing import ClassVar, TypeVar
 from textual.app import App
 from textual.await_complete import AwaitComplete
 from textual.binding import Binding, BindingType
+from textual.command import CommandPalette
 from textual.containers import VerticalScroll
 from textual.geometry import Size
 from textual.screen import ModalScreen, Screen
+from textual.widgets import Input
 
 from kvctl.dashboard.model.overview_layout import HIGH_HEIGHT, TALL_HEIGHT, VAST_WIDTH, WIDE_WIDTH
 
@@ -34,6 +36,16 @@ class MainScreen(Screen[None]):
     def __init__(self, size: Size) -> None:
         classes = (_size_class(size.width, WIDTHS), _size_class(size.height, HEIGHTS))
         super().__init__(id="_default", classes=" ".join(classes))
+
+
+class Palette(CommandPalette):
+    """The command palette. Its field cannot escape text, and its entries need only ASCII."""
+
+    def __init__(self) -> None:
+        super().__init__(placeholder="search pages and commands")
+
+    def on_mount(self) -> None:
+        self.query_one(Input).restrict = "[ -~]*"
 
 
 class Dialog(ModalScreen[DialogResult]):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, ClassVar
 
+from rich.segment import Segment
 from rich.text import Text
 from textual.actions import SkipAction
 from textual.app import ComposeResult
@@ -16,6 +17,7 @@ from textual.binding import Binding, BindingType
 from textual.containers import Horizontal
 from textual.events import Paste
 from textual.message import Message
+from textual.strip import Strip
 from textual.suggester import Suggester
 from textual.widget import Widget
 from textual.widgets import Input, Static
@@ -84,6 +86,15 @@ class TextField(Input):
         """Consume the key if the field contains text, so that the focus stays here."""
         if not self.value:
             raise SkipAction
+
+    def render_line(self, y: int) -> Strip:
+        """Omit an accent whose letter has scrolled out of view."""
+        strip = super().render_line(y)
+        masked = iter(mask_undrawable(strip.text))
+        return Strip(
+            Segment("".join(char for char in segment.text if char == next(masked)), segment.style)
+            for segment in strip
+        )
 
     @property
     def _value(self) -> Text:

@@ -238,3 +238,17 @@ def test_masked_input_keeps_its_length_and_has_a_stable_width(text: str) -> None
     shown = mask_undrawable(text)
     assert len(shown) == len(text)
     assert stabilize_width(f"locate key: {shown}") == f"locate key: {shown}"
+
+
+@pytest.mark.parametrize("opening_key", ["ctrl+p", "colon"])
+def test_typed_text_renders_safely_wherever_the_field_is_scrolled(opening_key: str) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press(opening_key)
+        field = dashboard.app.focused
+        for text in ("-1\u0301", "a" * 74, *"a" * 6, "rtl\u202eabc"):
+            field.insert_text_at_cursor(text)
+            await dashboard.settle()
+            assert misrendered_lines(dashboard.lines, 80) == []
+        assert field.value.count("a") >= 80
+
+    run_dashboard(scenario, *busy_cluster(), size=(80, 24))

@@ -12,7 +12,6 @@ from typing import NamedTuple
 from unittest import mock
 
 from textual import events
-from textual.command import CommandPalette
 from textual.worker import WorkerFailed
 
 from kvctl.check.shrink import minimize
@@ -141,8 +140,7 @@ class Session:
         dashboard.app.paint()
         await dashboard.pilot.pause()
         misrendered = misrendered_lines(dashboard.lines, dashboard.app.size.width)
-        # Textual's command palette echoes the user's own text as it is, and shows no stored data.
-        assert not misrendered or isinstance(dashboard.app.screen, CommandPalette), misrendered
+        assert not misrendered, misrendered
 
     async def _look_up(self) -> None:
         """Run the page's lookup, and give it and any action some time to finish."""
