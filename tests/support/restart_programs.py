@@ -52,7 +52,7 @@ def group_created_at_startup(sim, client, fixed):
 
 
 def subscriber_that_never_resubscribes(sim, client, fixed):
-    """Redis-py resubscribes by itself, so the bug is to replace its `PubSub` after an error."""
+    """Redis-py resubscribes automatically, so the bug is to replace its `PubSub` after an error."""
 
     def listen():
         pubsub, deadline = client.pubsub(ignore_subscribe_messages=True), time.monotonic() + 60

@@ -31,7 +31,7 @@ The run state (`kvctl.cluster.state.process_registry`) has what must outlast a b
 `was_split` keep directories from being deleted, `forced_epoch` orders the forced topologies, and
 `proposed_epoch` shows which nodes joined after one.
 
-A *disregarded* disk is a different matter. The node finds by itself that a newer topology ignores
+A *disregarded* disk is a different matter. The node itself detects that a newer topology ignores
 what it did (`kvctl_node.topology.transitions.disregards`), whether or not it has a record.
 """
 

@@ -13,7 +13,7 @@ The rules make the merge equal to that of every replica's records:
 
 * A replica hashes a range in the turn in which it reads it, so the hash describes those records.
   The hash covers the entire range, and equal ranges are also equal in any part or prefix.
-* A hash stands in for records only if some response has records with the same hash. Otherwise, a
+* A hash substitutes for records only if some response has records with the same hash. Otherwise, a
   second round asks the replica for its own. This covers a replica that differs, and a sender that
   is silent, unreadable or too old to send hashes. The replica counts toward R only if it responds.
 * If any copy of a range differs, the matching replicas are read too. A merge of different objects
