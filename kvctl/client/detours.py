@@ -5,7 +5,9 @@ in the same data center, and never applies to scans or linearizable keys.
 
 Two overwrites of a key that are in flight through different coordinators can leave siblings. A
 write therefore follows any unanswered write of the same key. That holds in both directions: the key
-stays with a slow node, and it stays with the substitute after the slow node has recovered.
+stays with a slow node, and it stays with the substitute after the slow node has recovered. Of
+several unanswered writes, the newest decides, because the older ones move one by one as they time
+out, and the key would move with each.
 """
 
 from __future__ import annotations
@@ -25,25 +27,28 @@ class Detours:
         """Whether a node is slow or a key is pinned. If not, the router skips this object."""
         self._node_dcs = node_dcs
         self._slow_nodes: Collection[str] = ()
-        self._pinned: dict[bytes, list[Pending]] = {}
-        """The writes of each key that were unanswered at the last update, or submitted since."""
+        self._pinned: dict[bytes, dict[Pending, None]] = {}
+        """The writes of each key that were unanswered at the last update, or submitted since.
+
+        They are in the order of submission, which a retry does not change.
+        """
 
     def update(self, slow_nodes: Collection[str], in_flight: Collection[Pending]) -> None:
         """Bypass these nodes from now on, and unpin the keys that have no write in flight."""
         self._slow_nodes = slow_nodes
         if not (slow_nodes or self.is_active):
             return
-        pinned: dict[bytes, list[Pending]] = {}
+        pinned: dict[bytes, dict[Pending, None]] = {}
         for pending in in_flight:
             if self._must_pin(pending):
-                pinned.setdefault(pending.key, []).append(pending)
+                pinned.setdefault(pending.key, {})[pending] = None
         self._pinned = pinned
         self.is_active = bool(slow_nodes or pinned)
 
     def pin(self, pending: Pending) -> None:
         """If `pending` is a write, make later writes of its key follow it until it is done."""
         if self._must_pin(pending):
-            self._pinned.setdefault(pending.key, []).append(pending)
+            self._pinned.setdefault(pending.key, {})[pending] = None
 
     def _must_pin(self, pending: Pending) -> bool:
         return pending.writes and (bool(self._slow_nodes) or pending.key in self._pinned)
@@ -53,7 +58,7 @@ class Detours:
         if pending.is_linearizable or type(pending.request) is ClientScan:
             return tuple(replicas)
         if pending.writes:
-            for earlier in self._pinned.get(pending.key, ()):
+            for earlier in reversed(self._pinned.get(pending.key, {})):
                 if earlier is not pending and not earlier.done:
                     for replica in replicas:
                         if replica.name == earlier.node:
