@@ -159,7 +159,10 @@ class Backpressure:
         if primaries & replied != primaries & receivers:
             return True  # A primary has failed, or has taken over from a fallback node.
         fallbacks = set(self._topology.members) - primaries
-        return not (primaries <= replied or fallbacks <= self._usable.keys())
+        if not fallbacks <= self._usable.keys():
+            return not primaries <= replied
+        # A fallback node that replaced a primary during a brief outage is no longer read.
+        return primaries <= replied and any(self._usable[name].hints for name in fallbacks)
 
     def confirming_quorum(self, result: GetResult) -> int | None:
         """Return the R at which a blocking read proves that a write quorum holds what it returns.

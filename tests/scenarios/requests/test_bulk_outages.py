@@ -102,7 +102,7 @@ COMMANDS = {"load": prepare_load, "restore": prepare_restore, "delete": prepare_
 
 
 def schedule_fault(disks, rng, fault):
-    """Make one node fail, and return a function that ends the fault if it is still active."""
+    """Make one node fail. Return functions that cancel a future fault, and end an active one."""
     cluster, name = disks.cluster, rng.choice(sorted(disks.cluster.hosts))
     begin, end = {
         "none": (Mock(), Mock()),
@@ -117,6 +117,10 @@ def schedule_fault(disks, rng, fault):
         while len(steps) > remaining:
             steps.pop()(name)
 
+    def cancel():
+        if len(steps) == 2:
+            steps.clear()
+
     if fault == "down":
         advance_to(1)
         cluster.run_for(6)
@@ -124,7 +128,16 @@ def schedule_fault(disks, rng, fault):
         after_s = rng.uniform(0, rng.choice([0.02, 0.3]))
         cluster.time.after(after_s, lambda: advance_to(1))
         cluster.time.after(after_s + rng.choice([0.05, 3, 1000]), lambda: advance_to(0))
-    return lambda: advance_to(0)
+    return cancel, lambda: advance_to(0)
+
+
+def has_overwrite_without_read_quorum(disks):
+    """Return whether a sloppy quorum acknowledged an overwrite that only one primary had seen.
+
+    Such a write can miss the current version, whichever client sends it.
+    """
+    replies = [put.reply for put in disks.client.remembered if put.overwrites and put.reply]
+    return any(reply.hinted and len(reply.acked) - len(reply.hinted) < 2 for reply in replies)
 
 
 def run_seed(seed, monkeypatch, directory):
@@ -137,14 +150,16 @@ def run_seed(seed, monkeypatch, directory):
     disks.cluster.rules.clear()  # Deliver hints.
     with disks.driver:
         run, expected = COMMANDS[command](disks, rng, directory)
-        end_fault = schedule_fault(disks, rng, fault)
+        cancel_fault, end_fault = schedule_fault(disks, rng, fault)
         disks.add_backlog(rng.sample(sorted(disks.cluster.hosts), nodes - 1), 0, rng.random() / 4)
         disks.add_random_backlogs(rng)
+        disks.client.remember(100_000)
         try:
             code = run()
         except StoreError as error:
             code = exit_code_of(error)
-        if code == ExitCode.DONE:
+        if code == ExitCode.DONE and not has_overwrite_without_read_quorum(disks):
+            cancel_fault()
             if fault in ("none", "down", "kill"):  # A write quorum outlives one node.
                 assert contents_without_a_node(disks, rng) == expected
             end_fault()
@@ -178,6 +193,11 @@ def contents_without_a_node(disks, rng):
 @pytest.mark.parametrize("seed", range(120))
 def test_exit_code_0_means_that_each_key_ends_as_the_input_says(seed, monkeypatch, tmp_path):
     run_seed(seed, monkeypatch, tmp_path)
+
+
+@pytest.mark.parametrize("seed", [40236, 41551], ids=["load", "restore"])
+def test_a_first_attempt_on_a_former_fallback_node_stays_indeterminate(seed, monkeypatch, tmp_path):
+    assert run_seed(seed, monkeypatch, tmp_path)[-1] == ExitCode.INDETERMINATE
 
 
 def fail_during_wait(disks, name, fault):
