@@ -415,7 +415,8 @@ class Client(BaseClient, KeyValueClient):
         from kvctl.client.batch import Batch  # noqa: PLC0415 - keeps `kvctl get` fast
 
         self._loop.refresher.start()
-        self._loop.refresher.wait_for_topology()
+        if not self._loop.refresher.is_current:  # A routine refresh may be waiting for a slow node.
+            self._loop.refresher.wait_for_topology()
         return Batch(
             self._loop,
             self._builder,

@@ -53,6 +53,7 @@ def test_client_that_cancels_its_gets_leaves_a_paused_node(interface, cancel_aft
         pytest.param(301903, id="an older fence expires after a recovery"),
         pytest.param(300705, id="a hedge ends the call before the verdict"),
         pytest.param(400424, id="a write follows the newest unanswered one"),
+        pytest.param(500921, id="a batch does not wait for a topology refresh"),
     ],
 )
 def test_seed_that_once_failed(seed):
