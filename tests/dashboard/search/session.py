@@ -11,6 +11,7 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 from unittest import mock
 
+import pytest
 from textual import events
 from textual.worker import WorkerFailed
 
@@ -215,3 +216,10 @@ def shrink(crash: Crash) -> Crash:
         length *= 3
     minimize(smallest.steps, still_crashes)
     return smallest
+
+
+def check(crash: Crash | None) -> None:
+    """Fail the test if there was a crash, and show the fewest steps that cause it."""
+    if crash is not None:
+        is_deterministic = crash.case.target in SIMULATED_TARGETS
+        pytest.fail(str(shrink(crash) if is_deterministic else crash), pytrace=False)

@@ -1,4 +1,4 @@
-"""The search for crashes, at the size that each tier can afford, and proof that it finds them."""
+"""The seeded explorer, at the size that each tier can afford, and proof that it finds crashes."""
 
 from __future__ import annotations
 
@@ -12,45 +12,10 @@ from kvctl.dashboard.widgets.hinted_key_table import HintedKeyTable
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 from tests.cluster.engines.contract_clusters import skip_without_cassandra
 from tests.dashboard.search.explorer import choose_case, explore
-from tests.dashboard.search.sample_keys import SAMPLES_BY_NAME
-from tests.dashboard.search.session import Case, Crash, replay_steps, run_steps, shrink
-from tests.dashboard.search.sweep import PAGES, START, sweep
-from tests.dashboard.search.targets import SIMULATED_TARGETS, STARTS
+from tests.dashboard.search.session import check, replay_steps, shrink
+from tests.dashboard.search.targets import STARTS
 
 pytestmark = pytest.mark.slow
-
-
-def check(crash: Crash | None) -> None:
-    if crash is not None:
-        is_deterministic = crash.case.target in SIMULATED_TARGETS
-        pytest.fail(str(shrink(crash) if is_deterministic else crash), pytrace=False)
-
-
-def sweep_samples(target: str, *names: str, **options: object) -> Crash | None:
-    def steps(app):
-        for name in names:
-            yield from sweep(app, SAMPLES_BY_NAME[name], **options)
-
-    return run_steps(Case(target, START, names), steps)
-
-
-@pytest.mark.sample("absent", ci=("markup", "deleted", "set", "long"))
-@pytest.mark.parametrize("name", SAMPLES_BY_NAME)
-def test_sweep_of_the_pages_about_one_key(name: str) -> None:
-    check(sweep_samples("lab", name, pages=PAGES[:2], every_key=False))
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("target", ["lab", "replay", "live"])
-def test_sweep_of_every_binding(target: str) -> None:
-    """Each run takes another sample, because a sweep of them all takes half an hour."""
-    check(sweep_samples(target, secrets.choice(list(SAMPLES_BY_NAME)), every_key=True))
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("target", ["lab", "replay", "live"])
-def test_sweep_of_every_kind_of_key(target: str) -> None:
-    check(sweep_samples(target, *SAMPLES_BY_NAME, every_key=False))
 
 
 @pytest.mark.sample("lab-empty", "replay-partition", ci=("lab-two-dcs", "live-dead-nodes"))
