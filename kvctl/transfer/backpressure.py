@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeVar
 
 from kvctl.text.node_names import summarize_list
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from kvctl.client import Client, GetResult
     from kvctl.client.request import PendingGet
     from kvctl.client.topology import ClusterMap
+    from kvctl.transfer.unknown_attempt import UnknownAttempt
 
 WAIT_MAX_S = 120.0
 """How long a write is repeated after its first failure."""
@@ -138,31 +139,25 @@ class Backpressure:
             keys = [key for key in keys if reads[key].error is not None]
         return reads
 
-    def may_have_missed(
-        self, result: GetResult, receivers: Set[str], rejected_by: Set[str] = frozenset()
-    ) -> bool:
-        """Return whether a read may have missed a write that was sent to `receivers`.
-
-        Those in `rejected_by` have replied that they did not store it.
+    def may_have_missed(self, result: GetResult, attempt: UnknownAttempt) -> bool:
+        """Return whether a read may have missed an attempt.
 
         A write is stored first on its coordinator, which is normally one of the receivers. A client
         turns to other nodes only after the running primary replicas, and such a node forwards the
         write to one of those, or to a fallback node. Raise `StoreError` if no node responds.
         """
-        replied = set(result.replied)
+        receivers, replied = attempt.receivers, set(result.replied)
         if receivers <= replied:
             return False
         self._topology = self._topology or self._client.describe()
         primaries = set(self._topology.owners_of(result.key))
-        if receivers - rejected_by <= primaries & replied:
+        if receivers - attempt.rejected_by <= primaries & replied:
             return False
         if primaries & replied != primaries & receivers:
             return True  # A primary has failed, or has taken over from a fallback node.
-        fallbacks = set(self._topology.members) - primaries
-        if not fallbacks <= self._usable.keys():
-            return not primaries <= replied
-        # A fallback node that replaced a primary during a brief outage is no longer read.
-        return primaries <= replied and any(self._usable[name].hints for name in fallbacks)
+        if primaries <= replied:
+            return not attempt.was_read  # A fallback may have replaced a primary that is back.
+        return not set(self._topology.members) - primaries <= self._usable.keys()
 
     def confirming_quorum(self, result: GetResult) -> int | None:
         """Return the R at which a blocking read proves that a write quorum holds what it returns.

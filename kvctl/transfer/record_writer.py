@@ -20,6 +20,7 @@ from kvctl.transfer.backpressure import BACKPRESSURE_ERRORS, Backpressure
 from kvctl.transfer.load_tally import LoadTally
 from kvctl.transfer.outage import OutageDetector, StalledError, join_hints
 from kvctl.transfer.record_writes import RecordWrite
+from kvctl.transfer.unknown_attempt import UnknownAttempt
 from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:
@@ -102,9 +103,11 @@ class RecordWriter:
     def _send_again(self, write: RecordWrite, read: PendingGet) -> None:
         assert isinstance(self.batch, Batch) and self._backpressure is not None
         current = read.result()
+        for attempt in write.unknown_attempts:
+            attempt.on_read(current)
         write.may_leave_sibling = not read.is_linearizable and any(
-            self._backpressure.may_have_missed(current, receivers, rejected_by)
-            for receivers, rejected_by in write.indeterminate_at
+            self._backpressure.may_have_missed(current, attempt)
+            for attempt in write.unknown_attempts
         )
         if not write.can_keep(current):
             write.send_again(self.batch, read, partial(self._on_done, write))
@@ -130,9 +133,7 @@ class RecordWriter:
                 self._succeed(write)
             return
         if isinstance(error, IndeterminateError) and isinstance(request, Pending):
-            receivers = (request.node, request.unanswered_by, *request.avoided)
-            rejected_by = frozenset(request.avoided) - {request.unanswered_by, *request.late}
-            write.indeterminate_at += ((frozenset(filter(None, receivers)), rejected_by),)
+            write.unknown_attempts += (UnknownAttempt(request),)
         outage.on_failure(error)
         is_stalled = outage.is_stalled(request)
         if self._backpressure is None:

@@ -14,6 +14,7 @@ from kvctl_node.errors import IndeterminateError, StoreError
 if TYPE_CHECKING:
     from kvctl.client.batch_protocols import OnWrite, WriteBatch
     from kvctl.client.request import PendingGet
+    from kvctl.transfer.unknown_attempt import UnknownAttempt
 
 ROOM_POLL_S = 0.001
 """How often a sibling checks for room. It is sent only if the one before it has not failed."""
@@ -34,8 +35,8 @@ class RecordWrite(ABC):
     failed = False
     """Whether the current attempt has failed."""
     is_repeated = False
-    indeterminate_at: tuple[tuple[frozenset[str], frozenset[str]], ...] = ()
-    """For each request whose outcome is unknown, its receivers, and those that rejected it."""
+    unknown_attempts: tuple[UnknownAttempt, ...] = ()
+    """The requests whose outcome is unknown."""
     may_leave_sibling = False
     """Whether the current attempt may not replace one of those requests."""
 

@@ -96,6 +96,7 @@ _CLIENT_CODE = (
     "transfer/record_queue.py",
     "transfer/record_writer.py",
     "transfer/record_writes.py",
+    "transfer/unknown_attempt.py",
     "transfer/restore.py",
 )
 """The code that writes or deletes data, retries a request, or decides an exit code or a verdict."""

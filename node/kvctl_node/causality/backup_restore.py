@@ -96,6 +96,12 @@ def has_data_types(content: bytes | None) -> bool:
         return False  # `restore_object` reports the error.
 
 
+def restore_tag(request: tuple[int, int]) -> str:
+    """Return the suffix of the actors that a restore request with this ID creates."""
+    client, sequence = request
+    return f"{RESTORED}{client:x}.{sequence:x}"
+
+
 def restore_object(
     content: bytes | None,
     seen: CausalContext,
@@ -118,8 +124,7 @@ def restore_object(
         raise InvalidRequestError(f"cannot restore the record: {problem}")
     if any(backup.expires_ms) and not allow_expiry:
         raise InvalidRequestError("cannot restore the record: its expiry requires an expiring put")
-    client, sequence = request
-    tag = f"{RESTORED}{client:x}.{sequence:x}"
+    tag = restore_tag(request)
     vector = sorted((node + tag, count, stamp_ms) for node, count in backup.version.items())
     siblings = [
         Sibling(node + tag, count, value, tail=_tail(expires_ms, kind))

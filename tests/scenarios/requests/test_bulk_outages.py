@@ -200,6 +200,11 @@ def test_a_first_attempt_on_a_former_fallback_node_stays_indeterminate(seed, mon
     assert run_seed(seed, monkeypatch, tmp_path)[-1] == ExitCode.INDETERMINATE
 
 
+@pytest.mark.parametrize("seed", [50505, 50670], ids=["load", "restore"])
+def test_a_first_attempt_that_was_forwarded_to_a_primary_is_replaced(seed, monkeypatch, tmp_path):
+    assert run_seed(seed, monkeypatch, tmp_path)[-1] == ExitCode.DONE
+
+
 def fail_during_wait(disks, name, fault):
     """Let only one node store writes for a second, and make it fail once the command waits."""
     disks.add_backlog(set(disks.cluster.hosts) - {name}, 0, 1)

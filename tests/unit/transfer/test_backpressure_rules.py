@@ -251,9 +251,18 @@ def test_a_read_may_miss_a_write_unless_it_includes_the_coordinator(
 ):
     nodes.down = set(down.split())
     nodes.add_backlog(1, "n2")
-    result, sent_to = SimpleNamespace(key=b"k", replied=replied.split()), set(receivers.split())
-    missed = nodes.while_repeating(lambda waiting: waiting.may_have_missed(result, sent_to))
+    result = SimpleNamespace(key=b"k", replied=replied.split())
+    attempt = SimpleNamespace(receivers=set(receivers.split()), rejected_by=set(), was_read=True)
+    missed = nodes.while_repeating(lambda waiting: waiting.may_have_missed(result, attempt))
     assert missed == expected
+
+
+def test_a_write_that_no_primary_holds_may_be_on_a_fallback(nodes):
+    nodes.add_backlog(1, "n2")
+    primaries = {"n1", "n2", "n3"}
+    result = SimpleNamespace(key=b"k", replied=primaries)
+    attempt = SimpleNamespace(receivers={*primaries, "n4"}, rejected_by=primaries, was_read=False)
+    assert nodes.while_repeating(lambda waiting: waiting.may_have_missed(result, attempt))
 
 
 @pytest.mark.parametrize(
