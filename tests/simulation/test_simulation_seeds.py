@@ -38,6 +38,11 @@ def test_search_finds_no_violation_and_injects_every_fault() -> None:
     assert fired == set(Fault)
 
 
+@pytest.mark.ci
+def test_an_overwrite_that_waits_for_a_successor_until_its_deadline_blames_no_replica() -> None:
+    assert run_options(draw_options(16100773)).violation is None
+
+
 @pytest.mark.long
 def test_seed_replays_identically_under_another_hash_seed() -> None:
     options = draw_options(3, MODES.keys() - {"dc"})

@@ -228,7 +228,10 @@ class PutCoordinator(RequestCoordinator):
             [primary for node, primary in targets if self._quorum.is_waiting_for(node)]
         )
         store_local_hints(self.here, unresponsive, self._partition, self._request.key, now)
-        if not self.answered:
+        if self._state is _SUPERSEDING and self.id & ROUND_BITS:
+            # The rounds repeat until the deadline, so the last one is no replica's fault.
+            self.respond(put_responses.not_replaced(self.origin.request_id))
+        elif not self.answered:
             self._fail_replicating()
         self.done = True
 
