@@ -168,3 +168,11 @@ def test_corrupt_record_is_reported_and_starts_no_node(sh: Shell) -> None:
     assert str(path) in sh("doctor", code=1)
     path.unlink()
     sh("up")
+
+
+def test_reset_erases_a_corrupt_record(sh: Shell) -> None:
+    sh("up -n 1")
+    cluster = kvctl.Cluster(name="default")
+    (cluster.directory.path / "removals.json").write_text("{")
+    cluster.reset()
+    sh("put k v")
