@@ -7,7 +7,7 @@ decodes the object, folds its vector clock or builds a context token only when t
 from __future__ import annotations
 
 import base64
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import Any, ClassVar, Literal, NamedTuple, NoReturn, Self
 
 from kvctl.errors import ConflictError
@@ -485,10 +485,16 @@ def plain_value(result: object) -> bytes | None:
     return live[0].value if len(live) == 1 and type(live[0].tail) is int else None
 
 
-def merge_context(result: GetResult, context: str) -> str:
-    """Return a causal context that covers a read's versions, and those that `context` covers."""
+def cover_requests(result: GetResult, context: str, requests: Container[tuple[int, int]]) -> str:
+    """Extend a causal context to the versions of a read that requests with these IDs wrote."""
     seen = decode_token(token_from_text(context), cluster_id=result._cluster_id, key=result.key)
-    return result._token(result._decoded_object().context.union(seen))
+    stored = result._decoded_object()
+    entries = (*stored.context.detached, *stored.context.vector)
+    stamps_ms = {actor: at_ms for actor, _, at_ms in entries}
+    for sibling in stored.siblings:
+        if sibling.request in requests:
+            seen = seen.with_dot(sibling.actor, sibling.counter, stamps_ms[sibling.actor])
+    return result._token(seen)
 
 
 def stored_object(result: GetResult) -> StoredObject:

@@ -118,7 +118,7 @@ class Backpressure:
         """Let the next `repeat` also consider the backlogs since a request was sent ahead."""
         self._since_s = min(self._since_s, sent_s)
 
-    def read_replicas(self, keys: Sequence[Key]) -> dict[Key, PendingGet]:
+    def read_replicas(self, keys: Sequence[Key], repair: str = "blocking") -> dict[Key, PendingGet]:
         """Read keys from all replicas that can answer, and return the finished reads.
 
         Call this method and the next two only from the `write` function of `repeat`.
@@ -135,7 +135,7 @@ class Backpressure:
                     if self._client.is_linearizable(key):
                         reads[key] = batch.get(key)
                     else:
-                        reads[key] = batch.get(key, r=r, repair="blocking")
+                        reads[key] = batch.get(key, r=r, repair=repair)
             keys = [key for key in keys if reads[key].error is not None]
         return reads
 

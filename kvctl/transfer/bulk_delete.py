@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from kvctl.client.results import merge_context
+from kvctl.client import Pending
+from kvctl.client.results import cover_requests
 from kvctl.transfer.backpressure import Backpressure
+from kvctl.transfer.unknown_attempt import request_id
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, StoreError
 
@@ -27,41 +29,37 @@ def delete_keys(
 ) -> dict[bytes, StoreError]:
     """Delete each key with its causal context, and return the errors of those that failed.
 
-    A repeated delete removes no value that was written since the scan. It also replaces the
-    tombstone of an earlier attempt. That may be on a single replica, where the next write of the
-    key would miss it, and later conflict with it.
+    A repeated delete removes nothing that another client has written since the scan. It does
+    replace the tombstone of an earlier attempt, if a read can find it. That tombstone may be on a
+    single replica, where the next write of the key would miss it, and later conflict with it.
 
     A delete without a context is repeated only if it was rejected, because it could otherwise also
     delete a lock that was taken after its first attempt.
     """
-    indeterminate: set[bytes] = set()
+    contexts = dict(contexts)
+    unknown_attempts: dict[bytes, list[tuple[int, int]]] = {}
 
-    def delete(chosen: Mapping[bytes, str | None]) -> dict[bytes, StoreError]:
+    def delete(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         requests: list[BatchRequest] = []
         with client.batch() as batch:
-            for key, context in chosen.items():
-                with_context: WriteOptions = {**options, "context": context}
+            for key in keys:
+                with_context: WriteOptions = {**options, "context": contexts[key]}
                 requests.append(batch.delete(key, **with_context))
-        errors = {request.key: request.error for request in requests if request.error is not None}
-        indeterminate.update(key for key in errors if isinstance(errors[key], IndeterminateError))
-        return errors
+        for request in requests:
+            if isinstance(request.error, IndeterminateError) and isinstance(request, Pending):
+                unknown_attempts.setdefault(request.key, []).append(request_id(request))
+        return {request.key: request.error for request in requests if request.error is not None}
 
     def delete_again(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         assert backpressure is not None
-        chosen = {key: contexts[key] for key in keys}
-        errors: dict[bytes, StoreError] = {}
-        reads = backpressure.read_replicas([key for key in keys if key in indeterminate])
-        for key, read in reads.items():
-            context = chosen.pop(key)
-            assert context is not None
-            if read.error is not None:
-                errors[key] = read.error
-            else:
-                current = read.result()
-                chosen[key] = context if current.found else merge_context(current, context)
-        return errors | delete(chosen)
+        attempted = [key for key in keys if key in unknown_attempts]
+        # A backlog can fail a blocking repair. If even this read fails, the delete is still sent.
+        for key, read in backpressure.read_replicas(attempted, repair="async").items():
+            if read.error is None and (context := contexts[key]) is not None:
+                contexts[key] = cover_requests(read.result(), context, unknown_attempts[key])
+        return delete(keys)
 
-    errors = delete(contexts)
+    errors = delete(list(contexts))
     if backpressure is None:
         return errors
     return backpressure.repeat(

@@ -8,12 +8,17 @@ from kvctl_node.causality.backup_restore import restore_tag
 from kvctl_node.protocol.client_messages import ClientPut
 
 
+def request_id(write: Pending) -> tuple[int, int]:
+    """Return the ID that a write's version has as `Sibling.request`."""
+    assert isinstance(write.request, ClientPut)
+    return write.request.client, write.request.sequence
+
+
 class UnknownAttempt:
     """A write that may be stored on a single node."""
 
     def __init__(self, pending: Pending) -> None:
-        assert isinstance(pending.request, ClientPut)
-        self._id = pending.request.client, pending.request.sequence
+        self._id = request_id(pending)
         self.receivers = set(filter(None, (pending.node, pending.unanswered_by, *pending.avoided)))
         self.rejected_by = set(pending.avoided) - {pending.unanswered_by, *pending.late}
         """The receivers that have replied that they did not store the write."""

@@ -330,6 +330,17 @@ def test_a_repeated_delete_keeps_a_value_that_was_written_since_the_scan(disks):
     assert b"newer" in disks.client.get("k0", r="all").values
 
 
+def test_a_delete_is_repeated_even_if_its_first_attempt_cannot_be_read(disks):
+    disks.load(plain_records(3))
+    results = list(disks.client.scan())
+    disks.add_backlog(["n2", "n3"], 0, 1)
+    backpressure = disks.backpressure()
+    failed_read = Mock(error=StoreError("too few replicas"))
+    backpressure.read_replicas = lambda keys, repair: dict.fromkeys(keys, failed_read)
+    assert delete_scanned(disks.client, results, backpressure=backpressure) == 3
+    assert disks.settled_results() == []
+
+
 def search(seeds):
     """Run the seeds, print those that fail and a count of each outcome, and return an exit code."""
     outcomes, has_failed = Counter(), False
