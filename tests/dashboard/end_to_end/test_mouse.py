@@ -38,7 +38,7 @@ def play_story(terminal: Terminal, cluster: Cluster, look: Callable[[str], None]
 
     terminal.click("1:overview")
     choose("K    kill n2")
-    see("killed", "n2 is down", "was killed")
+    see("killed", "n2 is down", "killed by")
     terminal.click("R start")
     see("started", "started n2", "nodes are up")
 
