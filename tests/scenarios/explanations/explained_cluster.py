@@ -21,7 +21,7 @@ from kvctl_node.core.node import Node
 from kvctl_node.errors import CorruptRecordError, StoreError
 from kvctl_node.ports import Arrivals
 from kvctl_node.protocol.admin_messages import AdminCommand
-from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone
+from kvctl_node.protocol.client_messages import ClientGet, Failed, GetDone, PutDone
 from kvctl_node.protocol.peer_messages import ForwardReply, RelayedPut
 from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
@@ -49,7 +49,10 @@ class Turn:
     after: StoredObject = EMPTY_OBJECT
     sent: list[tuple[str, Any]] = field(default_factory=list)
     responses: list[PutDone | GetDone | Failed] = field(default_factory=list)
-    """The responses to clients, including those sent through a forwarding node."""
+    """The responses to clients, including those sent through a forwarding node.
+
+    Responses to the client's health checks are left out.
+    """
 
 
 class Explained(NamedTuple):
@@ -77,6 +80,7 @@ class ExplainedCluster(SimulatedCluster):
     _turns: list[Turn] | None = None
 
     def __init__(self, *arguments: Any, seed: int = 0, **options: Any) -> None:
+        self._health_checks: set[int] = set()
         super().__init__(*arguments, seed=seed, **options)
         self.driver = Driver(self, seed)
         self.client = self.driver.client("client", timeout_s=TIMEOUT_S)
@@ -135,6 +139,12 @@ class ExplainedCluster(SimulatedCluster):
         return self.explain("write", lambda client: client.put(KEY, value, via=via, **options))
 
     def _turn(self, host: Host, arrivals: Arrivals) -> None:
+        self._health_checks.update(
+            request.id
+            for _, requests in arrivals.requests
+            for request in requests
+            if isinstance(request, ClientGet) and request.key != KEY
+        )
         if self._turns is None:
             super()._turn(host, arrivals)
             return
@@ -167,5 +177,6 @@ class ExplainedCluster(SimulatedCluster):
                 for replies in node.outbox.to_clients.values()
                 for reply in replies
                 if isinstance(reply, PutDone | GetDone | Failed)
+                and reply.id not in self._health_checks
             ]
         super().flush(host, node, destinations_max)
