@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from textual.app import ComposeResult
 from textual.containers import Container
 
-from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX, ClusterView
+from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX, ClusterView, HintQueueView
 from kvctl.analysis.hinted_keys import HintedKeys
 from kvctl.cluster.hint_states import HintState
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem, node_menu_items
@@ -252,15 +252,21 @@ def describe_no_hints(context: RenderContext) -> str:
     return f"no hints on the responding nodes; {silence}" if silence else "no pending hints"
 
 
+def _describe_drain(history: HintQueueView) -> str:
+    """Return the peak length of an empty queue, and the time that it took to drain, if known."""
+    peak_ms, peak = history.peak
+    if not any(peak_ms < at_ms < history.at_ms for at_ms, _ in history.told):
+        return f"peak {peak.count}"  # The time would only be that between two polls.
+    return f"{peak.count} in {format_age(history.at_ms - peak_ms)}"
+
+
 def _row(context: RenderContext, key: str, queue: QueueStatus, sparkline: str) -> Row:
     """Build the row for a queue, which is marked as stale if its holder is not responding."""
     history = queue.history
     latest, since_ms = history.latest, max(0, context.now_ms - history.at_ms)
     if not queue.pending:
-        peak_ms, peak = history.peak
-        summary = f"{peak.count} in {format_age(history.at_ms - peak_ms)}"
         names = (Cell(queue.holder, DIM), Cell(queue.target, DIM))
-        others = (Cell(text, DIM) for text in ("0", *"----", summary))
+        others = (Cell(text, DIM) for text in ("0", *"----", _describe_drain(history)))
         return Row(key, (*names, Cell(queue.state, OK), *others))
     if queue.state == HintState.STALE:
         sizes = (format_count(latest.count), format_compact_bytes(latest.bytes))

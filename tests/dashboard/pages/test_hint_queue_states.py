@@ -7,10 +7,13 @@ import re
 import pytest
 
 from kvctl.analysis.cluster_view.observation import Observation
+from kvctl.analysis.cluster_view.snapshot import HintQueueView
 from kvctl.dashboard.actions.context_menu import node_menu_items
+from kvctl.dashboard.pages.hints import _describe_drain
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.hinted_key_table import HintedKeyTable
 from kvctl.dashboard.widgets.load_chart import trend
+from kvctl_node.protocol.admin_messages import HintQueueRow
 from tests.dashboard.dashboard_pilot import Dashboard, FakeLookups, run_dashboard
 from tests.dashboard.pages.hostile_text import KEYS, misrendered_lines
 from tests.unit.analysis.cluster_view.scripted_cluster import (
@@ -60,7 +63,19 @@ def check_rows(dashboard: Dashboard) -> None:
     assert [row.key for row in rows] == ["n2 n1", "n3 n5", "n4 n1", "n5 n1", "n1 n2"]
     assert [row.cells[2].style for row in rows] == [OK, BAD, f"bold {WARN}", DIM, OK]
     plots = [row.cells[-1].text.strip() for row in rows]
-    assert plots[1].endswith(trend([50, 44], 2, 90)) and plots[3:] == ["", "70 in 2.0s"]
+    assert plots[1].endswith(trend([50, 44], 2, 90)) and plots[3:] == ["", "peak 70"]
+
+
+def test_drain_time_is_shown_only_if_a_poll_saw_the_queue_shrink() -> None:
+    def summary(*counts: int) -> str:
+        told = tuple(
+            (2000 * index, HintQueueRow(target="n2", count=count))
+            for index, count in enumerate(counts)
+        )
+        return _describe_drain(HintQueueView("n1", told))
+
+    assert summary(1, 1, 1, 0) == "peak 1"
+    assert summary(70, 70, 30, 0) == "70 in 4.0s"
 
 
 def test_each_state_of_a_queue_has_its_own_figures_and_actions() -> None:
