@@ -64,7 +64,7 @@ def erase_cluster(state: LockedState, quorum: QuorumConfig | None) -> None:
         for name in state.config.names:
             _empty_directory(state, name)
         _erase_lost_found(state)
-        state.directory.save_removals({})  # No node runs, and the record may be unreadable.
+        state.record_removals({})
     config = replace(state.config, members_changed=False)
     if quorum is not None:
         n = config.quorum.n  # It follows the number of members in a small cluster.

@@ -8,7 +8,7 @@ therefore reflects what it had done so far.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import Any
 
@@ -86,7 +86,9 @@ class LockedState:
 
         A running node reads the record only ten times per second.
         """
-        released = (self.removals.keys() - removals.keys()) & set(self.config.names)
+        released = set(self.config.names) - removals.keys()
+        with suppress(ConfigError):  # A corrupt record is replaced, and may have listed any node.
+            released &= self.removals.keys()
         self.directory.save_removals(removals)
         for _ in poll(_RELEASE_TIMEOUT_S, every_s=_RELEASE_POLL_INTERVAL_S):
             if not any(snapshot.blocked for snapshot in self.query_running(released).values()):
