@@ -15,7 +15,7 @@ request was never sent.
 A node is *silent* after a timeout or a reset, and is then used only as a last resort. Handshakes
 and topology requests can succeed on a link that drops reads and writes, so only a timely response
 to a data request or a probe ends that state. Requests from before that response may still time out,
-but do not start the state again, or keys would move to and fro after a fault has ended.
+but do not start the state again, or routing would flap after a fault has ended.
 
 A node is *stopping* once it has said so in a rejection. It gets no more requests, but the channel
 stays open for the responses that it still owes.

@@ -390,19 +390,13 @@ class GetResult:
         for sibling in stored.siblings:  # They are sorted by dot.
             if TYPE_NAMES[sibling.type] == data_type:
                 first_kept.setdefault(sibling.actor, sibling.counter)
-        context = stored.context
-        stamps_ms = {actor: at_ms for actor, _, at_ms in (*context.detached, *context.vector)}
         vector = [
             (actor, limited, at_ms)
-            for actor, counter, at_ms in context.vector
+            for actor, counter, at_ms in stored.context.vector
             if (limited := min(counter, first_kept.get(actor, counter + 1) - 1))
         ]
-        others = [
-            (sibling.actor, sibling.counter, stamps_ms[sibling.actor])
-            for sibling in stored.siblings
-            if TYPE_NAMES[sibling.type] != data_type
-        ]
-        return self._token(CausalContext(tuple(vector)).union(CausalContext((), tuple(others))))
+        others = [sibling for sibling in stored.siblings if TYPE_NAMES[sibling.type] != data_type]
+        return self._token(_add_dots(CausalContext(tuple(vector)), others, stored))
 
     def to_json(self) -> dict[str, Any]:
         """Return the dict that `kvctl get -o json` prints (see `kvctl help json get`)."""
@@ -486,15 +480,21 @@ def plain_value(result: object) -> bytes | None:
 
 
 def cover_requests(result: GetResult, context: str, requests: Container[tuple[int, int]]) -> str:
-    """Extend a causal context to the versions of a read that requests with these IDs wrote."""
+    """Return `context`, extended to cover each version in `result` that one of `requests` wrote."""
     seen = decode_token(token_from_text(context), cluster_id=result._cluster_id, key=result.key)
     stored = result._decoded_object()
+    written = [sibling for sibling in stored.siblings if sibling.request in requests]
+    return result._token(_add_dots(seen, written, stored))
+
+
+def _add_dots(
+    context: CausalContext, siblings: Sequence[Sibling], stored: StoredObject
+) -> CausalContext:
+    """Return `context` with the dots of some of an object's siblings, and their timestamps."""
     entries = (*stored.context.detached, *stored.context.vector)
     stamps_ms = {actor: at_ms for actor, _, at_ms in entries}
-    for sibling in stored.siblings:
-        if sibling.request in requests:
-            seen = seen.with_dot(sibling.actor, sibling.counter, stamps_ms[sibling.actor])
-    return result._token(seen)
+    dots = tuple((item.actor, item.counter, stamps_ms[item.actor]) for item in siblings)
+    return context.union(CausalContext((), dots))
 
 
 def stored_object(result: GetResult) -> StoredObject:

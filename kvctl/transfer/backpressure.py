@@ -5,7 +5,7 @@ then see a rejection, and other coordinators an indeterminate outcome. The same 
 causes, such as a full disk or a missing quorum, so only the nodes' status decides whether a write
 is repeated: some node must have had a backlog, and enough nodes must be able to store a write.
 
-A repetition is a new request, and the earlier attempt may be stored on a single replica. To replace
+A retry is a new request, and the earlier attempt may be stored on a single replica. To replace
 that attempt instead of creating a sibling, a caller first reads all replicas (`read_replicas`).
 If that replica has failed in the meantime, the read cannot see the attempt (`may_have_missed`).
 """
@@ -43,7 +43,7 @@ Key = TypeVar("Key", str, bytes)
 
 
 class Backpressure:
-    """The repetitions of one bulk operation on the built-in store."""
+    """The retries of one bulk operation on the built-in store."""
 
     def __init__(
         self,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from kvctl.client import Pending
 from kvctl.client.results import cover_requests
 from kvctl.transfer.backpressure import Backpressure
-from kvctl.transfer.unknown_attempt import request_id
+from kvctl.transfer.unknown_attempt import UnknownAttempt
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, StoreError
 
@@ -37,7 +37,7 @@ def delete_keys(
     delete a lock that was taken after its first attempt.
     """
     contexts = dict(contexts)
-    unknown_attempts: dict[bytes, list[tuple[int, int]]] = {}
+    unknown_attempts: dict[bytes, list[UnknownAttempt]] = {}
 
     def delete(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         requests: list[BatchRequest] = []
@@ -47,7 +47,7 @@ def delete_keys(
                 requests.append(batch.delete(key, **with_context))
         for request in requests:
             if isinstance(request.error, IndeterminateError) and isinstance(request, Pending):
-                unknown_attempts.setdefault(request.key, []).append(request_id(request))
+                unknown_attempts.setdefault(request.key, []).append(UnknownAttempt(request))
         return {request.key: request.error for request in requests if request.error is not None}
 
     def delete_again(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
@@ -56,7 +56,8 @@ def delete_keys(
         # A backlog can fail a blocking repair. If even this read fails, the delete is still sent.
         for key, read in backpressure.read_replicas(attempted, repair="async").items():
             if read.error is None and (context := contexts[key]) is not None:
-                contexts[key] = cover_requests(read.result(), context, unknown_attempts[key])
+                requests = {attempt.request_id for attempt in unknown_attempts[key]}
+                contexts[key] = cover_requests(read.result(), context, requests)
         return delete(keys)
 
     errors = delete(list(contexts))

@@ -2,10 +2,10 @@
 
 With a `Backpressure`, a record that fails is not counted at once. The writer finishes the writes in
 flight, and repeats the whole record if a flush backlog explains the failure. Its caller must not
-start a record while another one for the key is `unfinished`, or a repetition could replace it.
+start a record while another one for the key is `unfinished`, or a retry could replace it.
 
-A repetition replaces only the attempts that a read can find. If the node that holds one has failed,
-the record is still written again, but is counted as indeterminate.
+A retry replaces only the attempts that a read can find. If the read may have missed one, the record
+is still written again, but is counted as indeterminate.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 
 _TOO_FEW_REPLICAS = "the record is stored on fewer replicas than the write quorum"
 _UNSEEN = (
-    "the record was stored, but a node that failed may hold an earlier attempt, which would "
-    "become a sibling"
+    "the record was stored, but a node that was not read may hold an earlier attempt, which "
+    "would become a sibling"
 )
 _UNSEEN_HINT = "when all nodes are up, run `kvctl repair`, then repeat this command"
 

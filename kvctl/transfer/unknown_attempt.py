@@ -1,4 +1,4 @@
-"""What a loader knows about a request whose outcome is unknown."""
+"""What a bulk operation knows about a request whose outcome is unknown."""
 
 from __future__ import annotations
 
@@ -8,17 +8,13 @@ from kvctl_node.causality.backup_restore import restore_tag
 from kvctl_node.protocol.client_messages import ClientPut
 
 
-def request_id(write: Pending) -> tuple[int, int]:
-    """Return the ID that a write's version has as `Sibling.request`."""
-    assert isinstance(write.request, ClientPut)
-    return write.request.client, write.request.sequence
-
-
 class UnknownAttempt:
     """A write that may be stored on a single node."""
 
     def __init__(self, pending: Pending) -> None:
-        self._id = request_id(pending)
+        assert isinstance(pending.request, ClientPut)
+        self.request_id = pending.request.client, pending.request.sequence
+        """The ID that the write's version has as `Sibling.request`."""
         self.receivers = set(filter(None, (pending.node, pending.unanswered_by, *pending.avoided)))
         self.rejected_by = set(pending.avoided) - {pending.unanswered_by, *pending.late}
         """The receivers that have replied that they did not store the write."""
@@ -27,8 +23,8 @@ class UnknownAttempt:
 
     def on_read(self, result: GetResult) -> None:
         """Record whether a read of the key has returned the write."""
-        tag = restore_tag(self._id)
+        tag = restore_tag(self.request_id)
         self.was_read |= any(
-            sibling.request == self._id or sibling.actor.endswith(tag)
+            sibling.request == self.request_id or sibling.actor.endswith(tag)
             for sibling in stored_object(result).siblings
         )
