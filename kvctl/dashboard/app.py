@@ -469,7 +469,7 @@ class KvctlApp(GuardedApp):
         await self.run_action(action, default_namespace=self.page)
 
     def action_create_conflict(self) -> None:
-        self.actions.submit(create_conflict(self.view, self.page.NAME))
+        self.actions.submit(create_conflict(self.view))
 
     def action_to_node(self, command: str) -> None:
         self.shortcuts.run_on_selected_node(command)

@@ -17,6 +17,7 @@ from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.widgets.narration_pane import Subject
 from kvctl.dashboard.widgets.prompt import PromptLine
+from kvctl.dashboard.widgets.status_bar import StatusBar
 
 PAGE_HISTORY_MAX = 20
 
@@ -81,6 +82,8 @@ class Navigator:
         selected = self.page.selected_node
         self.page = self._app.query_one(f"#page-{name}", Page)
         self._app.query_one("#pages", ContentSwitcher).current = self.page.id
+        page_key = next((key for key, page in self.pages.items() if page == name), "")
+        self._app.query_one(StatusBar).set_page_key(page_key)
         self.lookup_requested.set()
         self._repaint()  # The cursor can only move to a row that has been painted.
         self.page.focus_main_widget()

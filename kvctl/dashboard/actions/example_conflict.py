@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 KEY_PREFIX = "example:cart"
 ANCESTOR, UPDATES = b"milk", (b"milk\neggs", b"milk\nbread")
+SIBLINGS_HINT = "press 3 to see the siblings"
 
 
 def choose_coordinators(view: ClusterView, key: str) -> tuple[str | None, str | None]:
@@ -32,12 +33,7 @@ def choose_coordinators(view: ClusterView, key: str) -> tuple[str | None, str | 
     return (names[0], names[-1]) if names else (None, None)
 
 
-def siblings_hint(page: str) -> str:
-    """Say where to see the new siblings, unless the user is on that page."""
-    return "" if page == "conflicts" else "press 3 to see the siblings"
-
-
-def create_conflict(view: ClusterView, page: str = "") -> Action:
+def create_conflict(view: ClusterView) -> Action:
     """Build an action that writes a key, then updates it twice with the same causal context."""
 
     def perform(engine: Engine) -> ActionResult:
@@ -55,7 +51,7 @@ def create_conflict(view: ClusterView, page: str = "") -> Action:
         return ActionResult(
             f"wrote {key} twice, concurrently",
             _delete_example(key),
-            hint=siblings_hint(page),
+            hint=SIBLINGS_HINT,
         )
 
     return Action((), perform)

@@ -42,6 +42,7 @@ class StatusBar(WrappedText):
         self.display = not hides_if_empty
         self._current = ("", "", "", "")
         self._tip = ""
+        self._page_key = ""
         self._aging_timer: Timer | None = None
         self._shown_s = 0.0
         self._age_s = 0
@@ -78,6 +79,11 @@ class StatusBar(WrappedText):
         message, style, hint, command = self._current
         self.show_message(f"{text}; {message}" if message else text, style, hint, command)
 
+    def set_page_key(self, key: str) -> None:
+        """Hide any advice to press `key`, which opens the page that is now on display."""
+        self._page_key = key
+        self.on_resize()
+
     @property
     def message(self) -> str:
         """The message on display, without its hint and command."""
@@ -93,6 +99,8 @@ class StatusBar(WrappedText):
     def on_resize(self) -> None:
         """Wrap the message for the new width."""
         message, style, hint, command = self._current
+        followed = f"press {self._page_key} "
+        hint = "; ".join(part for part in hint.split("; ") if not part.startswith(followed))
         is_advice = style == DIM or message == _TIP  # Only an outcome has an age.
         if message and self._age_s and not is_advice:
             message += f" ({self._age_s}s ago)"

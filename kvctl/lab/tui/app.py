@@ -13,7 +13,7 @@ from textual.binding import Binding, BindingType
 from textual.events import Paste
 
 from kvctl.dashboard.actions.controller import ActionRunner
-from kvctl.dashboard.actions.example_conflict import KEY_PREFIX, choose_coordinators, siblings_hint
+from kvctl.dashboard.actions.example_conflict import KEY_PREFIX, SIBLINGS_HINT, choose_coordinators
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.export import write_new_file
@@ -167,7 +167,7 @@ class LabApp(KvctlApp):
         for line in (*lines, "settle"):
             if not self.steps.try_take(line):
                 return
-        self.status.show(f"wrote {key} twice, concurrently", hint=siblings_hint(self.page.NAME))
+        self.status.show(f"wrote {key} twice, concurrently", hint=SIBLINGS_HINT)
 
     def action_traffic(self) -> None:
         self.status.show(

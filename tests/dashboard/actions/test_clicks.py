@@ -46,6 +46,18 @@ def test_advice_about_a_node_acts_on_that_node_whichever_is_selected() -> None:
     run_dashboard(scenario, *all_up(), no_response("n2", NOW_MS), size=(80, 24))
 
 
+def test_advice_to_open_a_page_is_hidden_on_that_page() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.show_status("wrote k", hint="press 3 to see it; press U to undo")
+        await dashboard.click("press 3")
+        await dashboard.until(lambda: dashboard.app.page.NAME == "conflicts")
+        assert "press 3" not in dashboard.notice and "press U" in dashboard.notice
+        await dashboard.press("1")
+        assert "press 3" in dashboard.notice
+
+    run_dashboard(scenario, *all_up(), size=(80, 24))
+
+
 def test_menus_open_and_close_with_the_mouse() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.click("■ n3", button=3)
