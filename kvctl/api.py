@@ -57,8 +57,8 @@ from kvctl.schemas.settings import QuorumChange
 from kvctl.schemas.storage import StorageDocument
 from kvctl.text.durations import parse_milliseconds, parse_offset
 from kvctl.transfer import backup as backups
-from kvctl.transfer.backpressure import Backpressure
 from kvctl.transfer.restore import Restorer
+from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError

@@ -136,9 +136,9 @@ MODULES: dict[str, str] = {
     "kvctl.cluster.replicas.comparisons": "kvctl.cluster.repair_sessions",
     "kvctl.cluster.replicas.records": "",
     "kvctl.cluster.replicas.records.backups": "kvctl.transfer.backup",
-    "kvctl.cluster.replicas.records.loading": "kvctl.transfer.loader",
-    "kvctl.cluster.replicas.records.read_ahead": "kvctl.transfer.token_sort",
-    "kvctl.cluster.replicas.records.record_lines": "kvctl.transfer.jsonl",
+    "kvctl.cluster.replicas.records.loading": "kvctl.transfer.writes.loader",
+    "kvctl.cluster.replicas.records.read_ahead": "kvctl.transfer.writes.token_sort",
+    "kvctl.cluster.replicas.records.record_lines": "kvctl.transfer.formats.jsonl",
     "kvctl.cluster.replicas.replicas": "kvctl.cluster.repair",
     "kvctl.cluster.settings": "",
     "kvctl.cluster.settings.applying": "kvctl.cluster.config.apply",
@@ -1370,16 +1370,19 @@ NAMES: dict[str, dict[str, str]] = {
         "read_summary": "read_manifest",
         "refuse_backup_in": "require_no_backup",
     },
-    "kvctl.transfer.jsonl": {"kept_of": "to_backup_object", "parse_kept": "parse_backup_line"},
-    "kvctl.transfer.loader": {
-        "DOUBTS_MORE": "kvctl.transfer.outage:FAILURE_MARGIN",
-        "Fate": "kvctl.transfer.record_writes:RecordWrite",
-        "OnRefusal": "kvctl.transfer.load_tally:OnRejection",
-        "REFUSALS_NAMED_MAX": "kvctl.transfer.load_tally:REPORTED_REJECTIONS_MAX",
-        "delete_found": "kvctl.transfer.bulk_delete:delete_scanned",
+    "kvctl.transfer.formats.jsonl": {
+        "kept_of": "to_backup_object",
+        "parse_kept": "parse_backup_line",
     },
-    "kvctl.transfer.token_sort": {
-        "Line": "kvctl.transfer.csv_layout:Line",
+    "kvctl.transfer.writes.loader": {
+        "DOUBTS_MORE": "kvctl.transfer.writes.outage:FAILURE_MARGIN",
+        "Fate": "kvctl.transfer.writes.record_writes:RecordWrite",
+        "OnRefusal": "kvctl.transfer.writes.load_tally:OnRejection",
+        "REFUSALS_NAMED_MAX": "kvctl.transfer.writes.load_tally:REPORTED_REJECTIONS_MAX",
+        "delete_found": "kvctl.transfer.writes.bulk_delete:delete_scanned",
+    },
+    "kvctl.transfer.writes.token_sort": {
+        "Line": "kvctl.transfer.formats.csv_layout:Line",
         "together": "bounded_groups",
     },
 }

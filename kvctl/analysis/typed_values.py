@@ -10,7 +10,7 @@ from kvctl.text.dots import format_dot
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import join_with_and
 from kvctl.text.plural import pluralize
-from kvctl.transfer.typed_records import RESTORED
+from kvctl.transfer.formats.reader_types import RESTORED
 
 ELEMENTS_SHOWN_MAX = 50
 _ELEMENT_CHARS_MAX = 60

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvctl.cli.context import Invocation
 from kvctl.client import Client, KeyValueClient
-from kvctl.transfer.backpressure import Backpressure
+from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl_node.config.data_centers import Quorum
 
 

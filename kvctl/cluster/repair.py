@@ -22,8 +22,8 @@ from kvctl.paths import ClusterDirectory
 from kvctl.processes.polling import poll
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.node_names import split_list, summarize_list
-from kvctl.transfer.backpressure import Backpressure
-from kvctl.transfer.bulk_delete import delete_scanned
+from kvctl.transfer.writes.backpressure import Backpressure
+from kvctl.transfer.writes.bulk_delete import delete_scanned
 from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (

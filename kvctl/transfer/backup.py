@@ -25,7 +25,7 @@ from kvctl.client import Client, GetResult, Version
 from kvctl.client.results import plain_value
 from kvctl.client.scans import pages_of
 from kvctl.schemas.data import BackupDocument
-from kvctl.transfer.jsonl import backup_line
+from kvctl.transfer.formats.jsonl import backup_line
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.config.parsing import DECODE_ERRORS

@@ -20,17 +20,22 @@ from kvctl.client.batch_protocols import OnWrite, WriteBatch
 from kvctl.client.request import PendingGet
 from kvctl.client.results import plain_value
 from kvctl.text.json_stream import Fragment
-from kvctl.transfer.backpressure import Backpressure
 from kvctl.transfer.backup import RECORDS_FILE
-from kvctl.transfer.bulk_delete import delete_scanned
-from kvctl.transfer.jsonl import line_too_long, parse_backup_line, read_lines, to_backup_object
-from kvctl.transfer.load_tally import LoadTally, OnRejection
-from kvctl.transfer.loader import Loader
-from kvctl.transfer.reader_types import InputEntry, LoadedRecord, pack_expiry, pack_types
-from kvctl.transfer.record_queue import RecordQueue
-from kvctl.transfer.record_writes import RecordWrite, ValueWrite
-from kvctl.transfer.token_sort import BYTES_MAX
-from kvctl.transfer.typed_records import check_fits_linearizable
+from kvctl.transfer.formats.jsonl import (
+    line_too_long,
+    parse_backup_line,
+    read_lines,
+    to_backup_object,
+)
+from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord, pack_expiry, pack_types
+from kvctl.transfer.writes.backpressure import Backpressure
+from kvctl.transfer.writes.bulk_delete import delete_scanned
+from kvctl.transfer.writes.load_tally import LoadTally, OnRejection
+from kvctl.transfer.writes.loader import Loader
+from kvctl.transfer.writes.record_queue import RecordQueue
+from kvctl.transfer.writes.record_writes import RecordWrite, ValueWrite
+from kvctl.transfer.writes.token_sort import BYTES_MAX
+from kvctl.transfer.writes.typed_records import check_fits_linearizable
 from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.errors import InvalidRequestError, StoreError
 

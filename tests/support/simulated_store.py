@@ -126,7 +126,7 @@ def simulated_store(home: Path) -> Iterator[SimulatedStore]:
     clock = SimpleNamespace(time=store.wall)
     with (
         simulated_connect.holding(store.connect),
-        mock.patch("kvctl.transfer.reader_types.time", clock),
+        mock.patch("kvctl.transfer.formats.reader_types.time", clock),
         mock.patch("kvctl.cli.render.trace.AdminClient", store.admin_client),
     ):
         yield store

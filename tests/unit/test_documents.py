@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from kvctl.dashboard.feeds.replay import read_recording
 from kvctl.demos.scenario import Scenario, load_scenario
 from kvctl.paths.lock import read_holder
-from kvctl.transfer.jsonl import parse_record
+from kvctl.transfer.formats.jsonl import parse_record
 from kvctl_node.causality.context_token import decode_token, encode_token
 from kvctl_node.causality.dvvset import EMPTY_CONTEXT, decode_context, decode_object
 from kvctl_node.causality.dvvset import encode_context as encode_causal_context

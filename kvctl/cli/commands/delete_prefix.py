@@ -15,8 +15,8 @@ from kvctl.terminal.output import OutputFormat, escape_line
 from kvctl.terminal.progress import Progress
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import pluralize
-from kvctl.transfer.backpressure import Backpressure
-from kvctl.transfer.bulk_delete import BATCH_KEYS, delete_keys
+from kvctl.transfer.writes.backpressure import Backpressure
+from kvctl.transfer.writes.bulk_delete import BATCH_KEYS, delete_keys
 from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:

@@ -22,8 +22,8 @@ from kvctl.stores.url import is_store_url, printable_url
 from kvctl.terminal.progress import Progress
 from kvctl.text.escaping import shell_join
 from kvctl.text.plural import pluralize
-from kvctl.transfer import csv_dump
-from kvctl.transfer.jsonl import record_document
+from kvctl.transfer.formats import csv_dump
+from kvctl.transfer.formats.jsonl import record_document
 
 _SORTED_PAGE_RECORDS = 32
 """The number of records that `dump --sort` writes at once."""

@@ -2,10 +2,10 @@
 
 `load` keeps many requests in flight, but never two for the same key, so the last record for a key
 wins. A file is sorted by token a few thousand lines at a time (see
-`kvctl.transfer.token_sort`). A rejected record does not stop the import: `load` reports each cause
-at the end and exits with code 1. The client retries an unanswered request with the same request ID.
-If the outcome is still unknown, `load` reports the record as indeterminate, and it is safe to load
-the file again.
+`kvctl.transfer.writes.token_sort`). A rejected record does not stop the import: `load` reports each
+cause at the end and exits with code 1. The client retries an unanswered request with the same
+request ID. If the outcome is still unknown, `load` reports the record as indeterminate, and it is
+safe to load the file again.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ from kvctl.stores.client_adapter import StoreClient
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
 from kvctl.text.escaping import shell_join
-from kvctl.transfer.format_detection import read_entries
-from kvctl.transfer.input_stream import GZIP_SIGNATURE, PackedInputError, read_chunks
-from kvctl.transfer.load_tally import LoadTally
-from kvctl.transfer.loader import Loader
-from kvctl.transfer.reader_types import InputEntry, InputReport, ReadOptions
-from kvctl.transfer.token_sort import in_ring_order
+from kvctl.transfer.formats.format_detection import read_entries
+from kvctl.transfer.formats.input_stream import GZIP_SIGNATURE, PackedInputError, read_chunks
+from kvctl.transfer.formats.reader_types import InputEntry, InputReport, ReadOptions
+from kvctl.transfer.writes.load_tally import LoadTally
+from kvctl.transfer.writes.loader import Loader
+from kvctl.transfer.writes.token_sort import in_ring_order
 from kvctl_node.errors import InvalidRequestError
 
 _InFlight = Annotated[

@@ -19,12 +19,12 @@ from kvctl.stores.target import RequestOptions
 from kvctl.terminal.output import Table, escape_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import pluralize
-from kvctl.transfer.load_tally import LoadTally, OnRejection
-from kvctl.transfer.loader import Loader
-from kvctl.transfer.outage import OutageDetector
-from kvctl.transfer.reader_types import LoadedRecord, pack_expiry
-from kvctl.transfer.record_queue import RecordQueue
-from kvctl.transfer.typed_records import unsupported_type
+from kvctl.transfer.formats.reader_types import LoadedRecord, pack_expiry
+from kvctl.transfer.writes.load_tally import LoadTally, OnRejection
+from kvctl.transfer.writes.loader import Loader
+from kvctl.transfer.writes.outage import OutageDetector
+from kvctl.transfer.writes.record_queue import RecordQueue
+from kvctl.transfer.writes.typed_records import unsupported_type
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 

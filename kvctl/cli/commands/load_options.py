@@ -7,8 +7,8 @@ from typing import Annotated, Literal
 import msgspec
 
 from kvctl.cli.parameters import Between, IfRepeated
-from kvctl.transfer.key_template import TEMPLATE_HINT, KeyTemplate, parse_key_template
-from kvctl.transfer.reader_types import ReadOptions
+from kvctl.transfer.formats.key_template import TEMPLATE_HINT, KeyTemplate, parse_key_template
+from kvctl.transfer.formats.reader_types import ReadOptions
 from kvctl_node.errors import InvalidRequestError
 
 

@@ -8,7 +8,7 @@ from collections import Counter
 from kvctl.stores.cassandra.ttl import PORTABLE_EXPIRY_MS_MAX, TTL_S_MAX
 from kvctl.terminal.output import Output
 from kvctl.text.plural import pluralize
-from kvctl.transfer.reader_types import InputEntry, LoadedRecord, quote_text
+from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord, quote_text
 from kvctl_node.causality.dvvset import ValueType
 
 _SIBLINGS, _MIXED, _COUNTER, _SET, _INVALID = (

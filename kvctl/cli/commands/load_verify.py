@@ -15,7 +15,7 @@ import sqlite3
 import time
 from typing import TYPE_CHECKING
 
-from kvctl.transfer.outage import FAILURE_MARGIN
+from kvctl.transfer.writes.outage import FAILURE_MARGIN
 
 if TYPE_CHECKING:
     from kvctl.client.batch_protocols import TimedRequest

@@ -12,10 +12,10 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.error_handler import print_error_document
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.terminal.streams import print_error
-from kvctl.transfer.key_template import TEMPLATE_HINT
-from kvctl.transfer.load_tally import LoadTally
-from kvctl.transfer.loader import Loader
-from kvctl.transfer.reader_types import InputEntry, InputReport
+from kvctl.transfer.formats.key_template import TEMPLATE_HINT
+from kvctl.transfer.formats.reader_types import InputEntry, InputReport
+from kvctl.transfer.writes.load_tally import LoadTally
+from kvctl.transfer.writes.loader import Loader
 from kvctl_node.errors import StoreError
 
 _LONGER_TEMPLATE_HINT = "to keep every record, add a field that tells them apart to the template"

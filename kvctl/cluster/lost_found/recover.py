@@ -25,8 +25,8 @@ from kvctl.cluster.lost_found.saved_copies import Copy, read_copies
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.paths.lock import hold_lock
 from kvctl.schemas.storage import RecoveryOutcome
-from kvctl.transfer.token_sort import bounded_groups
-from kvctl.transfer.typed_records import with_new_dots
+from kvctl.transfer.formats.reader_types import with_new_dots
+from kvctl.transfer.writes.token_sort import bounded_groups
 from kvctl_node.causality.context_token import encode_token, token_to_text
 from kvctl_node.causality.dvvset import StoredObject, encode_context
 from kvctl_node.errors import ConditionFailedError, StoreError, UnavailableError

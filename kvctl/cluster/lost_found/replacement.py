@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import Counter
 
 from kvctl.cluster.lost_found.merging import Saved
-from kvctl.transfer.jsonl import parse_record
-from kvctl.transfer.reader_types import LoadedRecord
+from kvctl.transfer.formats.jsonl import parse_record
+from kvctl.transfer.formats.reader_types import LoadedRecord
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.crdt import RESTORED
 from kvctl_node.causality.dvvset import Sibling, StoredObject, ValueType

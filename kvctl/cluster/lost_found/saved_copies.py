@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import mmh3
 
-from kvctl.transfer.jsonl import parse_fields, parse_record, value_text
-from kvctl.transfer.typed_records import with_new_dots
+from kvctl.transfer.formats.jsonl import parse_fields, parse_record, value_text
+from kvctl.transfer.formats.reader_types import with_new_dots
 from kvctl_node.causality.backup_restore import encode_backup_object, restore_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.dvvset import StoredObject, decode_object

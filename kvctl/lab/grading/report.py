@@ -16,7 +16,7 @@ from kvctl.schemas.lab import LabCheck, LabGrade, LabGrades
 from kvctl.terminal.output import Columns, Output, Table
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
-from kvctl.transfer.csv_dump import csv_row
+from kvctl.transfer.formats.csv_dump import csv_row
 
 _COLUMNS: Columns = {
     "FILE": lambda grade: escape_unprintable(grade.file),

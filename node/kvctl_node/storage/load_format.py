@@ -1,4 +1,4 @@
-"""Encoding of stored records as the JSON Lines that `kvctl load` reads (`kvctl.transfer.jsonl`).
+"""Encoding of stored records as the JSON Lines that `kvctl load` reads (`kvctl.transfer.formats`).
 
 A line keeps every sibling with its data type and expiry, but no vector clock, so loading it is a
 new write. For `kvctl recover`, a line can also carry the encoded object.

@@ -11,10 +11,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.client import GetResult
-from kvctl.transfer.csv_dump import dump_row, header_row
-from kvctl.transfer.format_detection import read_entries
-from kvctl.transfer.jsonl import record_document
-from kvctl.transfer.reader_types import InputReport, LoadedRecord, ReadOptions
+from kvctl.transfer.formats.csv_dump import dump_row, header_row
+from kvctl.transfer.formats.format_detection import read_entries
+from kvctl.transfer.formats.jsonl import record_document
+from kvctl.transfer.formats.reader_types import InputReport, LoadedRecord, ReadOptions
 from kvctl_node.causality.dvvset import encode_object
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object
@@ -206,7 +206,7 @@ def test_whitespace_in_a_key_is_kept_with_a_warning(kvctl: Command, store: FakeC
 def test_a_line_that_is_too_long_is_not_split_into_records(
     kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvctl.transfer.csv_input.CHARS_MAX", 20)
+    monkeypatch.setattr("kvctl.transfer.formats.csv_input.CHARS_MAX", 20)
     outcome = kvctl("load", stdin=b"key,value\na," + b"x" * 30 + b",1\n")
     assert (outcome.code, store.objects) == (2, {})
     assert "line 2" in outcome.stderr

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.terminal.output import escape_line
-from kvctl.transfer.format_detection import read_entries
-from kvctl.transfer.reader_types import InputReport, LoadedRecord, ReadOptions
+from kvctl.transfer.formats.format_detection import read_entries
+from kvctl.transfer.formats.reader_types import InputReport, LoadedRecord, ReadOptions
 from tests.cli.cli_run import Command
 from tests.cli.commands.test_cli_csv import stored_values
 from tests.cli.fake_client import FakeClient

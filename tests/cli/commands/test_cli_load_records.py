@@ -11,10 +11,10 @@ import pytest
 
 from kvctl.client.batch import Batch
 from kvctl.errors import ClusterUnreachableError
-from kvctl.transfer import record_queue
-from kvctl.transfer.load_tally import LoadTally
-from kvctl.transfer.loader import Loader
-from kvctl.transfer.reader_types import InputEntry, LoadedRecord
+from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
+from kvctl.transfer.writes import record_queue
+from kvctl.transfer.writes.load_tally import LoadTally
+from kvctl.transfer.writes.loader import Loader
 from kvctl_node.causality.dvvset import ValueType
 from tests.cli.cli_run import Command, CommandResult
 from tests.cli.stopped_cluster import make_cluster

@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from kvctl.client import GetResult
 from kvctl.errors import ClusterUnreachableError
-from kvctl.transfer import jsonl
-from kvctl.transfer.jsonl import parse_record, read_lines, record_document
-from kvctl.transfer.load_tally import REPORTED_REJECTIONS_MAX
+from kvctl.transfer.formats import jsonl
+from kvctl.transfer.formats.jsonl import parse_record, read_lines, record_document
+from kvctl.transfer.writes.load_tally import REPORTED_REJECTIONS_MAX
 from kvctl_node.causality.dvvset import encode_object
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 from kvctl_node.ring.partitioner import partition_of

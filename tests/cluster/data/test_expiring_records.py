@@ -10,8 +10,8 @@ import pytest
 
 from kvctl.api import Cluster
 from kvctl.client import Client
-from kvctl.transfer import reader_types
 from kvctl.transfer.backup import read_manifest
+from kvctl.transfer.formats import reader_types
 from tests.cli.cli_run import Command
 
 SOON_MS, LATER_MS = 4_000_000_000_123, 5_000_000_000_456

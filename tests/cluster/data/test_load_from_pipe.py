@@ -10,9 +10,9 @@ from collections.abc import Iterator
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.transfer.load_tally import LoadTally
-from kvctl.transfer.loader import Loader
-from kvctl.transfer.reader_types import InputEntry, LoadedRecord
+from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
+from kvctl.transfer.writes.load_tally import LoadTally
+from kvctl.transfer.writes.loader import Loader
 from tests.cluster.command_process import start_kvctl
 from tests.support.waiting import DEADLINE_S, wait_until
 

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 from msgspec.structs import replace
 
 from kvctl.sim.driver import Driver
-from kvctl.transfer import backpressure
-from kvctl.transfer.backpressure import Backpressure
-from kvctl.transfer.load_tally import LoadTally
-from kvctl.transfer.loader import Loader
-from kvctl.transfer.reader_types import InputEntry, LoadedRecord
+from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
+from kvctl.transfer.writes import backpressure
+from kvctl.transfer.writes.backpressure import Backpressure
+from kvctl.transfer.writes.load_tally import LoadTally
+from kvctl.transfer.writes.loader import Loader
 from kvctl_node.causality.dvvset import ValueType
 from tests.scenarios.linearizable.helpers import PaxosCluster
 

@@ -8,14 +8,14 @@ from types import SimpleNamespace
 import pytest
 
 from kvctl.client import Batch
-from kvctl.transfer import backpressure
-from kvctl.transfer.backpressure import WAIT_MAX_S, Backpressure
 from kvctl.transfer.backup import write_backup
-from kvctl.transfer.bulk_delete import delete_scanned
-from kvctl.transfer.load_tally import LoadTally
-from kvctl.transfer.loader import Loader
-from kvctl.transfer.reader_types import LoadedRecord
+from kvctl.transfer.formats.reader_types import LoadedRecord
 from kvctl.transfer.restore import Restorer
+from kvctl.transfer.writes import backpressure
+from kvctl.transfer.writes.backpressure import WAIT_MAX_S, Backpressure
+from kvctl.transfer.writes.bulk_delete import delete_scanned
+from kvctl.transfer.writes.load_tally import LoadTally
+from kvctl.transfer.writes.loader import Loader
 from kvctl_node.errors import IndeterminateError, OverloadedError
 from tests.scenarios.requests.slow_disks import SlowDisks, contents, draw_records, plain_records
 

@@ -7,10 +7,11 @@ import msgspec
 import pytest
 
 from kvctl.sim.driver import Driver
-from kvctl.transfer import backup, jsonl, reader_types
+from kvctl.transfer import backup
 from kvctl.transfer.backup import read_manifest, write_backup
-from kvctl.transfer.bulk_delete import delete_scanned
+from kvctl.transfer.formats import jsonl, reader_types
 from kvctl.transfer.restore import Restorer
+from kvctl.transfer.writes.bulk_delete import delete_scanned
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutDone, PutKind

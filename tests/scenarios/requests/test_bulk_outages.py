@@ -19,9 +19,9 @@ from kvctl.cli.render.load_summary import load_exit_code
 from kvctl.client.results import stored_object
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.transfer.backup import write_backup
-from kvctl.transfer.bulk_delete import delete_scanned
-from kvctl.transfer.reader_types import LoadedRecord
+from kvctl.transfer.formats.reader_types import LoadedRecord
 from kvctl.transfer.restore import Restorer
+from kvctl.transfer.writes.bulk_delete import delete_scanned
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import StoreError

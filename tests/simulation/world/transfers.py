@@ -12,10 +12,10 @@ from kvctl.client import Client
 from kvctl.client.scans import ScanGaps
 from kvctl.sim.hosts import WALL_START_MS
 from kvctl.transfer.backup import overlapping_read_quorum, read_manifest, write_backup
-from kvctl.transfer.load_tally import LoadTally
-from kvctl.transfer.loader import Loader
-from kvctl.transfer.reader_types import InputEntry, LoadedRecord
+from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
 from kvctl.transfer.restore import Restorer
+from kvctl.transfer.writes.load_tally import LoadTally
+from kvctl.transfer.writes.loader import Loader
 from kvctl_node.causality.crdt import total_of
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.protocol.client_messages import ScanDone

@@ -9,8 +9,7 @@ from typing import Any
 import pytest
 
 from kvctl.client import batch as batch_module
-from kvctl.transfer.reader_types import LoadedRecord
-from kvctl.transfer.typed_records import with_new_dots
+from kvctl.transfer.formats.reader_types import LoadedRecord, with_new_dots
 from kvctl_node.causality import backup_restore
 from kvctl_node.errors import InvalidRequestError, TooLargeError
 from tests.support.simulated_store import CONFIG, SimulatedStore, simulated_store

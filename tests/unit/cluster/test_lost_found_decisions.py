@@ -15,7 +15,7 @@ from kvctl.cluster.lost_found.decisions import RULES, Content, Evidence, Facts, 
 from kvctl.cluster.lost_found.merging import Saved
 from kvctl.cluster.lost_found.replacement import replacement
 from kvctl.cluster.lost_found.saved_copies import Copy
-from kvctl.transfer.typed_records import with_new_dots
+from kvctl.transfer.formats.reader_types import with_new_dots
 from kvctl_node.causality.backup_restore import encode_backup_object, restore_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.crdt import Updater, elements_of, total_of

@@ -9,7 +9,7 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, read_manifest, write_backup
-from kvctl.transfer.jsonl import parse_backup_line
+from kvctl.transfer.formats.jsonl import parse_backup_line
 from kvctl.transfer.restore import Restorer
 from kvctl_node.errors import InvalidRequestError
 

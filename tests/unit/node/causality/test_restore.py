@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.client.results import GetResult
-from kvctl.transfer.jsonl import parse_backup_line, to_backup_object
+from kvctl.transfer.formats.jsonl import parse_backup_line, to_backup_object
 from kvctl_node.causality.backup_restore import (
     CLOCK_MAX,
     COUNT_MAX,

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from kvctl.transfer.jsonl import parse_record
+from kvctl.transfer.formats.jsonl import parse_record
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.crdt import Updater
 from kvctl_node.causality.dvvset import (
