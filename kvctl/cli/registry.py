@@ -11,7 +11,7 @@ launches it.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 
 class CommandEntry(NamedTuple):
@@ -27,6 +27,19 @@ class CommandEntry(NamedTuple):
     """Whether the command leaves a cluster unchanged by default, so that hints may guess at it."""
     harmless_subcommands: tuple[str, ...] = ()
     """The subcommands of which that is true."""
+    step_kind: Literal["plain", "fault", "program", "forbidden"] = "plain"
+    """How a scenario treats the command.
+
+    * `fault`: never interrupted, because cleanup needs a fully injected fault and its ID.
+    * `program`: runs another program, so it gets a process of its own, and the lab refuses it.
+    * `forbidden`: starts or stops a cluster, runs another scenario, or needs the terminal.
+    """
+    runs_program_with: tuple[str, ...] = ()
+    """The parameters that name a shell command to run."""
+    endless_with: tuple[str, ...] = ()
+    """The parameters with which the command may run until it is interrupted."""
+    endless_without: tuple[str, ...] = ()
+    """The parameters of which the command needs one in order to exit."""
 
     @property
     def is_group(self) -> bool:
@@ -37,20 +50,26 @@ class CommandEntry(NamedTuple):
 SECTIONS: dict[str, dict[str, CommandEntry]] = {
     "Clusters": {
         "up": CommandEntry(
-            "kvctl.cli.commands.up", "Start a cluster, creating it if it does not exist."
+            "kvctl.cli.commands.up",
+            "Start a cluster, creating it if it does not exist.",
+            step_kind="forbidden",
         ),
         "down": CommandEntry(
-            "kvctl.cli.commands.down", "Stop a cluster; add --purge to delete its data."
+            "kvctl.cli.commands.down",
+            "Stop a cluster; add --purge to delete its data.",
+            step_kind="forbidden",
         ),
         "status": CommandEntry(
             "kvctl.cli.commands.status",
             "Show the state and health of each node.",
             is_harmless=True,
+            endless_with=("watch",),
         ),
         "dashboard": CommandEntry(
             "kvctl.dashboard.cli",
             "Monitor the cluster and inject faults in a terminal UI.",
             is_harmless=True,
+            step_kind="forbidden",
         ),
         "ls": CommandEntry(
             "kvctl.cli.commands.ls", "List the clusters on this machine.", is_harmless=True
@@ -103,20 +122,28 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             is_harmless=True,
         ),
         "resolve": CommandEntry(
-            "kvctl.cli.commands.resolve", "Replace a key's siblings with a single value."
+            "kvctl.cli.commands.resolve",
+            "Replace a key's siblings with a single value.",
+            runs_program_with=("merge",),
         ),
     },
     "Nodes": {
-        "kill": CommandEntry("kvctl.cli.commands.lifecycle", "Kill nodes immediately (SIGKILL)."),
+        "kill": CommandEntry(
+            "kvctl.cli.commands.lifecycle", "Kill nodes immediately (SIGKILL).", step_kind="fault"
+        ),
         "start": CommandEntry(
             "kvctl.cli.commands.lifecycle", "Start nodes and wait until they are ready."
         ),
-        "stop": CommandEntry("kvctl.cli.commands.lifecycle", "Stop nodes gracefully."),
+        "stop": CommandEntry(
+            "kvctl.cli.commands.lifecycle", "Stop nodes gracefully.", step_kind="fault"
+        ),
         "restart": CommandEntry(
             "kvctl.cli.commands.lifecycle", "Stop nodes gracefully and start them again."
         ),
         "pause": CommandEntry(
-            "kvctl.cli.commands.lifecycle", "Suspend nodes so that they stop responding (SIGSTOP)."
+            "kvctl.cli.commands.lifecycle",
+            "Suspend nodes so that they stop responding (SIGSTOP).",
+            step_kind="fault",
         ),
         "resume": CommandEntry("kvctl.cli.commands.lifecycle", "Resume paused nodes (SIGCONT)."),
         "wipe": CommandEntry(
@@ -136,6 +163,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
                 "cancel": "Roll back the membership change in progress.",
             },
             harmless_subcommands=("changes",),
+            endless_with=("watch",),
         ),
         "autoscale": CommandEntry(
             "kvctl.cli.commands.autoscale",
@@ -150,20 +178,28 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
     },
     "Faults": {
         "partition": CommandEntry(
-            "kvctl.cli.commands.faults", "Partition the network between groups of nodes."
+            "kvctl.cli.commands.faults",
+            "Partition the network between groups of nodes.",
+            step_kind="fault",
         ),
         "isolate": CommandEntry(
             "kvctl.cli.commands.faults",
             "Disconnect a node from its peers, in one or both directions.",
+            step_kind="fault",
         ),
         "link": CommandEntry(
             "kvctl.cli.commands.faults",
             "Delay, drop or duplicate messages on individual network links.",
+            step_kind="fault",
         ),
         "clock": CommandEntry(
-            "kvctl.cli.commands.faults", "Set the wall clock of nodes ahead or back."
+            "kvctl.cli.commands.faults",
+            "Set the wall clock of nodes ahead or back.",
+            step_kind="fault",
         ),
-        "disk": CommandEntry("kvctl.cli.commands.faults", "Simulate a full or slow disk on nodes."),
+        "disk": CommandEntry(
+            "kvctl.cli.commands.faults", "Simulate a full or slow disk on nodes.", step_kind="fault"
+        ),
         "faults": CommandEntry(
             "kvctl.cli.commands.faults",
             "List active faults and how many messages each affected.",
@@ -177,7 +213,10 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
     },
     "Learning": {
         "demo": CommandEntry(
-            "kvctl.demos.cli", "Run a guided failure demo, or list the demos.", is_harmless=True
+            "kvctl.demos.cli",
+            "Run a guided failure demo, or list the demos.",
+            is_harmless=True,
+            step_kind="forbidden",
         ),
         "lab": CommandEntry(
             "kvctl.lab.cli",
@@ -192,7 +231,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             default_command="open",
             is_harmless=True,
         ),
-        "run": CommandEntry("kvctl.demos.cli", "Run a scenario file."),
+        "run": CommandEntry("kvctl.demos.cli", "Run a scenario file.", step_kind="forbidden"),
         "help": CommandEntry(
             "kvctl.cli.commands.help", "Read a manual page, or list all pages.", is_harmless=True
         ),
@@ -222,20 +261,28 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             is_harmless=True,
         ),
         "logs": CommandEntry(
-            "kvctl.cli.commands.logs", "Print node logs in chronological order.", is_harmless=True
+            "kvctl.cli.commands.logs",
+            "Print node logs in chronological order.",
+            is_harmless=True,
+            endless_with=("follow",),
         ),
         "events": CommandEntry(
             "kvctl.cli.commands.events",
             "Print structured node events in chronological order.",
             is_harmless=True,
+            endless_with=("follow",),
         ),
         "watch": CommandEntry(
-            "kvctl.cli.commands.watch", "Stream changes to keys as they happen.", is_harmless=True
+            "kvctl.cli.commands.watch",
+            "Stream changes to keys as they happen.",
+            is_harmless=True,
+            endless_without=("limit", "for_"),
         ),
         "metrics": CommandEntry(
             "kvctl.cli.commands.metrics",
             "Print node metrics in OpenMetrics format.",
             is_harmless=True,
+            endless_with=("listen",),
         ),
     },
     "Replication": {
@@ -269,7 +316,9 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             harmless_subcommands=("status",),
         ),
         "exec": CommandEntry(
-            "kvctl.cli.commands.exec", "Run a command with the cluster's environment variables set."
+            "kvctl.cli.commands.exec",
+            "Run a command with the cluster's environment variables set.",
+            step_kind="program",
         ),
         "wait": CommandEntry(
             "kvctl.cli.commands.wait",
@@ -286,7 +335,9 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
     },
     "Import and backup": {
         "load": CommandEntry(
-            "kvctl.cli.commands.load", "Import records from JSON, JSON Lines, CSV or TSV."
+            "kvctl.cli.commands.load",
+            "Import records from JSON, JSON Lines, CSV or TSV.",
+            runs_program_with=("merge",),
         ),
         "dump": CommandEntry(
             "kvctl.cli.commands.dump", "Export all records as JSON Lines or CSV.", is_harmless=True
@@ -334,7 +385,9 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             "Restore the records in lost+found that the cluster lacks.",
         ),
         "nodetool": CommandEntry(
-            "kvctl.cli.commands.nodetool", "Run nodetool on a node of a local Cassandra cluster."
+            "kvctl.cli.commands.nodetool",
+            "Run nodetool on a node of a local Cassandra cluster.",
+            step_kind="program",
         ),
     },
 }
