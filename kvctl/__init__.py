@@ -118,9 +118,9 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl.schemas.settings import QuorumChange as QuorumChange
     from kvctl.schemas.storage import NodeStorage as NodeStorage
     from kvctl.schemas.storage import StorageDocument as StorageDocument
-    from kvctl.sim.explore.search import simulate as simulate
-    from kvctl.sim.explore.simulation import RunOutcome as RunOutcome
-    from kvctl.sim.explore.simulation import Simulation as Simulation
+    from kvctl.simtest.search.decorator import simulate as simulate
+    from kvctl.simtest.search.simulation import RunOutcome as RunOutcome
+    from kvctl.simtest.search.simulation import Simulation as Simulation
     from kvctl_node import __version__ as __version__
     from kvctl_node.causality.backup_restore import BackupObject as BackupObject
     from kvctl_node.causality.dvvset import ValueType as ValueType
@@ -233,8 +233,8 @@ _EXPORTS = {
     "kvctl.gateway.http.settings": ("HttpGatewaySettings",),
     "kvctl.gateway.settings": ("GatewaySettings",),
     "kvctl.paths": ("ClusterDirectory", "MadeAt"),
-    "kvctl.sim.explore.search": ("simulate",),
-    "kvctl.sim.explore.simulation": ("RunOutcome", "Simulation"),
+    "kvctl.simtest.search.decorator": ("simulate",),
+    "kvctl.simtest.search.simulation": ("RunOutcome", "Simulation"),
     "kvctl.schemas.base": ("Document",),
     "kvctl.schemas.cluster": (
         "BlockedBy",

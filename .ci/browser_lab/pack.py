@@ -24,7 +24,7 @@ UNUSED = re.compile(
     r"""
     pygments/lexers/(?!__init__|_mapping|python|special)  # Only tracebacks are highlighted.
     | textual/(demo|tree-sitter)/
-    | kvctl/(cassandra|demos|gateway|harness|pytest_plugin|stores|lab/browser/static)/
+    | kvctl/(cassandra|demos|gateway|harness|pytest_plugin|simtest|stores|lab/browser/static)/
     | kvctl/manual/(guides/|reference/(?!dashboard))
     | (bin|_pyrepl|dbm|multiprocessing|pydoc_data|unittest|wsgiref|xml|xmlrpc)/
     | (_pydatetime|_pydecimal|_pyio|doctest|imaplib|mailbox|pdb|pickletools|pydoc)\.py

@@ -358,6 +358,9 @@ MODULES: dict[str, str] = {
     "kvctl.output.text.prose": "kvctl.text.wrap",
     "kvctl.output.text.rotated_lines": "kvctl.processes.log_tail",
     "kvctl.output.text.shell_words": "kvctl.text.shell_split",
+    "kvctl.sim.explore": "",
+    "kvctl.sim.explore.search": "kvctl.simtest.search.decorator",
+    "kvctl.sim.explore.simulation": "kvctl.simtest.search.simulation",
 }
 """Old module path → current path, or "" for a package that contained only other modules."""
 

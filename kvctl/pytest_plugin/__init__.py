@@ -67,7 +67,7 @@ def pytest_configure(config: pytest.Config) -> None:
     """Validate the options and initialize the plugin's state, without starting a cluster."""
     options.load(config)
     if given := options.given(config, "runs", "seed"):
-        from kvctl.sim.explore.search import overrides  # noqa: PLC0415 - loads the simulator
+        from kvctl.simtest.search.decorator import overrides  # noqa: PLC0415 - loads the simulator
 
         token = overrides.set(given)
         config.add_cleanup(lambda: overrides.reset(token))

@@ -1,4 +1,4 @@
-"""The deterministic cluster simulator, used by the lab and the tests.
+"""The deterministic cluster simulator, used by the lab, `kvctl.simulate` and the tests.
 
 It runs real `Node` objects in one process. Nothing waits for real time, and the same seed always
 produces the same run. Suggested reading order:
@@ -11,6 +11,4 @@ produces the same run. Suggested reading order:
 6. `client`: a pipelined client for benchmarks and scans.
 7. `driver`: runs blocking code, including the real client. `tasks` schedules that code, and
    `client_links` carries its requests. The lab imports none of them, because tasks need threads.
-8. `explore`: `kvctl.simulate`, which tests application code on the driver. `notes` passes
-   its notes to pytest.
 """

@@ -68,7 +68,7 @@ def normalize(words, reply, queued):
 
 def record_runs(name, monkeypatch):
     """Return each run's commands, as (session, time, words, outcome) in order of execution."""
-    from kvctl.sim.explore.fakeredis_server import _Session
+    from kvctl.simtest.redis.fakeredis_server import _Session
 
     runs, execute = defaultdict(list), _Session.execute
 

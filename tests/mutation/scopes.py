@@ -250,7 +250,7 @@ EXCLUDED = {
         *("kvctl/analysis", "kvctl/dashboard", "kvctl/manual", "kvctl/metrics"),
         *("kvctl/terminal", "kvctl/text"),
     ),
-    _SIMULATED: ("kvctl/lab", "kvctl/sim"),
+    _SIMULATED: ("kvctl/lab", "kvctl/sim", "kvctl/simtest"),
     _PLUMBING: ("kvctl/api.py", "kvctl/cli"),
     "It validates settings, and most mutants would only move an arbitrary limit.": (
         "node/kvctl_node/config",

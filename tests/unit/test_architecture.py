@@ -293,6 +293,17 @@ def test_subpackages_have_no_import_cycles(package: str) -> None:
     assert modules_in_cycles(subpackage_imports(package)) == set()
 
 
+def test_the_parts_of_simtest_import_only_those_that_follow_them_in_its_overview() -> None:
+    overview = ast.get_docstring(parse_file(ROOT / "kvctl/simtest/__init__.py")) or ""
+    parts = re.findall(r"^\* `(\w+)`", overview, re.MULTILINE)
+    assert [
+        f"{source} imports {target}"
+        for source, targets in type_imports("kvctl/simtest").items()
+        for target in targets
+        if parts.index(target.split(".")[2]) < parts.index(source.split(".")[2])
+    ] == []
+
+
 def test_storage_and_runtime_do_not_import_each_other() -> None:
     runtime = sources("kvctl_node/runtime")
     assert imports_into(runtime, "kvctl_node.storage", allowed=[DURABLE_FILE]) == []
@@ -325,8 +336,9 @@ def test_the_node_never_imports_kvctl() -> None:
 
 
 def test_kvctl_imports_only_allowed_node_modules() -> None:
-    """The lab and the simulator are exempt because they run nodes in-process."""
-    others = [path for path in sources("kvctl") if module_parts(path)[1] not in ("lab", "sim")]
+    """The lab and the simulators are exempt because they run nodes in-process."""
+    exempt = ("lab", "sim", "simtest")
+    others = [path for path in sources("kvctl") if module_parts(path)[1] not in exempt]
     assert imports_into(others, "kvctl_node", allowed=(*PURE_FOR_KVCTL, *IMPURE_FOR_KVCTL)) == []
 
 

@@ -17,8 +17,8 @@ from kvctl.client.async_client import AsyncClient
 from kvctl.client.client import Client
 from kvctl.sim.clock import SimulatedClock
 from kvctl.sim.driver import Driver
-from kvctl.sim.explore.traced_async_client import _SimulatedRequestLoop
 from kvctl.sim.tasks import Signal, current_task
+from kvctl.simtest.adapters.traced_async_client import _SimulatedRequestLoop
 from kvctl_node.errors import StoreError
 from tests.simulation.slow_nodes.scenario import Scenario
 

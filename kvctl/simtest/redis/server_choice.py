@@ -1,0 +1,72 @@
+"""The choice between the two simulated Redis servers, and the packages that they need."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import partial
+from importlib import import_module
+from importlib.util import find_spec
+
+from kvctl.errors import SimulationError
+from kvctl.simtest.adapters.versions import installed_version, private_api
+from kvctl.simtest.redis.backend import Server
+from kvctl.simtest.redis.client_patches import SimulatedRedis
+from kvctl.simtest.redis.gateway_server import GatewayServer
+from kvctl.simtest.runs.run import Run
+
+__tracebackhide__ = True
+
+ServeRedis = Callable[[Run], AbstractContextManager[object]]
+FAKEREDIS_VERSION = "2.42"
+"""The supported series, because `fakeredis_server` uses private names. It matches the extra."""
+CLIENT_MAJOR_VERSION_MIN = 5
+
+
+def fakeredis_problem() -> str:
+    """Return why fakeredis cannot be used, or "" if it can."""
+    if find_spec("fakeredis") is None:
+        return "fakeredis is not installed"
+    if not (version := installed_version("fakeredis")).startswith(f"{FAKEREDIS_VERSION}."):
+        return f"fakeredis {version} is installed instead of {FAKEREDIS_VERSION}"
+    return ""
+
+
+def _client_libraries() -> list[str]:
+    """Return the names of the installed clients. Raises `SimulationError`."""
+    names = [name for name in ("redis", "valkey") if find_spec(name)]
+    if not names:
+        raise SimulationError("`redis=True` requires redis-py", hint="run `pip install redis`")
+    for name in names:
+        version = import_module(name).__version__
+        if int(re.split(r"\D", version)[0]) < CLIENT_MAJOR_VERSION_MIN:
+            raise SimulationError(
+                f"`redis=True` requires {name}-py {CLIENT_MAJOR_VERSION_MIN}.0 or later, "
+                f"but {version} is installed",
+                hint=f"run `pip install --upgrade {name}`",
+            )
+    return names
+
+
+@contextmanager
+def simulated_redis(gateway_reason: str, *, has_node_faults: bool) -> Iterator[ServeRedis]:
+    """Patch the clients. The server is the gateway if there is a reason, and else fakeredis."""
+    create: Callable[[Run], Server]
+    with ExitStack() as stack:
+        patches = stack.enter_context(SimulatedRedis(_client_libraries()))
+        if gateway_reason:
+            server = "kvctl's Redis gateway, whose keys are by default linearizable strings"
+            hint = f"this test runs on {server}, because {gateway_reason}; " + (
+                "run `pip install 'kvctl[simulate]'` to get the complete server"
+                if gateway_reason == fakeredis_problem()
+                else "see `kvctl help simulate-reference` for how to use the complete server"
+            )
+            create = partial(GatewayServer, hint=hint, has_node_faults=has_node_faults)
+        else:
+            with private_api("fakeredis"):
+                from kvctl.simtest.redis import fakeredis_server  # noqa: PLC0415 - optional
+
+                stack.enter_context(fakeredis_server.ordered_sets())
+            create = fakeredis_server.FakeredisServer
+        yield lambda run: patches.serve(create(run))

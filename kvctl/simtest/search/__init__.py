@@ -1,0 +1,13 @@
+"""The search for a failing run, and its verdicts and reports.
+
+* `decorator`: `kvctl.simulate`, which repeats and checks runs.
+* `simulation`: the `sim` object that a test receives.
+* `parameters`: which of its functions are passed a client.
+* `systematic`: the single faults that follow the random runs, and the summary of their coverage.
+* `replay_check`: detection of state that leaks between runs.
+* `shrinking`: the removal of faults from a failed run.
+* `excuses`: the failures that are only notes.
+* `vacuous_pass`: the errors and warnings for a search that has tested nothing.
+* `report`: the exception of a failed test, and its hints.
+* `runners`: integration with pytest and unittest.
+"""

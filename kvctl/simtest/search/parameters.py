@@ -1,0 +1,40 @@
+"""Which functions of `sim.run` are passed a kvctl client."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from functools import partial
+from inspect import Parameter
+
+from kvctl.simtest.timeline.locations import is_redis_client
+
+
+def client_parameter(function: Callable[..., object], *, has_redis: bool) -> Parameter | None:
+    """Return the parameter that expects a client, if there is one."""
+    target = function.func if isinstance(function, partial) else function
+    if is_redis_client(getattr(target, "__module__", None) or ""):
+        return None
+    try:
+        signature = inspect.signature(function)
+        (name,) = signature.bind_partial(None).arguments
+    except (TypeError, ValueError):
+        return None
+    parameter = signature.parameters[name]
+    if parameter.kind is Parameter.VAR_POSITIONAL and isinstance(function, partial):
+        # If the partial has positional arguments, add a client to `*args` only for a wrapper, whose
+        # inner function may expect one. In a Redis test, a method never gets one in this way,
+        # because it is probably a library's, such as Celery's `task.delay`.
+        is_library_call = has_redis and inspect.ismethod(target)
+        if function.args and (is_library_call or not _is_wrapper(target)):
+            return None
+    is_unset = parameter.default is Parameter.empty or parameter.default is None
+    return parameter if is_unset or name == "client" else None
+
+
+def _is_wrapper(function: Callable[..., object]) -> bool:
+    """Return whether a function may forward `*args` to one whose parameters are unknown."""
+    first, *others = inspect.signature(function).parameters.values()
+    return first.kind is Parameter.VAR_POSITIONAL and (
+        first.name == "args" or any(other.kind is Parameter.VAR_KEYWORD for other in others)
+    )

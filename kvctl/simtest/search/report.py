@@ -1,0 +1,63 @@
+"""The exception that reports a failed run, and the timeline and hints that are attached to it."""
+
+from __future__ import annotations
+
+from kvctl.errors import SimulationError
+from kvctl.sim.hosts import WALL_START_MS
+from kvctl.simtest.faults.schedule import format_time
+from kvctl.simtest.runs.run import Failure, Run
+from kvctl.simtest.search.excuses import find_connection_error
+from kvctl.simtest.timeline.events import render
+from kvctl.simtest.timeline.locations import is_application, is_redis_client
+from kvctl.text.plural import pluralize
+
+_SQLITE_BUSY = "database is locked"
+_SQLITE_HINT = (
+    "hint: SQLite waits for a lock in real time, while no other function can run and commit; make "
+    "no request and do not sleep inside a transaction, or connect with `timeout=0` and retry after "
+    "`time.sleep`"
+)
+
+
+def report(run: Run, title: str, *, in_full: bool) -> BaseException:
+    """Return a run's exception, with the timeline as a note."""
+    assert run.failure is not None
+    error, count = run.failure.error, len(run.schedule.faults)
+    is_usual_start = run.schedule.start_ms == WALL_START_MS
+    start = "" if is_usual_start else f", starting at {format_time(run.started_ms)}"
+    lines = [
+        f"{title} failed with {pluralize(count, 'fault') if count else 'no faults'}{start}:",
+        *render(run.events, in_full=in_full),
+        f'To replay it in full, add to @kvctl.simulate: replay="{run.schedule}"',
+    ]
+    if type(error).__name__ == "OperationalError" and _SQLITE_BUSY in str(error):
+        error.add_note(_SQLITE_HINT)
+    error.add_note("\n".join(lines[:-1] if in_full else lines))
+    if hint := _wrapped_error_hint(run.failure):
+        error.add_note(hint)
+    trace = error.__traceback__
+    while trace and not is_application(trace.tb_frame.f_globals.get("__name__", "")):
+        trace = trace.tb_next
+    return error.with_traceback(trace or error.__traceback__)
+
+
+def _wrapped_error_hint(failure: Failure) -> str:
+    """Return how to accept an exception that wraps a connection error, or "" for any other."""
+    error, actor = failure.error, failure.actor
+    while isinstance(error, BaseExceptionGroup):
+        error = next(member for member in error.exceptions if not actor.tolerates(member))
+    if isinstance(error, AssertionError | SimulationError) or not isinstance(error, Exception):
+        return ""
+    if (wrapped := find_connection_error(error, actor)) is None:
+        return ""
+    module, name = type(wrapped).__module__, type(error).__name__
+    if is_redis_client(module):
+        accepted = f"{module.partition('.')[0]}.ConnectionError"
+    else:
+        accepted = "kvctl.IndeterminateError"  # Unlike the others, it promises nothing.
+    return (
+        f"hint: {name} wraps {type(wrapped).__name__}, which would not have failed the test; "
+        f"if {name} is expected too, convert it in {actor.task.name}:\n"
+        f"    except {name} as error:\n"
+        f"        raise {accepted}(str(error)) from error"
+    )

@@ -1,0 +1,89 @@
+"""Detection of a search that passes without having tested anything."""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Sequence
+
+from kvctl.errors import SimulationError
+from kvctl.simtest.runs.run import Run
+from kvctl.text.plural import pluralize
+
+__tracebackhide__ = True
+
+_THREAD_HINT = (
+    "start that thread or event loop inside the function that you pass to `sim.run`, or call its "
+    "job directly, as in `sim.run(job)`; to search only for races, pass `faults=[]`"
+)
+
+
+class Evidence:
+    """What the runs of one search have exercised."""
+
+    def __init__(self) -> None:
+        self.has_requests = False
+        self._has_function_requests = False
+        self._bystander = ""
+        self._unstruck_requests: int | None = None
+        """Those of the first run without faults."""
+        self._returned: set[str] = set()
+        self._errors: dict[str, BaseException] = {}
+        """The errors of functions in runs without faults."""
+
+    def record_requests(self, run: Run) -> None:
+        """Record which threads of a run have sent requests."""
+        self.has_requests |= run.has_requests
+        self._has_function_requests |= run.has_function_requests
+        self._bystander = self._bystander or run.bystander
+
+    def record_outcomes(self, run: Run) -> None:
+        """Record which functions of a run that passed have returned or raised an error."""
+        if self._unstruck_requests is None and not run.schedule.faults:
+            self._unstruck_requests = run.unstruck_requests
+        for actor in run.actors[1:]:
+            task = actor.task
+            is_main_thread = actor.number == actor.process.number
+            if not is_main_thread or task.crashed:
+                continue
+            if task.error is None:
+                self._returned.add(task.name)
+            elif not run.schedule.faults:
+                self._errors[task.name] = task.error
+
+    def check(self, runs: int, *, has_redis: bool) -> None:
+        """Raise `SimulationError` if the search checked nothing, and warn about a function."""
+        returned, errors = self._returned, self._errors
+        if not returned:
+            raise SimulationError(
+                f"no function completed in {pluralize(runs, 'run')}",
+                hint="pass the code under test to `sim.run`, and check that it can succeed",
+            ) from next(iter(errors.values()), None)
+        if has_redis and not self.has_requests:
+            raise SimulationError(
+                "the test sent no Redis command, so it checked nothing",
+                hint="check that the test settings do not replace Redis with an in-memory backend",
+            )
+        for name in sorted(errors.keys() - returned):
+            message = f"{name} never returned; even without faults, it raised {errors[name]!r}"
+            warnings.warn(message, RuntimeWarning, stacklevel=1)
+
+    def check_faults(self, busy_threads: Sequence[str]) -> None:
+        """Warn if other threads did the work of the functions, and so escaped the faults.
+
+        `busy_threads` names the threads from before the test that have not finished such work.
+        """
+        if self._has_function_requests or not (self._bystander or busy_threads):
+            return
+        thread = self._bystander or f"the thread {busy_threads[0]!r} from before the test"
+        message = (
+            "no fault struck the code under test, because the functions of `sim.run` sent no "
+            f"request, and left their work to {thread}"
+        )
+        warnings.warn(f"{message}\nhint: {_THREAD_HINT}", RuntimeWarning, stacklevel=1)
+
+    def describe_unstruck(self) -> str:
+        """Return the end of the coverage line, or "" if faults could strike every request."""
+        if not self._unstruck_requests:
+            return ""
+        requests = pluralize(self._unstruck_requests, "request")
+        return f"; no fault could strike {requests} that the test's own threads sent"
