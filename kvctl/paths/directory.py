@@ -27,6 +27,7 @@ from kvctl_node.config.node_layout import (
     NODES_FOLDER,
     SLOW_MOTION_FILE,
     STDERR_FILE,
+    WATCHES_FOLDER,
     node_home,
 )
 from kvctl_node.config.permissions import hint_if_denied, is_missing
@@ -44,7 +45,7 @@ _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
     | {"autoscale.json", "gateway.json", "gateway.password", "http-gateway.json", "engine"}
     | {"foreground", NODES_FOLDER, REMOVED_FOLDER, LOST_FOUND_FOLDER, SLOW_MOTION_FILE}
-    | {REMOVALS_FILE}
+    | {REMOVALS_FILE, WATCHES_FOLDER}
 )
 _KVCTL_ENTRY_PREFIXES = (
     ".cluster.json.",

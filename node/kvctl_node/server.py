@@ -7,6 +7,7 @@
     CLUSTER_DIR/removals.json       unfinished force-removals (`kvctl_node.config.forced_removals`)
     CLUSTER_DIR/keys/               CURVE keys (`kvctl_node.runtime.curve_keys`)
     CLUSTER_DIR/slow-motion         a dashboard's lease (`kvctl_node.runtime.slow_motion_lease`)
+    CLUSTER_DIR/watches/            running watches (`kvctl_node.runtime.watched_prefixes`)
     CLUSTER_DIR/nodes/n1/           the node's data and logs (`kvctl_node.config.node_layout`)
 
 The nonce is included in every status response, and distinguishes this process from a later one with
@@ -85,6 +86,7 @@ from kvctl_node.runtime.slow_motion_lease import LeaseWatch
 from kvctl_node.runtime.stop_signal import StopSignal, pause_process
 from kvctl_node.runtime.transport.curve_sockets import PortTakenError
 from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
+from kvctl_node.runtime.watched_prefixes import WatchedPrefixes
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.disk.access import translate_os_error
 from kvctl_node.storage.disk.free_space import free_disk_bytes
@@ -189,7 +191,9 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
         watch = DirectoryWatch(storage.commit_marker.check_in_place)
         lease = LeaseWatch(options.directory, node.parts.slow_motion)
         lease.register(node.admin)
-        watches = (watch, lease, RemovalWatch(node, options.directory))
+        prefixes = WatchedPrefixes(options.directory, node.outbox)
+        prefixes.register(node.admin)
+        watches = (watch, lease, prefixes, RemovalWatch(node, options.directory))
         node.timers.runtime_timers = (*watches, fault_control, transport, transport.links)
         loop = EventLoop(node, storage, transport, event_log, clock)
         node.add_runtime_stats = loop.add_process_stats

@@ -523,12 +523,10 @@ class PutCoordinator(RequestCoordinator):
 
     def _record_write_event(self, *, is_confirmed: bool) -> None:
         outbox, acked = self.here.outbox, self._quorum.acked
-        if outbox.sample_write_event(self.began.monotonic_s):
+        if outbox.admit_write_event(self._request.key, self.began.monotonic_s):
             record_write_event(
                 outbox, self._request, self._minted, acked, self._plan, is_confirmed=is_confirmed
             )
-        else:
-            outbox.skipped_writes += 1
 
     def _succeed(self) -> None:
         """Acknowledge the put, provided that the local record still counts toward W."""

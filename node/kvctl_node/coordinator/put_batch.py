@@ -128,18 +128,20 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
         self._record_write_events(acked)
 
     def _record_write_events(self, acked: tuple[str, ...]) -> None:
-        """Record events for the batch's writes up to the sampling limit, and count the rest."""
+        """Record events for the writes that are watched or sampled, and count the rest."""
         outbox, began_s = self.here.outbox, self.began.monotonic_s
         for position, (request, minted) in enumerate(
             zip(self._requests, self._local_results, strict=True)
         ):
             if position in self._detached:
                 continue
-            if not outbox.sample_write_event(began_s):
+            if outbox.admit_write_event(request.key, began_s):
+                record_write_event(outbox, request, minted, acked, self.plan)
+            elif not outbox.watched_prefixes:  # Sampling would skip all later writes too.
+                later_count = len(self._requests) - position - 1
                 detached_count = sum(index > position for index in self._detached)
-                outbox.skipped_writes += len(self._requests) - position - detached_count
+                outbox.skipped_writes += later_count - detached_count
                 break
-            record_write_event(outbox, request, minted, acked, self.plan)
 
     def _check_progress(self) -> None:
         super()._check_progress()

@@ -71,6 +71,8 @@ class Outbox:
         """Coordinated writes that got no `key_written` event and have not been reported yet."""
         self.skip_report_s = 0.0
         """Earliest monotonic time at which skipped writes are reported again."""
+        self.watched_prefixes: tuple[bytes, ...] = ()
+        """The key prefixes whose writes are exempt from sampling."""
 
     def send(self, peer: str, message: PeerMessage) -> None:
         """Queue a message for another node."""
@@ -119,6 +121,23 @@ class Outbox:
             self._throttled_until_s = now_s + (1.0 - self._tokens) / self._rate_per_s
         return True
 
+    def admit_write_event(self, key: bytes, now_s: float) -> bool:
+        """Return whether to record a coordinated write, and otherwise count it. HOT PATH."""
+        if self.watched_prefixes and key.startswith(self.watched_prefixes):
+            return True
+        # The first test saves a call for nearly every write under load.
+        if now_s >= self._throttled_until_s and self.sample_write_event(now_s):
+            return True
+        self.skipped_writes += 1
+        return False
+
+    def set_watched_prefixes(self, prefixes: Iterable[str]) -> None:
+        """Replace the watched prefixes, after reporting the writes skipped under the old ones."""
+        if self.skipped_writes:
+            self._record_skipped_writes()
+        self.skip_report_s = 0.0
+        self.watched_prefixes = tuple(prefix.encode() for prefix in sorted(prefixes))
+
     def report_skipped_writes(self, now_s: float) -> None:
         """Record how many writes sampling has skipped, unless the last report was too recent.
 
@@ -126,10 +145,15 @@ class Outbox:
         reply.
         """
         if self.skipped_writes and now_s >= self.skip_report_s:
-            self.record("writes_skipped", count=self.skipped_writes)
+            self._record_skipped_writes()
             interval_s = _EVENTS_PER_SKIP_REPORT / self._rate_per_s
-            self.skipped_writes = 0
             self.skip_report_s = now_s + min(interval_s, _SKIP_REPORT_INTERVAL_MAX_S)
+
+    def _record_skipped_writes(self) -> None:
+        watched = [prefix.decode() for prefix in self.watched_prefixes]
+        fields = {"watched": watched} if watched else {}
+        self.record("writes_skipped", count=self.skipped_writes, **fields)
+        self.skipped_writes = 0
 
     def clear(self) -> None:
         """Discard all queued output, either after a flush or because it must never be sent."""

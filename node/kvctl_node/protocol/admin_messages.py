@@ -239,6 +239,12 @@ class SlowMotionAnswer(msgspec.Struct, frozen=True):
     is_on: bool
 
 
+class WatchesAnswer(msgspec.Struct, frozen=True):
+    """The key prefixes under which a node records every write."""
+
+    prefixes: tuple[str, ...]
+
+
 class RootsAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """A node's Merkle root for each peer. Two nodes have converged when their roots match."""
 
@@ -577,6 +583,8 @@ MERKLE_HASHES = AdminCommand("merkle_hashes", HashesRequest, HashesAnswer)
 MERKLE_KEYS = AdminCommand("merkle_keys", KeysRequest, KeysAnswer)
 SLOW_MOTION = AdminCommand("slow_motion", NoArguments, SlowMotionAnswer)
 """Make the node read the lease on slow motion now. Releases before 0.14.0 reject the command."""
+WATCHES = AdminCommand("watches", NoArguments, WatchesAnswer)
+"""Make the node read the watched prefixes now. Releases before 0.16.0 reject the command."""
 OPERATIONS = AdminCommand("operations", OperationsRequest, OperationsAnswer)
 FAULTS = AdminCommand("faults", NoArguments, FaultsAnswer)
 FAULT_SET = AdminCommand("fault_set", LinkFault, FaultsAnswer)

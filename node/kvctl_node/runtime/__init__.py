@@ -20,6 +20,7 @@ Supporting modules:
 * `fd_limits`: raises the limit on open files at startup.
 * `deleted_directory_check`: stops a node whose directory was deleted or moved.
 * `slow_motion_lease`: keeps the node in slow motion while a dashboard renews the lease.
+* `watched_prefixes`: exempts the keys that `kvctl watch` follows from event sampling.
 * `removal_watch`: blocks a node whose force-removal has begun, and releases it again.
 * `stop_signal`: handles SIGTERM and SIGINT.
 * `boot_id`: distinguishes a host reboot from a process restart.

@@ -442,8 +442,7 @@ class Proposer(RequestCoordinator):
 
     def _record_write_event(self, chosen: Proposal) -> None:
         outbox, plan = self.here.outbox, self._plan
-        if not outbox.sample_write_event(self.began.monotonic_s):
-            outbox.skipped_writes += 1
+        if not outbox.admit_write_event(self._request.key, self.began.monotonic_s):
             return
         outbox.record(
             "key_written",
