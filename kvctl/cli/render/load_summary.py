@@ -12,13 +12,16 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.error_handler import print_error_document
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.terminal.streams import print_error
+from kvctl.text.plural import pluralize
+from kvctl.transfer.formats.jsonl import CONTENT_FIELDS
 from kvctl.transfer.formats.key_template import TEMPLATE_HINT
-from kvctl.transfer.formats.reader_types import InputEntry, InputReport
+from kvctl.transfer.formats.reader_types import InputEntry, InputReport, OverriddenType, quote_text
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
 from kvctl_node.errors import StoreError
 
 _LONGER_TEMPLATE_HINT = "to keep every record, add a field that tells them apart to the template"
+_UPDATE_COMMANDS = {"counter": "`kvctl incr`", "set": "`kvctl set add` or `kvctl set rm`"}
 
 
 class LoadReporter:
@@ -95,6 +98,19 @@ class LoadReporter:
             self._out.warn(f"ignored unknown field {name!r} in some records")
         for warning, hint in self.input.warnings.items():
             self._out.warn(warning, hint)
+        for name, overridden in self.input.overridden_types.items():
+            self._warn_about_overridden_type(name, overridden)
+
+    def _warn_about_overridden_type(self, name: str, overridden: OverriddenType) -> None:
+        first, content = overridden.first, CONTENT_FIELDS[name]
+        value = (first.versions[0] or b"").decode(errors="replace")
+        self._out.warn(
+            f"a `value` field overrides the {name} in {pluralize(overridden.records, 'record')}: "
+            f"loading key {quote_text(first.key)} stores the plain value {quote_text(value)} "
+            f"instead of the {content} {quote_text(overridden.ignored_content)}",
+            f"change a {name} with {_UPDATE_COMMANDS[name]}; to load one, give its record "
+            f"`{content}` and no `value`",
+        )
 
 
 @contextmanager

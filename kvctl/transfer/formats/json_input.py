@@ -20,6 +20,7 @@ from kvctl.transfer.formats.json_objects import parse_object
 from kvctl.transfer.formats.json_path import field_hint, find_field, is_scalar
 from kvctl.transfer.formats.json_tables import JsonTable, find_table
 from kvctl.transfer.formats.jsonl import (
+    CONTENT_FIELDS,
     Fields,
     MissingKeyError,
     line_too_long,
@@ -32,6 +33,7 @@ from kvctl.transfer.formats.reader_types import (
     InputEntry,
     InputReport,
     LoadedRecord,
+    OverriddenType,
     ReadOptions,
     normalize_name,
     quote_names,
@@ -64,7 +66,7 @@ def read_json(
         return
     if options.is_dump:
         report.format = "json"
-        parse = partial(_parse_dump_record, options.key or DEFAULT_KEY, report)
+        parse = partial(_parse_dump_record, options.key, report)
         yield from _entries(chain(start, texts), parse)
         return
     fields = _fields_if_valid(start[0][1])
@@ -127,7 +129,7 @@ def _describe(report: InputReport, source: str, key: KeyTemplate, value: str | N
 def _parse_record(report: InputReport, may_be_map: bool, text: bytes) -> _Records:
     """Parse a kvctl record. If it has no key, suggest the options that would load it."""
     try:
-        return [parse_record(text, report.ignored_fields)]
+        return _parse_dump_record(None, report, text)
     except MissingKeyError as error:
         fields = parse_fields(text)
         if "key" in fields:  # The key is null.
@@ -142,10 +144,32 @@ def _parse_record(report: InputReport, may_be_map: bool, text: bytes) -> _Record
         raise InvalidRequestError(error.message, hint=hint) from error
 
 
-def _parse_dump_record(template: KeyTemplate, report: InputReport, text: bytes) -> _Records:
-    """Parse a kvctl record, and apply a template whose only field is the key."""
-    record = parse_record(text, report.ignored_fields)
-    return [record._replace(key=template.render(record.key for _ in template.fields))]
+def _parse_dump_record(template: KeyTemplate | None, report: InputReport, text: bytes) -> _Records:
+    """Parse a kvctl record, and apply any template, whose only field is the key."""
+    ignored: set[str] = set()
+    try:
+        record = parse_record(text, ignored)
+        if template is not None:
+            record = record._replace(key=template.render(record.key for _ in template.fields))
+        if "type" in ignored:
+            ignored -= _report_overridden_type(record, parse_fields(text), report)
+        return [record]
+    finally:
+        report.ignored_fields |= ignored  # A misspelled field may explain a rejection.
+
+
+def _report_overridden_type(record: LoadedRecord, fields: Fields, report: InputReport) -> set[str]:
+    """Report a plain value whose record also holds a counter or a set. Return the latter's fields.
+
+    A filter such as `jq '.value += 1'` produces these records from a dump.
+    """
+    for name, content in CONTENT_FIELDS.items():
+        if bytes(fields["type"]) == f'"{name}"'.encode() and content in fields:
+            if record.without_expired():
+                first = OverriddenType(record, bytes(fields[content]).decode(errors="replace"))
+                report.overridden_types.setdefault(name, first).records += 1
+            return {"type", content, "by_expiry"}
+    return set()
 
 
 def _choose_table(fields: Fields, names: list[str], report: InputReport) -> JsonTable | None:

@@ -61,8 +61,14 @@ LINE_BYTES_MAX = 128 * 1024 * 1024
 """The maximum size of a JSON object or of any other line, which has to fit in memory."""
 EXPIRY_GROUPS_MAX = 256
 """The most expiry times in a counter or a set. Each comes from a concurrent creation of the key."""
+CONTENT_FIELDS = {"counter": "total", "set": "elements"}
+"""The field that each data type has in place of `value`."""
 _HINT = 'write each record as {"key": "...", "value": "..."}'
 _NO_VALUE_HINT = "name the value's field with --value, or pass `--key key` to store entire objects"
+_ADDED_VALUE_HINT = (
+    "in a dump, a key with siblings or a TTL has no `value`; skip such records with "
+    "`jq 'select(.value)'`, and change them with `kvctl resolve` or `kvctl update`"
+)
 _NULL = msgspec.Raw(b"null")
 _TYPES = {"counter": ValueType.COUNTER, "set": ValueType.SET}
 
@@ -151,7 +157,9 @@ def parse_record(line: bytes, ignored: set[str] | None = None) -> LoadedRecord:
     if not record.siblings:
         raise RefusedRecordError(key, "the record has an empty list of siblings")
     if record.value != _NULL:
-        raise RefusedRecordError(key, "a record cannot have both a value and siblings")
+        raise RefusedRecordError(
+            key, "a record cannot have both a value and siblings", _ADDED_VALUE_HINT
+        )
     if record.expires_ms is not None:
         raise RefusedRecordError(
             key, "a record with siblings cannot have an expiry", "set `expires_ms` on each sibling"
@@ -362,6 +370,7 @@ def _move_expiring_fields(key: str, record: _RecordLine) -> None:
         raise RefusedRecordError(
             key,
             "`expiring_value` and `expiring_siblings` cannot be used with `value` or `siblings`",
+            _ADDED_VALUE_HINT,
         )
     if record.expiring_value != _NULL and record.expires_ms is None:
         raise RefusedRecordError(

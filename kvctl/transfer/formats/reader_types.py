@@ -132,6 +132,16 @@ class ReadOptions(NamedTuple):
 
 
 @dataclass
+class OverriddenType:
+    """The records of one data type that are plain values, because they also have a `value`."""
+
+    first: LoadedRecord
+    ignored_content: str
+    """The JSON text of the first record's total or elements."""
+    records: int = 0
+
+
+@dataclass
 class InputReport:
     """A description of how the input was interpreted, which the readers fill in."""
 
@@ -144,6 +154,8 @@ class InputReport:
     key_column: int | None = None
     value_column: int | None = None
     ignored_fields: set[str] = field(default_factory=set)
+    overridden_types: dict[str, OverriddenType] = field(default_factory=dict)
+    """The counters and sets that were read as plain values, by type name."""
     warnings: dict[str, str] = field(default_factory=dict)
     """A mapping from each warning to its hint."""
 

@@ -243,3 +243,40 @@ def test_a_record_that_does_not_fit_its_key_leaves_the_stored_value(
     result = load(kvctl, other=records["lock"], **records)
     assert (result.code, counts(result)) == (1, {"loaded": 1, "refused": 2})
     assert [simulated.values(key) for key in records] == [[b"old"], [b"old"]]
+
+
+def warnings(result: CommandResult) -> list[str]:
+    return [line for line in result.stderr.splitlines() if line.startswith("warning:")]
+
+
+@pytest.mark.parametrize("options", [(), ("-q", "--format", "dump")])
+def test_a_value_that_overrides_a_counter_or_a_set_is_stored_with_a_warning(
+    kvctl: Command, simulated: SimulatedStore, options: tuple[str, ...]
+) -> None:
+    counter, tags = COUNTER | {"value": 1}, SET | {"value": "\x1b[2J"}
+    expired = counter | {"expires_ms": 1}
+    result = load(kvctl, *options, old=expired, hits=counter, misses=counter, tags=tags)
+    assert (result.code, counts(result)) == (0, {"loaded": 3, "expired": 1})
+    stored = simulated.client.get("hits")
+    assert (stored.type, stored.value) == ("value", b"1")
+    about_counters, about_sets = warnings(result)
+    assert all(part in about_counters for part in ("2 records", "'hits'", "'1'", "'7'"))
+    assert "'tags'" in about_sets and "\x1b" not in about_sets
+    assert "kvctl incr" in result.stderr and "kvctl set add" in result.stderr
+
+
+def test_a_record_that_discards_no_counter_or_set_has_only_unknown_fields(
+    kvctl: Command, simulated: SimulatedStore
+) -> None:
+    converted, order = {"type": "counter", "value": 7}, {"type": "order", "total": 7, "value": "v"}
+    result = load(kvctl, hits=COUNTER, converted=converted, order=order)
+    assert ["unknown field" in warning for warning in warnings(result)] == [True, True]
+
+
+@pytest.mark.parametrize("dumped", [SIBLINGS, {"expiring_value": "5", "expires_ms": 4 * 10**12}])
+def test_a_value_that_was_added_to_siblings_or_an_expiring_value_is_rejected(
+    kvctl: Command, simulated: SimulatedStore, dumped: dict[str, object]
+) -> None:
+    result = load(kvctl, k=dumped | {"value": 1})
+    assert (result.code, counts(result)) == (1, {"refused": 1})
+    assert "select(.value)" in result.stderr
