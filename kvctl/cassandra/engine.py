@@ -115,6 +115,11 @@ class CassandraEngine(Engine):
             return f"run `kvctl dump > FILE` to export the records, or `{snapshot}` for each node"
         if usage == "`kvctl restore`":
             return "run `kvctl load DIR/records.jsonl.gz` to import the records of a backup"
+        if usage == "`kvctl update`":
+            return (
+                "use `kvctl put KEY NEW --if-value OLD`, which is safe only if every write to the "
+                "key is conditional (see `kvctl help cassandra conditional writes`)"
+            )
         return ""
 
     # ------------------------------------------------------------------ identity

@@ -26,7 +26,7 @@ Other modules:
 * `options`: options that several commands share, and their shell completions.
 * `confirm`: the prompts of commands that erase data.
 * `backpressure`: the notes of bulk commands that wait for the nodes to flush.
-* `merge_command`: runs the user's `--merge` command.
+* `merge_command`: runs the user's command for `--merge` and `update`.
 * `help_text`: `--help` output, generated from the same signatures.
 * `forgotten_target`: the hint for a store URL that lacks its `--target`.
 * `guesses`: derives the hints for unknown commands, options and arguments.

@@ -80,7 +80,9 @@ _ETCDCTL = (
         "`--if-absent`",
     ),
     Equivalent(
-        ["lock", "lease"], "on a linearizable key, run `kvctl put KEY OWNER --if-absent --ttl 30s`"
+        ["lock", "lease"],
+        "on a linearizable key, run `kvctl put KEY OWNER --if-absent --ttl 30s`; the TTL is not "
+        "renewed, so use `flock` to hold a lock for as long as a job runs",
     ),
     Equivalent(
         ["auth", "user", "role"],

@@ -1,4 +1,4 @@
-"""Running the shell command that `--merge` names, with a limit on its output."""
+"""Running the user's command for `--merge` and `kvctl update`, with a limit on its output."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import os
 import select
 import selectors
 import subprocess
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 
 import msgspec
 
@@ -17,6 +18,9 @@ from kvctl_node.errors import TooLargeError
 
 OUTPUT_BYTES_MAX = 128 * 1024 * 1024
 """The limit on each output stream. It equals the largest record that `load` reads."""
+PIPEFAIL_HINT = (
+    "use `--merge \"bash -o pipefail -c 'PIPELINE'\"`, which writes nothing if any stage fails"
+)
 _READ_BYTES = 64 * 1024
 
 
@@ -26,38 +30,106 @@ class MergeFailedError(KvctlError):
     exit_code = ExitCode.NO
 
 
+class CommandFailedError(KvctlError):
+    """The command of `kvctl update` could not start or did not succeed, so nothing was written."""
+
+    kind = "command_failed"
+    exit_code = ExitCode.NO
+
+
+class EmptyOutputError(CommandFailedError):
+    """The command of `kvctl update` printed nothing, so nothing was written."""
+
+    kind = "empty_output"
+
+
 def run_merge_command(
-    key: str, versions: Iterable[Mapping[str, object]], command_line: str
+    key: str,
+    versions: Iterable[Mapping[str, object]],
+    command_line: str,
+    on_suspect: Callable[[str], None] = lambda _: None,
 ) -> bytes:
-    """Pipe the versions as JSON Lines to the user's shell command, and return its output."""
+    """Pipe the versions as JSON Lines to the user's shell command, and return its output.
+
+    A pipeline exits with the code of its last stage. If an earlier stage may have failed,
+    `on_suspect` receives the evidence, as a phrase that completes "the merge command ...".
+    """
     lines = b"".join(msgspec.json.encode({"key": key, **version}) + b"\n" for version in versions)
-    pipe = subprocess.PIPE
-    with subprocess.Popen(
-        command_line, shell=True, stdin=pipe, stdout=pipe, stderr=pipe
-    ) as process:
-        try:
-            value, errors = _communicate(process, lines)
-        except BaseException:
-            process.kill()
-            raise
-    if errors:
-        print_error_lines(errors.decode("utf-8", "surrogateescape"))
+    done = _run(["/bin/sh", "-c", command_line], lines, OUTPUT_BYTES_MAX)
     # A pipeline such as `mistyped | cat` exits with code 0, so empty output with an error message
     # counts as a failure. Empty output alone may be intentional.
-    if process.returncode or (errors and not value):
-        problem = (
-            f"exited with code {process.returncode}" if process.returncode else "printed no value"
-        )
+    if done.returncode or (done.stderr and not done.stdout):
+        problem = _describe_exit(done.returncode) if done.returncode else "printed no value"
         raise MergeFailedError(
             f"the merge command {problem}; nothing was written",
             hint="use a command that reads one JSON object per version from stdin and prints the "
             "merged value",
         )
-    return value
+    if done.stderr:
+        on_suspect("wrote to standard error")
+    elif not done.stdout.strip():
+        on_suspect("printed no value")
+    return done.stdout
 
 
-def _communicate(process: subprocess.Popen[bytes], data: bytes) -> tuple[bytes, bytes]:
-    """Send `data`, and return stdout and stderr. Raise `TooLargeError` if one exceeds the limit."""
+def run_update_command(words: Sequence[str], value: bytes, bytes_max: int) -> bytes:
+    """Pipe a value to a program without a shell, and return its output.
+
+    Raises `CommandFailedError`, or `TooLargeError` as soon as the output exceeds `bytes_max`.
+    """
+    try:
+        done = _run(words, value, bytes_max)
+    except OSError as error:
+        raise CommandFailedError(
+            f"cannot run {words[0]!r}: {error.strerror}; nothing was written",
+            hint="pass a program and its arguments as separate words, or run a pipeline with "
+            "`-- bash -o pipefail -c 'PIPELINE'`",
+        ) from error
+    if done.returncode:
+        raise CommandFailedError(
+            f"{words[0]!r} {_describe_exit(done.returncode)}; nothing was written",
+            hint="use a command that reads the value from stdin and prints the new value",
+        )
+    if not done.stdout:
+        raise EmptyOutputError(
+            f"{words[0]!r} printed no value; nothing was written",
+            hint="use `kvctl put KEY ''` if you intend to store an empty value",
+        )
+    return done.stdout
+
+
+def _describe_exit(code: int) -> str:
+    return f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"
+
+
+def _run(words: Sequence[str], data: bytes, bytes_max: int) -> subprocess.CompletedProcess[bytes]:
+    """Run a program with `data` as its input, and print whatever it writes to stderr."""
+    pipe = subprocess.PIPE
+    with subprocess.Popen(words, stdin=pipe, stdout=pipe, stderr=pipe) as process:
+        try:
+            value, errors = _communicate(process, data, bytes_max)
+        except BaseException:
+            _kill_with_descendants(process.pid)
+            raise
+    if errors:
+        print_error_lines(errors.decode("utf-8", "surrogateescape"))
+    return subprocess.CompletedProcess(words, process.returncode, value, errors)
+
+
+def _kill_with_descendants(pid: int) -> None:
+    """Kill a command, which shares kvctl's process group so that it can use the terminal."""
+    import psutil  # noqa: PLC0415 - not in a browser
+
+    parent = psutil.Process(pid)
+    for process in (parent, *parent.children(recursive=True)):
+        with suppress(psutil.NoSuchProcess):
+            process.kill()
+
+
+def _communicate(
+    process: subprocess.Popen[bytes], data: bytes, bytes_max: int
+) -> tuple[bytes, bytes]:
+    """Send `data`, and return stdout and stderr. Raise `TooLargeError` if one exceeds its limit."""
     assert process.stdin and process.stdout and process.stderr
     unsent, value, errors = memoryview(data), bytearray(), bytearray()
     with selectors.DefaultSelector() as selector:
@@ -75,12 +147,12 @@ def _communicate(process: subprocess.Popen[bytes], data: bytes) -> tuple[bytes, 
                     ready.data.extend(chunk)
                 else:
                     selector.unregister(ready.fileobj)
-            if max(len(value), len(errors)) > OUTPUT_BYTES_MAX:
-                raise TooLargeError(
-                    f"the merge command printed more than {format_size(OUTPUT_BYTES_MAX)}; "
-                    "nothing was written",
-                    hint="use a command that prints only the merged value",
-                )
+            for output, limit in ((value, bytes_max), (errors, OUTPUT_BYTES_MAX)):
+                if len(output) > limit:
+                    raise TooLargeError(
+                        f"the command printed more than {format_size(limit)}; nothing was written",
+                        hint="use a command that prints only the new value",
+                    )
     return bytes(value), bytes(errors)
 
 

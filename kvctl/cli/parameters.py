@@ -72,7 +72,7 @@ Completer = Callable[[str | None], Iterable[str]]
 """A function that returns completions for a cluster name (None for the default cluster)."""
 
 MAY_BE_EMPTY = frozenset(
-    ("value", "if_value", "elements", "prefix", "linearizable", "words", "cluster")
+    ("value", "if_value", "default", "elements", "prefix", "linearizable", "words", "cluster")
 )
 """Parameters that accept an empty string: a value, a prefix that matches all keys, and another
 program's arguments. An empty cluster name gets a more specific error when the cluster is opened.

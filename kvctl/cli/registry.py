@@ -97,6 +97,11 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
         "get": CommandEntry(
             "kvctl.cli.commands.get", "Print the value of a key.", is_harmless=True
         ),
+        "update": CommandEntry(
+            "kvctl.cli.commands.update",
+            "Pipe a key's value through a command, and store the output.",
+            step_kind="program",
+        ),
         "del": CommandEntry(
             "kvctl.cli.commands.delete", "Delete a key, or all keys with a prefix."
         ),

@@ -21,7 +21,7 @@ SHELL_ONLY_COMMANDS = frozenset(
         *("autoscale", "backup", "bench", "check", "completion", "dashboard", "demo"),
         *("down", "dump", "exec", "gateway", "lab", "ls", "resolve", "restore", "run", "scan"),
         *("compact", "flush", "nodetool", "reset", "salvage", "schema", "up", "version"),
-        *("recover", "wait"),
+        *("recover", "update", "wait"),
     )
 )
 """The `kvctl` commands that have no dashboard equivalent."""

@@ -160,7 +160,7 @@ class WriteExplanationDocument(Document, kw_only=True):
 
 
 class PutDocument(Document, kw_only=True):
-    """The output of `kvctl put`, `del` and `resolve`."""
+    """The output of `kvctl put`, `update`, `del` and `resolve`."""
 
     key: str
     context: str

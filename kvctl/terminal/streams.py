@@ -54,13 +54,22 @@ def has_stdin() -> bool:
     return mode != os.O_WRONLY and not sys.stdin.isatty()
 
 
+def is_stdin_piped() -> bool:
+    """Return True if standard input comes from another process. Nothing is read from it."""
+    return _is_pipe(sys.stdin)
+
+
 def is_stdout_piped() -> bool:
-    """Return True if another process reads standard output. Some shells use sockets as pipes."""
+    """Return True if another process reads standard output."""
+    return _is_pipe(sys.stdout)
+
+
+def _is_pipe(stream: TextIO) -> bool:
     try:
-        mode = os.fstat(sys.stdout.fileno()).st_mode
-    except io.UnsupportedOperation:  # The calling program replaced stdout.
+        mode = os.fstat(stream.fileno()).st_mode
+    except io.UnsupportedOperation:  # The calling program replaced the stream.
         return False
-    return stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)
+    return stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)  # Some shells use sockets as pipes.
 
 
 def write_stderr(text: str) -> None:

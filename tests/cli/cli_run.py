@@ -51,6 +51,14 @@ def without_reader() -> TextIO:
     return os.fdopen(writer, "w")
 
 
+def _pipe_with(content: bytes) -> TextIO:
+    """Return the read end of a pipe whose writer has sent a few bytes and exited."""
+    reader, writer = os.pipe()
+    os.write(writer, content)
+    os.close(writer)
+    return os.fdopen(reader)
+
+
 class _Stream(io.TextIOWrapper):
     """An in-memory standard stream that can pretend to be a terminal."""
 
@@ -73,6 +81,7 @@ class Command:
         self,
         *arguments: str,
         stdin: bytes | None = None,
+        piped: bytes | None = None,
         typed: bytes = b"",
         terminal: bool = False,
         closed: Sequence[str] = (),
@@ -81,7 +90,8 @@ class Command:
 
         If `stdin` is None, standard input is a terminal that supplies `typed`. `terminal` makes
         stdout a terminal, and also stderr if something is typed. `closed` names the streams
-        ("stdout", "stderr") to replace with a broken pipe.
+        ("stdout", "stderr") to replace with a broken pipe. `piped` makes standard input a real
+        pipe with that content.
         """
         out, err = _Stream(terminal=terminal), _Stream(terminal=terminal and bool(typed))
         with self._monkeypatch.context() as patch, ExitStack() as stack:
@@ -89,6 +99,8 @@ class Command:
             patch.setattr(
                 sys, "stdin", _Stream(typed if stdin is None else stdin, terminal=stdin is None)
             )
+            if piped is not None:
+                patch.setattr(sys, "stdin", stack.enter_context(_pipe_with(piped)))
             patch.setattr(sys, "stdout", out)
             patch.setattr(sys, "stderr", err)
             for name in closed:

@@ -26,7 +26,7 @@ from kvctl.cli.parameters import Ttl
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import run_write, show_put
 from kvctl.engine.capabilities import Capability
-from kvctl.terminal.streams import open_stdin
+from kvctl.terminal.streams import is_stdin_piped, open_stdin
 from kvctl_node.config.fixed_settings import VALUE_SIZE_HINT
 from kvctl_node.errors import InvalidRequestError, TooLargeError
 
@@ -68,7 +68,7 @@ def put(
 
     Unless you pass --context or --blind, the write overwrites the versions that a quorum read
     currently returns. If the value starts with a dash, precede it with `--`, as in
-    `kvctl put KEY -- -5`.
+    `kvctl put KEY -- -5`. To compute a value from the current one, use `kvctl update`.
 
     A write with `--context` or `--blind` waits for W replicas. A plain `put` or `del` also reads
     the versions that it replaces, so it waits for the larger of R and W. An `incr`, `set add` or
@@ -94,20 +94,33 @@ def put(
     check_mutually_exclusive(blind=blind, context=context, if_value=if_value, if_absent=if_absent)
     if value is None:
         raise InvalidRequestError("missing argument VALUE", hint=_HINT_NO_VALUE)
+    is_empty_pipe = False
     if value == b"-":
         value = _read_stdin(run)
+        is_empty_pipe = not value and is_stdin_piped()
+    show = partial(_show_put, run, is_empty_pipe=is_empty_pipe)
     with run.connect(at, w=w) as client:
         write = partial(
             client.put, key, value, w=w, mode=mode, level=at.level, context=context, blind=blind,
             via=via, ttl_s=ttl_s, if_revision=if_revision, if_value=if_value, if_absent=if_absent,
         )  # fmt: skip
-        run_write(
-            run, client, "write", write, partial(_show_put, run), trace=trace, explain=explain
-        )
+        run_write(run, client, "write", write, show, trace=trace, explain=explain)
 
 
-def _show_put(run: Invocation, result: PutResult, extra: dict[str, Any]) -> None:
+def _show_put(
+    run: Invocation, result: PutResult, extra: dict[str, Any], *, is_empty_pipe: bool
+) -> None:
     show_put(run, result, "stored", extra)
+    if not is_empty_pipe:
+        return
+    if Capability.SIBLINGS in run.engine.capabilities:
+        safe_command = "kvctl update KEY -- COMMAND"
+    else:
+        safe_command = "COMMAND > FILE && kvctl put KEY - < FILE"
+    run.out.warn(
+        f"stored an empty value under key '{result.text}', because the pipe was empty",
+        hint=f"use `{safe_command}`, which writes nothing if the command fails",
+    )
 
 
 def _read_stdin(run: Invocation) -> bytes:

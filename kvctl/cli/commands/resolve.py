@@ -11,7 +11,7 @@ import sys
 from typing import Annotated
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.merge_command import run_merge_command
+from kvctl.cli.merge_command import PIPEFAIL_HINT, run_merge_command
 from kvctl.cli.options import DcOptions, Key, Via, check_mutually_exclusive
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import (
@@ -26,6 +26,7 @@ from kvctl.client.observing import observe_key
 from kvctl.client.resolution import keep_version
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
+from kvctl.terminal.streams import is_stdin_piped
 from kvctl.text.dots import format_dot
 from kvctl_node.errors import InvalidRequestError
 
@@ -59,6 +60,7 @@ def resolve(
     """
     check_mutually_exclusive(pick=pick, value=value, merge=merge)
     only_lists = pick is None and value is None and merge is None
+    merge_problems: list[str] = []
     with run.connect(at) as client:
         current = observe_key(client, key, via=via) if only_lists else client.get(key, via=via)
         if not current.found:
@@ -70,9 +72,8 @@ def resolve(
             return ExitCode.DONE
         picked = None if pick is None else _picked_version(current, pick)
         if merge is not None:
-            value = run_merge_command(
-                current.text, (sibling.to_json() for sibling in current.siblings), merge
-            )
+            versions = (sibling.to_json() for sibling in current.siblings)
+            value = run_merge_command(current.text, versions, merge, merge_problems.append)
         elif value is None and picked is None:
             show_siblings(run, current)
             run.out.note(f"hint: {conflict_hint(current)}")
@@ -87,7 +88,27 @@ def resolve(
         else:
             result = keep_version(client, current, picked, via=via)
     show_put(run, result, "deleted" if picked and picked.deleted else "resolved")
+    for problem in merge_problems:
+        _warn_about_merge(run, current.text, value, problem)
+    if merge is None and value == b"-" and is_stdin_piped():
+        _warn_about_dash(run, current.text)
     return ExitCode.DONE
+
+
+def _warn_about_merge(run: Invocation, key: str, value: bytes | None, problem: str) -> None:
+    stored = f"'{run.out.format_value(value, terminal=True)}'" if value else "an empty value"
+    run.out.warn(
+        f"stored {stored} under key '{key}', although the merge command {problem}",
+        hint=PIPEFAIL_HINT,
+    )
+
+
+def _warn_about_dash(run: Invocation, key: str) -> None:
+    run.out.warn(
+        f"stored '-' under key '{key}', because --value does not read standard input",
+        hint="use `kvctl resolve KEY --merge CMD` to store a command's output, or "
+        "`kvctl put KEY -` to replace the dash",
+    )
 
 
 def _picked_version(result: GetResult, pick: str) -> Version:

@@ -79,11 +79,16 @@ def run_write(
 
 
 def show_put(
-    run: Invocation, result: PutResult, verb: str, extra: Mapping[str, Any] | None = None
+    run: Invocation,
+    result: PutResult,
+    verb: str,
+    extra: Mapping[str, Any] | None = None,
+    *,
+    siblings_hint: str = "",
 ) -> None:
     """Print a write's result as JSON, or as status messages with a warning about siblings.
 
-    `extra` has fields to add to the JSON document.
+    `extra` has fields to add to the JSON document. `siblings_hint` replaces the warning's hint.
     """
     extra_fields = extra or {}
     run.out.record(lambda: {**result.to_json(), **extra_fields})
@@ -116,7 +121,7 @@ def show_put(
     if result.siblings > 1 and not run.out.quiet:
         run.out.warn(
             f"key '{result.text}' now has {result.siblings} conflicting versions",
-            hint=f"run `{kvctl_command('resolve', result.text)}` to view them",
+            hint=siblings_hint or f"run `{kvctl_command('resolve', result.text)}` to view them",
         )
 
 

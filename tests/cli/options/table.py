@@ -40,7 +40,8 @@ class Row(NamedTuple):
 
     @property
     def line(self) -> str:
-        return " ".join(f"{self.command} {self.option}".split())
+        start, separator, program = self.command.partition(" -- ")
+        return " ".join(f"{start} {self.option}{separator}{program}".split())
 
 
 def row(
@@ -135,6 +136,13 @@ def _key_rows() -> Iterator[Row]:
     yield _requests("resolve cart --pick n1:2", "--via", "client.put")
     yield row("resolve cart", "--via n2", called("client.get", via="n2"), code=6)
     yield _connects("resolve cart --value both")
+
+
+def _update_rows() -> Iterator[Row]:
+    yield row("update new -- tr a-z A-Z", "--default ann", holds("new", b"ANN"))
+    yield _requests("update user:1 -- cat", "-r --mode --via", "client.get")
+    yield _requests("update user:1 -- cat", "-w --ttl --mode --via", "client.put")
+    yield _connects("update user:1 -- cat")
 
 
 def _scan_rows() -> Iterator[Row]:
@@ -353,6 +361,7 @@ def _replication_rows() -> Iterator[Row]:
 
 ROWS = [
     *_key_rows(),
+    *_update_rows(),
     *_scan_rows(),
     *_transfer_rows(),
     *_external_store_rows(),

@@ -1,0 +1,184 @@
+"""`kvctl update`: read a value, pass it through a program, and store the output.
+
+The write carries the causal context of the read, so it replaces only the value that the program
+saw. A concurrent write to a plain key survives as a sibling. On a linearizable key, the context
+acts as a condition, and the whole update is retried if the condition fails. No other error is
+retried: after an unknown outcome, a retry could apply the update twice.
+"""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Annotated
+
+from kvctl.cli.context import Invocation
+from kvctl.cli.merge_command import run_update_command
+from kvctl.cli.options import DcOptions, Key, ReadQuorum, RequestMode, Via, WriteQuorum
+from kvctl.cli.parameters import Parameter, RawValues, Ttl
+from kvctl.cli.parsing import extract_options
+from kvctl.cli.registration import command
+from kvctl.cli.render.siblings import KeyNotFoundError, show_put
+from kvctl.client import GetResult, PutResult
+from kvctl.engine.capabilities import Capability
+from kvctl.errors import ExitCode, KvctlError
+from kvctl.text.command_hints import kvctl_command
+from kvctl_node.errors import ConditionFailedError, InvalidRequestError, WrongTypeError
+
+ATTEMPTS_MAX = 100
+"""Each conflict means that another write succeeded, so this many concurrent updates all finish."""
+_BACKOFF_MIN_S = 0.01
+_BACKOFF_MAX_S = 0.5
+
+
+class KeyExpiredError(KvctlError):
+    """The value expired, or a value with a TTL was deleted, between the read and the write."""
+
+    kind = "expired"
+    exit_code = ExitCode.NO
+
+
+def _split_key_and_program(
+    name: str, words: list[str], options: Iterable[Parameter], given: RawValues
+) -> list[str]:
+    """Parse `KEY -- COMMAND...` or `-- KEY -- COMMAND...`, and return the words without `--`.
+
+    The separator is required. Without it, kvctl would take the options of `jq -c` for its own, and
+    `kvctl update KEY VALUE` would run the value as a program.
+    """
+    separator = words.index("--") if "--" in words else len(words)
+    keys = extract_options(name, words[:separator], options, given)
+    program = words[separator + 1 :]
+    if not keys and program[1:2] == ["--"]:
+        keys, program = program[:1], program[2:]
+    only_prints = "help" in given or "version" in given
+    if not only_prints and (len(keys) > 1 or (program and not keys)):
+        raise InvalidRequestError(
+            f"missing -- before {keys[1]!r}" if keys else "missing argument KEY before --",
+            hint="use `kvctl update KEY -- COMMAND` to pass the value through a command, or "
+            "`kvctl put KEY VALUE` to replace it",
+        )
+    return [*keys, *program]
+
+
+@command(
+    "update", needs=Capability.SIBLINGS, ignore_broken_pipe=True, parser=_split_key_and_program
+)
+def update(
+    run: Invocation,
+    key: Key,
+    words: Annotated[list[str], "CMD...", "Command to run and its arguments, after `--`."],
+    *,
+    default: Annotated[
+        bytes | None, "VALUE", "Input for the command if the key does not exist."
+    ] = None,
+    ttl_s: Annotated[
+        Ttl | None, "--ttl", "Time until the new value expires (default: keep the key's expiry)."
+    ] = None,
+    r: ReadQuorum = None,
+    w: WriteQuorum = None,
+    mode: RequestMode = None,
+    via: Via = None,
+    at: DcOptions,
+) -> None:
+    """Pipe a key's value through a command, and store the output.
+
+    The command runs without a shell, and its exact output is stored with the causal context of the
+    read. On a plain key, a concurrent update becomes a sibling. On a linearizable key, kvctl reads
+    the key and runs the command again after a conflict, up to 100 times, so the command should have
+    no side effects. An unknown outcome (exit code 4) is never retried.
+
+    Nothing is written, and the exit code is 1, if the command fails or prints nothing, if the key
+    does not exist and there is no --default, or if the value expires while the command runs. The
+    exit code is 6 if the key has siblings, and 2 for a counter, a set or too much output.
+
+    If the key can start with a dash, use `kvctl update -- KEY -- CMD`.
+
+    Examples:
+      kvctl update user:1 -- tr a-z A-Z
+      kvctl update doc --default '{}' -- jq -c '.visits += 1'
+      kvctl update session:9 --ttl 10m -- cat    extend a TTL
+      kvctl update names -- bash -o pipefail -c 'sort | uniq'
+    """
+    bytes_max = run.engine.config.limits.value_bytes_max
+    with run.connect(at, r=r, w=w) as client:
+        read = partial(client.get, key, r=r, mode=mode, level=at.level, via=via)
+        write = partial(client.put, key, w=w, mode=mode, level=at.level, via=via, ttl_s=ttl_s)
+
+        def replace(current: GetResult) -> PutResult:
+            value = run_update_command(words, _input_value(current, default), bytes_max)
+            expires_ms = _expires_ms(current)
+            if expires_ms is not None:
+                _require_unexpired(expires_ms, read())
+            return write(value, context=current.context, expires_ms=None if ttl_s else expires_ms)
+
+        result = _retry_conflicts(read, replace)
+    merge = kvctl_command("resolve", result.text, options=["--merge", "CMD"])
+    hint = (
+        f"run `{merge}` to merge them; to apply concurrent updates one at a time, use a "
+        "linearizable key (see `kvctl help data-types`)"
+    )
+    show_put(run, result, "updated", siblings_hint=hint)
+
+
+def _retry_conflicts(
+    read: Callable[[], GetResult], replace: Callable[[GetResult], PutResult]
+) -> PutResult:
+    """Read and replace the value until no other write comes between the two steps."""
+    current, attempts = read(), 0
+    while True:
+        attempts += 1
+        try:
+            return replace(current)
+        except ConditionFailedError as error:
+            if attempts == ATTEMPTS_MAX:
+                error.message = (
+                    f"key '{current.text}' changed during each of {attempts} attempts; nothing "
+                    "was written"
+                )
+                error.hint = "try again when the key is less busy, or use a faster command"
+                raise
+        time.sleep(random.uniform(0, min(_BACKOFF_MAX_S, _BACKOFF_MIN_S * 2**attempts)))
+        expires_ms, current = _expires_ms(current), read()
+        if expires_ms is not None:  # Otherwise, --default could recreate a lease without its TTL.
+            _require_unexpired(expires_ms, current)
+
+
+def _input_value(current: GetResult, default: bytes | None) -> bytes:
+    """Return the command's input, or raise an error unless there is exactly one plain value."""
+    if current.type in ("counter", "set"):
+        commands = "`kvctl incr`" if current.type == "counter" else "`kvctl set add` or `set rm`"
+        raise WrongTypeError(
+            f"key '{current.text}' holds a {current.type}, not a plain value",
+            hint=f"use {commands} to change it",
+        )
+    value = current.value if current.found else default  # Siblings raise `ConflictError`.
+    if value is None:
+        raise KeyNotFoundError(
+            f"key '{current.text}' not found",
+            hint="pass --default VALUE to supply the input for a key that does not exist",
+        )
+    return value
+
+
+def _expires_ms(result: GetResult) -> int | None:
+    return result.siblings[0].expires_ms if result.found else None
+
+
+def _require_unexpired(expires_ms: int, latest: GetResult) -> None:
+    """Raise `KeyExpiredError` if `expires_ms` has passed, or if a later read finds no value.
+
+    The cluster's clock decides expiry, and can differ from this machine's. A visible version that
+    expires no later proves that the time has not passed. The local clock is used only if another
+    write has extended or removed the expiry.
+    """
+    if any(version.expires_ms and version.expires_ms <= expires_ms for version in latest.siblings):
+        return
+    if not latest.found or expires_ms <= time.time() * 1000:
+        raise KeyExpiredError(
+            f"the value of key '{latest.text}' expired or was deleted during the update; nothing "
+            "was written",
+            hint=f"run `{kvctl_command('why', latest.text)}` to see the write history",
+        )

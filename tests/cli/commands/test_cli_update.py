@@ -1,0 +1,187 @@
+"""Tests of `kvctl update` on simulated nodes, where the key `lock` is linearizable."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from types import SimpleNamespace
+
+import psutil
+import pytest
+
+from kvctl.cli.commands import update
+from kvctl.client import Client
+from kvctl_node.errors import IndeterminateError
+from tests.support.waiting import wait_until
+
+UPPERCASE = ("--", "tr", "a-z", "A-Z")
+both_kinds_of_key = pytest.mark.parametrize("key", ["doc", "lock"])
+
+
+@pytest.fixture(autouse=True)
+def simulated_time(simulated, monkeypatch):
+    clock = SimpleNamespace(time=simulated.wall, sleep=simulated.nodes.run_for)
+    monkeypatch.setattr(update, "time", clock)
+    return clock
+
+
+@both_kinds_of_key
+def test_the_exact_output_is_stored(kvctl, simulated, key):
+    simulated.client.put(key, b"a\0\r\n\n")
+    result = kvctl("update", key, "-o", "json", *UPPERCASE)
+    assert (result.code, result.document["siblings"]) == (0, 1)
+    assert simulated.values(key) == [b"A\0\r\n\n"]
+
+
+def test_arguments_reach_neither_a_shell_nor_the_option_parser(kvctl, simulated):
+    words = ("printf", "%s ", "-c", "--help", "--", "$HOME;")
+    assert kvctl("update", "--default", "", "--", "-key", "--", *words).code == 0
+    assert simulated.values("-key") == [b"-c --help -- $HOME; "]
+
+
+@pytest.mark.parametrize("line", ["doc pwd", "doc sort -q", "-- doc pwd", "doc --", "a doc -- pwd"])
+def test_one_key_and_the_separator_are_required(kvctl, simulated, line):
+    simulated.client.put("doc", "old")
+    assert kvctl("update", *line.split()).code == 2
+    assert simulated.values("doc") == [b"old"]
+
+
+@pytest.mark.parametrize(
+    ("program", "code", "kind"),
+    [
+        (["sh", "-c", "echo half; exit 4"], 1, "command_failed"),
+        (["sh", "-c", "echo half; kill -9 $$"], 1, "command_failed"),
+        (["./no-such-program"], 1, "command_failed"),
+        ([""], 1, "command_failed"),
+        (["true"], 1, "empty_output"),
+        (["yes"], 2, "too_large"),
+    ],
+)
+def test_a_failed_command_writes_nothing(kvctl, simulated, program, code, kind):
+    simulated.client.put("doc", "old")
+    result = kvctl("update", "doc", "-o", "json", "--", *program)
+    assert (result.code, result.error["kind"]) == (code, kind)
+    assert simulated.values("doc") == [b"old"]
+
+
+def test_the_command_runs_only_on_one_plain_value(kvctl, simulated, tmp_path):
+    simulated.write_siblings("cart", b"eggs", None)
+    simulated.write_mixed_siblings("mixed", total=1, value=b"text")
+    simulated.client.increment("hits")
+    simulated.client.set_add("tags", "red")
+    program = ("--", "touch", str(tmp_path / "ran"))
+    for key, code in {"cart": 6, "mixed": 6, "hits": 2, "tags": 2}.items():
+        assert kvctl("update", key, "--default", "x", *program).code == code
+    assert kvctl("update", "absent", "-o", "json", *program).error["kind"] == "not_found"
+    simulated.stop("n2", "n3")
+    assert kvctl("update", "absent", "--default", "x", "-w", "1", *program).code == 3
+    assert not (tmp_path / "ran").exists()
+
+
+def test_an_empty_value_does_not_select_the_default(kvctl, simulated):
+    simulated.client.put("doc", "")
+    assert kvctl("update", "doc", "--default", "abc", "--", "wc", "-c").code == 0
+    assert int(simulated.client.get("doc").value) == 0
+
+
+@both_kinds_of_key
+def test_the_default_replaces_a_tombstone(kvctl, simulated, key):
+    simulated.client.put(key, "old")
+    simulated.client.delete(key)
+    assert kvctl("update", key, "--default", "new", *UPPERCASE).code == 0
+    assert simulated.client.get(key).values == (b"NEW",)
+
+
+@pytest.mark.parametrize("exists", [True, False])
+@pytest.mark.parametrize(("key", "values"), [("doc", [b"OLD", b"other"]), ("lock", [b"OTHER"])])
+def test_a_concurrent_write_is_never_lost(kvctl, simulated, key, values, exists):
+    if exists:
+        simulated.client.put(key, "old")
+    with simulated.racing("get", lambda: simulated.client.put(key, "other")):
+        result = kvctl("update", key, "--default", "old", *UPPERCASE)
+    assert (result.code, simulated.values(key)) == (0, values)
+    assert ("--merge" in result.stderr) == (key == "doc")
+
+
+def test_conflicts_are_retried_up_to_a_limit(kvctl, simulated, monkeypatch):
+    inputs = []
+
+    def lose_the_race(words, value, bytes_max):
+        inputs.append(value)
+        simulated.client.put("lock", value + b"x")
+        return b"mine"
+
+    monkeypatch.setattr(update, "ATTEMPTS_MAX", 3)
+    monkeypatch.setattr(update, "run_update_command", lose_the_race)
+    result = kvctl("update", "lock", "--default", "", "-o", "json", *UPPERCASE)
+    assert (result.code, result.error["kind"]) == (1, "condition_failed")
+    assert (inputs, simulated.values("lock")) == ([b"", b"x", b"xx"], [b"xxx"])
+
+
+def test_an_unknown_outcome_is_not_retried(kvctl, simulated):
+    def lose_the_reply():
+        raise IndeterminateError("no response")
+
+    with simulated.racing("put", lose_the_reply):
+        result = kvctl("update", "lock", "--default", "", "--", "sh", "-c", "cat; printf x")
+    assert (result.code, simulated.values("lock")) == (4, [b"x"])
+
+
+@both_kinds_of_key
+def test_the_expiry_is_kept_unless_a_ttl_is_given(kvctl, simulated, simulated_time, key):
+    def expires_ms():
+        return simulated.client.get(key).siblings[0].expires_ms
+
+    simulated.client.put(key, "old", ttl_s=100)
+    original_ms = expires_ms()
+    simulated_time.time = lambda: simulated.wall() + 3600  # Only the cluster's clock counts.
+    assert kvctl("update", key, *UPPERCASE).code == 0
+    assert expires_ms() == original_ms
+    assert kvctl("update", key, "--ttl", "200s", *UPPERCASE).code == 0
+    assert expires_ms() - original_ms == pytest.approx(100_000, abs=2000)
+
+
+@both_kinds_of_key
+@pytest.mark.parametrize("ttl", [(), ("--ttl", "1h")])
+@pytest.mark.parametrize("successors", [[], [b"next"]])
+def test_a_value_that_expires_meanwhile_is_not_written(kvctl, simulated, key, ttl, successors):
+    def expire():
+        simulated.nodes.run_for(2)
+        for value in successors:
+            simulated.client.put(key, value, ttl_s=100)
+
+    simulated.client.put(key, "old", ttl_s=1)
+    with simulated.racing("get", expire):
+        result = kvctl("update", key, "--default", "new", "-o", "json", *ttl, *UPPERCASE)
+    assert (result.code, result.error["kind"]) == (1, "expired")
+    assert simulated.values(key) == successors
+
+
+def test_a_concurrent_renewal_is_kept(kvctl, simulated):
+    simulated.client.put("lock", "old", ttl_s=10)
+    with simulated.racing("get", lambda: simulated.client.put("lock", "renewed", ttl_s=1000)):
+        assert kvctl("update", "lock", *UPPERCASE).code == 0
+    [version] = simulated.client.get("lock").siblings
+    assert version.value == b"RENEWED"
+    assert version.expires_ms / 1000 - simulated.wall() > 900
+
+
+def test_a_retry_does_not_recreate_an_expired_lease(kvctl, simulated, monkeypatch):
+    simulated.client.put("lock", "old", ttl_s=1)
+    put = Client.put
+
+    def put_after_the_expiry(*arguments, **options):
+        simulated.nodes.run_for(2)
+        return put(*arguments, **options)
+
+    monkeypatch.setattr(Client, "put", put_after_the_expiry)
+    assert kvctl("update", "lock", "--default", "new", *UPPERCASE).code == 1
+    assert simulated.values("lock") == []
+
+
+def test_an_aborted_command_leaves_no_process(kvctl, simulated, tmp_path):
+    script = 'sleep 600 & echo $! >"$0"; yes'
+    program = ("--", "sh", "-c", script, str(tmp_path / "pid"))
+    assert kvctl("update", "doc", "--default", "", *program).code == 2
+    with suppress(psutil.NoSuchProcess):
+        child = psutil.Process(int((tmp_path / "pid").read_text()))
+        wait_until(lambda: child.status() == psutil.STATUS_ZOMBIE)
