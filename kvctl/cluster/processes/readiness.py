@@ -4,6 +4,9 @@ A node is ready when it responds with the nonce that it was started with, and ha
 every other running node, except links that an injected fault cuts. A node with a restored disk does
 not count toward read quorums until it has rebuilt from its peers, so the wait covers that too. If
 the process exits during the wait, its own error message is raised.
+
+A leaving node counts like any other member until its removal is complete, because a write to a
+moving range needs a quorum of the old replicas too.
 """
 
 from __future__ import annotations
@@ -121,7 +124,9 @@ def wait_until_ready(
             snapshots = nodes.connections.query_status(running, timeout_s=round_s)
             # Until the first membership change, a node takes its ring from the configuration.
             stranded = _stranded(nodes, processes, snapshots) if config.members_changed else []
-            blocked = find_blocked(nodes, tuple(snapshots))
+            if blocked := find_blocked(nodes, tuple(snapshots)):
+                # Their removal may have completed since the snapshots were taken.
+                snapshots = nodes.connections.query_status(tuple(snapshots), timeout_s=round_s)
             stranded = [name for name in stranded if name not in blocked]
             missing = check_readiness(awaited_names, processes, snapshots, stranded + blocked)
             missing = missing or check_read_quorums(config, snapshots)
@@ -130,8 +135,7 @@ def wait_until_ready(
                     warn(_stranded_warning(stranded, nodes.unresponsive(processes)))
                 return snapshots
             is_stuck = not progress.update(snapshots) and len(snapshots) == len(running)
-            is_stale = any(node.rebuilding or node.screening for node in snapshots.values())
-            if unblock and (is_stuck or is_stale):
+            if unblock and (is_stuck or _has_stale_disk(snapshots)):
                 unblock(nodes, tuple(snapshots))
             show_progress(*progress.describe(len(running)))
     if any(node.rebuilding for node in snapshots.values()):
@@ -143,10 +147,13 @@ def wait_until_ready(
     )
 
 
+def _has_stale_disk(snapshots: Snapshots) -> bool:
+    return any(snapshot.rebuilding or snapshot.screening for snapshot in snapshots.values())
+
+
 def _stranded(nodes: AdminClient, processes: Collection[str], snapshots: Snapshots) -> list[str]:
     """Return the running nodes that cannot become ready while the others are stopped."""
-    is_rebuilding = any(snapshot.rebuilding for snapshot in snapshots.values())
-    if not is_rebuilding or not nodes.unresponsive(processes):
+    if not _has_stale_disk(snapshots) or not nodes.unresponsive(processes):
         return []
     responses = nodes.broadcast(CHANGES, snapshots)
     return stranded_nodes(responses) if len(responses) == len(processes) else []
@@ -206,10 +213,22 @@ def check_readiness(
         for peer in members:
             if node == peer or (node not in awaited_names and peer not in awaited_names):
                 continue
-            if not can_reach(snapshots[node], peer) and not _is_cut(snapshots, node, peer):
-                if snapshots[peer].screening:
-                    return f"{peer} is waiting for other replicas to check its stale disk"
-                return f"{node} cannot reach {peer}"
+            if missing := _check_link(snapshots, node, peer):
+                return missing
+    return ""
+
+
+def _check_link(snapshots: Snapshots, node: str, peer: str) -> str:
+    """Return the reason that one member cannot use another as a replica yet, or ""."""
+    if _is_cut(snapshots, node, peer):
+        return ""
+    own, other = snapshots[node], snapshots[peer]
+    if not can_reach(own, peer):
+        if other.screening:
+            return f"{peer} is waiting for other replicas to check its stale disk"
+        return f"{node} cannot reach {peer}"
+    if own.ring_epoch < other.ring_epoch and own.state not in _UNSYNCED_STATES:
+        return f"{node} has not received the newest topology from {peer}"
     return ""
 
 
@@ -233,6 +252,7 @@ def _members(snapshots: Snapshots) -> list[str]:
     """Return the nodes that are members, according to the nodes that know the membership.
 
     A node that was removed while it was down never learns of it, so only the newest ring counts.
+    A node still reports itself as leaving after it has left, so only its peers can tell.
     """
     synced = {
         name: snapshot
@@ -244,9 +264,20 @@ def _members(snapshots: Snapshots) -> list[str]:
     known = {*synced, *(peer for snapshot in synced.values() for peer in snapshot.peers)} or {
         *snapshots
     }
+    listed = _listed_peers(snapshots)
     return [
-        name for name, snapshot in snapshots.items() if name in known and snapshot.state != LEAVING
+        name
+        for name, snapshot in snapshots.items()
+        if name in (listed if snapshot.state == LEAVING else known)
     ]
+
+
+def _listed_peers(snapshots: Snapshots) -> set[str]:
+    """Return the peers of the nodes whose ring is at least as new as that of every staying node."""
+    staying = (snapshot for snapshot in snapshots.values() if snapshot.state != LEAVING)
+    epoch = max((snapshot.ring_epoch for snapshot in staying), default=0)
+    current = (snapshot for snapshot in snapshots.values() if snapshot.ring_epoch >= epoch)
+    return {peer for snapshot in current for peer in snapshot.peers}
 
 
 def _is_cut(snapshots: Snapshots, node: str, peer: str) -> bool:

@@ -84,15 +84,32 @@ class LockedState:
     def record_removals(self, removals: Removals) -> None:
         """Durably replace the record of force-removals, and wait for the nodes that it releases.
 
-        A running node reads the record only ten times per second.
+        A running node reads the record only ten times per second. If one does not confirm its
+        release in time, the caller is warned. That is not an error, because the record is final.
         """
         released = set(self.config.names) - removals.keys()
         with suppress(ConfigError):  # A corrupt record is replaced, and may have listed any node.
             released &= self.removals.keys()
         self.directory.save_removals(removals)
+        if unconfirmed := self._await_release(sorted(released)):
+            self.caller.warn(
+                f"{', '.join(unconfirmed)} did not confirm the end of the force-removal within "
+                f"{_RELEASE_TIMEOUT_S:g} s, and may still reject requests; run "
+                f"`kvctl -c {self.config.name} status` to check"
+            )
+
+    def _await_release(self, names: Sequence[str]) -> Sequence[str]:
+        """Wait until the running nodes among these report no block. Return those that have not."""
         for _ in poll(_RELEASE_TIMEOUT_S, every_s=_RELEASE_POLL_INTERVAL_S):
-            if not any(snapshot.blocked for snapshot in self.query_running(released).values()):
+            snapshots = self.query_running(names)
+            names = [
+                name
+                for name in running_nodes(self.processes(names))
+                if name not in snapshots or snapshots[name].blocked
+            ]
+            if not names:
                 break
+        return names
 
     def is_from_other_release(self) -> bool:
         """Return True if another kvctl version or data format last wrote the directory."""

@@ -18,6 +18,7 @@ from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.membership.manager import Members
 from kvctl.errors import ContradictionError
 from tests.cli.cli_run import Command
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 Shell = Callable[..., str]
@@ -61,6 +62,15 @@ def test_removed_nodes_reject_writes_and_say_how_to_go_on(sh: Shell) -> None:
     assert report.count("--lost`") == 1 and "\nn4, n5: blocked" in report
     assert re.findall(r"^kvctl_accepts_writes.* (.)$", sh("metrics"), re.M) == ["0", "0"]
     sh("status --check-quorum", code=1)
+    sh("up; put order paid")
+
+
+@pytest.mark.long
+def test_up_resolves_a_removal_that_had_already_switched_reads(sh: Shell) -> None:
+    sh("up -n 5; kill n4 n5; link n1<>n2 n1<>n3 --delay 150ms")  # This prolongs each phase.
+    begin_and_die(sh, "node rm n4 n5 --lost")
+    wait_until(lambda: json.loads(sh("node changes -o json", code=None))["phase"] != "pending")
+    sh("kill n1 n2 n3; start n4 n5; heal")
     sh("up; put order paid")
 
 

@@ -71,10 +71,14 @@ def test_readiness_ignores_a_node_that_was_removed_while_it_was_down() -> None:
     assert check_readiness(NAMES, PROCESSES, snapshots) == ""
 
 
-def test_readiness_ignores_a_leaving_node() -> None:
+def test_leaving_node_is_waited_for_until_it_has_left() -> None:
     snapshots = {**fully_connected(), "n1": snapshot("n1", "n2"), "n2": snapshot("n2", "n1")}
-    assert check_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
     snapshots["n3"].state = "leaving"
+    assert check_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
+    for name in ("n3", "n2", "n1"):  # They learn of the removal one by one.
+        assert check_readiness(["n1"], PROCESSES, snapshots) != ""
+        snapshots[name].ring_epoch += 1
+        snapshots[name].peers.pop("n3", None)
     assert check_readiness(["n1"], PROCESSES, snapshots) == ""
 
 
