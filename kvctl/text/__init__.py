@@ -6,6 +6,7 @@
 * `wrap`: word-wraps messages and commands for narrow terminals.
 * `command_hints`: builds the kvctl commands that hints suggest.
 * `shell_split`: splits a command line into arguments.
+* `shell_script`: reads shell-quoted commands from a stream.
 * `dashes`: recognizes an option whose hyphens were replaced with a dash.
 * `node_names`: parses, sorts, joins and abbreviates lists of node names.
 * `dots`: formats the name of a version, such as `n1:3`.

@@ -9,12 +9,21 @@ from __future__ import annotations
 
 import re
 import shlex
+import sys
 
 _QUOTED = re.compile(
     r"""\$'(?P<ansi>(?:\\.|[^'\\])*)' | '[^']*' | "(?:\\.|[^"\\])*" | \\.""", re.VERBOSE | re.DOTALL
 )
-_ANSI = re.compile(rb"\\([0-7]{1,3}|x[0-9a-fA-F]{1,2}|.)", re.DOTALL)
-_ANSI_NAMED = {b"n": b"\n", b"t": b"\t", b"r": b"\r"}
+_ANSI = re.compile(
+    rb"""\\(?: (?P<octal>[0-7]{1,3})
+    | x(?P<hex>[0-9a-fA-F]{1,2})
+    | (?P<unicode>u[0-9a-fA-F]{1,4}|U[0-9a-fA-F]{1,8})
+    | c(?P<control>[@-\[\]-_a-z])
+    | (?P<literal>['"?\\])
+    | (?P<named>[abeEfnrtv]))""",
+    re.VERBOSE,
+)
+_ANSI_NAMED = bytes.maketrans(b"abeEfnrtv", b"\a\b\x1b\x1b\f\n\r\t\v")
 _WORD_PART = re.compile(
     r"""(?P<plain>[^ \t\r\n'"\\#]+|\#)
     | '(?P<single_quoted>[^']*)'
@@ -58,14 +67,23 @@ def split_command_line(line: str) -> list[str]:
 def _requote_ansi_c(quoted: re.Match[str]) -> str:
     if quoted["ansi"] is None:
         return quoted[0]
-    decoded = _ANSI.sub(_decode_ansi_c_escape, quoted["ansi"].encode("utf-8", "surrogateescape"))
+    decoded = decode_ansi_c(quoted["ansi"].encode("utf-8", "surrogateescape"))
     return shlex.quote(decoded.decode("utf-8", "surrogateescape"))
 
 
+def decode_ansi_c(text: bytes) -> bytes:
+    """Decode the text inside `$'...'`. As in bash, an unknown escape keeps its backslash."""
+    return _ANSI.sub(_decode_ansi_c_escape, text)
+
+
 def _decode_ansi_c_escape(match: re.Match[bytes]) -> bytes:
-    code = match[1]
-    if code[:1] == b"x" and len(code) > 1:
-        return bytes([int(code[1:], 16)])
-    if code[:1].isdigit() and code[:1] < b"8":
-        return bytes([int(code, 8) & 0xFF])
-    return _ANSI_NAMED.get(code, code)
+    if match["octal"]:
+        return bytes([int(match["octal"], 8) & 0xFF])
+    if match["hex"]:
+        return bytes([int(match["hex"], 16)])
+    if match["unicode"]:
+        code = int(match["unicode"][1:], 16)
+        return chr(code).encode("utf-8", "surrogatepass") if code <= sys.maxunicode else match[0]
+    if match["control"]:
+        return bytes([ord(match["control"]) & 0x1F])
+    return match["literal"] or match["named"].translate(_ANSI_NAMED)
