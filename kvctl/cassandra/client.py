@@ -16,7 +16,7 @@ from kvctl.client import KeyValueClient, ScanGaps
 from kvctl.client.arguments import check_timeout
 from kvctl.client.batch import default_in_flight
 from kvctl.client.batch_protocols import OnWrite
-from kvctl.client.operations import AnyOptions, Operation
+from kvctl.client.operations import GET, AnyOptions, GetOptions, Operation
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError
 
@@ -59,6 +59,12 @@ class CassandraClient(KeyValueClient):
     ) -> KeyRequest:
         """Return a request that is ready to send. Raises `StoreError`."""
         return new_request(self._table, operation, key, argument, options)
+
+    def start_get(self, key: bytes, options: GetOptions) -> Callable[[], CassandraGetResult]:
+        """Send a get, and return a function that waits for its result. Both raise `StoreError`."""
+        request = self.new_request(GET, key, None, options)
+        rows = request.send()
+        return lambda: request.result(rows.result())
 
     def new_scan(self, query: ScanQuery) -> RecordScan:
         """Return a scan that is ready to request its first page. Raises `StoreError`."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -74,6 +74,8 @@ class Invocation:
         """The timeout for a single request."""
         self.wait_timeout_s = options.timeout or WAIT_TIMEOUT_S
         """The maximum time to wait for nodes."""
+        self.batch_line: int | None = None
+        """The command's line number, if it is part of a batch. It then has no standard input."""
         self._given = given or {}
         self._engine = engine
         self._owns_engine = engine is None
@@ -132,8 +134,8 @@ class Invocation:
         r: Quorum | None = None,
         w: Quorum | None = None,
         note_failovers: bool = True,
-    ) -> KeyValueClient:
-        """Return a client for the cluster, to be used as a context manager.
+    ) -> AbstractContextManager[KeyValueClient]:
+        """Return a context manager that provides a client for the cluster.
 
         `r` and `w` are the quorums that the command will request. Raises `InvalidRequestError` if
         they exceed N or are combined with a consistency level.
@@ -142,7 +144,7 @@ class Invocation:
         client = self.engine.connect(timeout_s=self.request_timeout_s, dc=at.dc, level=at.level)
         _check_replicas(client, r, w)
         if note_failovers:
-            self._note_failovers(client)
+            self.note_failovers(client)
         return client
 
     def connect_builtin(
@@ -152,10 +154,10 @@ class Invocation:
         at.reject_explicit_quorums(r, None)
         client = self.builtin().connect(timeout_s=self.request_timeout_s, dc=at.dc, level=at.level)
         _check_replicas(client, r, None)
-        self._note_failovers(client)
+        self.note_failovers(client)
         return client
 
-    def _note_failovers(self, client: KeyValueClient) -> None:
+    def note_failovers(self, client: KeyValueClient) -> None:
         """Print a note the first time that another data center provides a local quorum."""
         from kvctl.client.client import watch_failovers  # noqa: PLC0415 - help needs no client
 
@@ -179,7 +181,9 @@ class Invocation:
     def report_error(self, error: StoreError) -> ExitCode:
         """Print an error without ending the command, and return the matching exit code."""
         return ExitCode(
-            report_exception(error, json=self.out.is_json, cluster=self.options.cluster)
+            report_exception(
+                error, json=self.out.is_json, cluster=self.options.cluster, line=self.batch_line
+            )
         )
 
     def with_cluster_option(self, text: str) -> str:

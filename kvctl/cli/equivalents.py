@@ -261,7 +261,6 @@ _ARGUMENT_MISTAKES = (
     Equivalent(
         ["put -..."], "use -- before a value that starts with a dash: `kvctl put KEY -- -5`"
     ),
-    Equivalent(["del ..."], "delete one key at a time, or use `--prefix`"),
     Equivalent(["incr ..."], "specify one key and one amount: `kvctl incr KEY 5`"),
     Equivalent(["incr -..."], "use `--by` to set the amount: `kvctl incr KEY --by -5`"),
     Equivalent(

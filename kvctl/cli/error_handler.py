@@ -38,11 +38,13 @@ def report_exception(
     debug: bool = False,
     cluster: str | None = None,
     arguments: Sequence[str] = (),
+    line: int | None = None,
 ) -> int:
     """Print any exception to stderr as an error message, and return the matching exit code.
 
     `cluster` is the value of `-c`, which is added to the commands that the hint suggests. If the
-    error quotes a store URL from the command's `arguments`, its password is removed.
+    error quotes a store URL from the command's `arguments`, its password is removed. `line` is the
+    command's line number in a batch.
     """
     if debug:
         import traceback  # noqa: PLC0415 - keeps startup fast
@@ -56,10 +58,13 @@ def report_exception(
     code = int(exit_code_of(error))
     if json:
         extra = _current_state(error) if isinstance(error, ConditionFailedError) else {}
+        if line is not None:
+            extra["line"] = line
         message, hint = escape_unprintable(message), escape_unprintable(hint)
         print_error_document(code, kind, message, hint, **extra)
         return code
-    print_error(f"error: {message}")
+    place = "" if line is None else f"line {line} (exit code {code}): "
+    print_error(f"error: {place}{message}")
     if isinstance(error, ConditionFailedError) and error.value is not None:
         print_error(f"current value: {_preview(error.value)}")
     if hint:

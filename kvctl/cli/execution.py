@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from kvctl.cli.context import Invocation
@@ -16,14 +16,19 @@ from kvctl_node.errors import ConfigError, InvalidRequestError
 
 
 def run_command(
-    command: Command, words: list[str], given: RawValues, engine: Engine | None = None
+    command: Command,
+    words: list[str],
+    given: RawValues,
+    engine: Engine | None = None,
+    context: Callable[..., Invocation] = Invocation,
 ) -> ExitCode | None:
     """Convert the arguments and call the command function, on `engine` if one is given.
 
-    Raises `InvalidRequestError` if the arguments are invalid or the engine cannot run them.
+    `context` creates the function's `Invocation`. Raises `InvalidRequestError` if the arguments are
+    invalid or the engine cannot run them.
     """
     try:
-        return _run(command, words, given, engine)
+        return _run(command, words, given, engine, context)
     except (InvalidRequestError, ConfigError) as error:
         if rejected := [word for word in words if repr(word) in error.message]:
             from kvctl.cli.guesses import arguments  # noqa: PLC0415 - only after a usage error
@@ -36,11 +41,15 @@ def run_command(
 
 
 def _run(
-    command: Command, words: list[str], given: RawValues, engine: Engine | None
+    command: Command,
+    words: list[str],
+    given: RawValues,
+    engine: Engine | None,
+    context: Callable[..., Invocation],
 ) -> ExitCode | None:
     values = command.parse_arguments(words, given)
     options = values.pop("global_options")
-    invocation = Invocation(
+    invocation = context(
         options,
         ignore_broken_pipe=command.ignore_broken_pipe,
         supports_diagrams=bool(command.diagrams),
@@ -50,7 +59,7 @@ def _run(
     if dash := command.find_dash(words):  # It may really be a key or a value.
         invocation.out.warn(dash.message, dash.hint)
     for param in command.parameters:
-        if warning := param.repetition_warning(given.get(param.name, ())):
+        if param.name in given and (warning := param.repetition_warning(given[param.name])):
             invocation.out.warn(warning, param.repetition_hint)
     try:
         with _lock_timeout(options.timeout):

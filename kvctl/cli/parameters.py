@@ -68,6 +68,8 @@ Percentage = NewType("Percentage", float)
 Names = tuple[str, ...]
 RawValues = dict[str, list[str]]
 """The unparsed command-line values of each parameter, by parameter name."""
+AFTER_OPTIONS = "--"
+"""The entry of `RawValues` that has the arguments after `--`, which are never options."""
 Completer = Callable[[str | None], Iterable[str]]
 """A function that returns completions for a cluster name (None for the default cluster)."""
 

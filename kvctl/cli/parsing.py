@@ -10,7 +10,7 @@ from typing import Any, get_type_hints
 from msgspec import Struct
 
 from kvctl.cli.global_options import GlobalOptions, output_option
-from kvctl.cli.parameters import Parameter, RawValues
+from kvctl.cli.parameters import AFTER_OPTIONS, Parameter, RawValues
 from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import usage_hint
 from kvctl.engine.base import Engine
@@ -42,7 +42,12 @@ def extract_options(
     If `interspersed` is false, parsing stops at the first positional argument. Raises
     `InvalidRequestError` if an option is unknown or lacks a value.
     """
-    if not any(word.startswith("-") for word in (words if interspersed else words[:1])):
+    for index, word in enumerate(words if interspersed else words[:1]):
+        if word == "--":
+            return words[:index] + words[index + 1 :]
+        if word.startswith("-"):
+            break
+    else:
         return words
     from kvctl.cli.typer_adapter import read_options  # noqa: PLC0415 - Typer is a third of a `get`'s run time
 
@@ -72,7 +77,7 @@ class Command:
         text, _, self.examples = (inspect.getdoc(function) or "").partition("\n\nExamples:\n")
         self.summary, _, self.description = text.partition("\n\n")
 
-    @property
+    @cached_property
     def path(self) -> str:
         """The full command name including its group, such as `node add`."""
         groups = (name for name, entry in COMMANDS.items() if entry.is_group)
@@ -109,7 +114,23 @@ class Command:
         Raises `InvalidRequestError` if an option is unknown or lacks a value.
         """
         parser = self.parser or extract_options
+        if "--" in words:
+            given[AFTER_OPTIONS] = self._after_options(words)
         return parser(self.path, words, self.parameters, given)
+
+    def _after_options(self, words: list[str]) -> list[str]:
+        """Return the words after the first `--` that is not the value of an option."""
+        remaining = iter(words)
+        for word in remaining:
+            if word == "--":
+                break
+            if word in self._options and self._options[word].kind is not bool:
+                next(remaining, None)
+        return list(remaining)
+
+    @cached_property
+    def _options(self) -> dict[str, Parameter]:
+        return {flag: param for param in self.parameters for flag in param.flags}
 
     def parse_values(self, words: list[str], given: RawValues) -> dict[str, Any]:
         """Bind the positional arguments, and return the converted value of every parameter.
@@ -161,8 +182,7 @@ class Command:
 
     def find_dash(self, words: list[str]) -> SubstitutedDash | None:
         """Return an argument that looks like one of the options with the wrong kind of dash."""
-        flags = [flag for param in self.parameters for flag in param.flags]
-        return find_substituted_dash(words, flags)
+        return find_substituted_dash(words, self._options)
 
     def check_capabilities(self, engine: Engine, given: Container[str]) -> None:
         """Raise `UnsupportedError` if the engine cannot run this command with these parameters."""

@@ -121,6 +121,9 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
                 "rm": "Remove elements from a set.",
             },
         ),
+        "batch": CommandEntry(
+            "kvctl.cli.commands.batch", "Run many data commands in one process, one per line."
+        ),
         "conflicts": CommandEntry(
             "kvctl.cli.commands.conflicts",
             "List keys that have conflicting versions (siblings).",

@@ -7,6 +7,7 @@ Typer from building its validators, which takes longer than an entire `kvctl get
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
 from inspect import Parameter as SignatureParameter
 from inspect import Signature
 from textwrap import dedent, indent
@@ -125,21 +126,28 @@ def read_options(
     *,
     interspersed: bool,
 ) -> list[str]:
-    """Parse options with Typer. This is the slow path of `context.extract_options`."""
+    """Parse options with Typer. This is the slow path of `parsing.extract_options`."""
     # Typer is slow to set up each option, so declare only those that might be on the line.
-    line = " ".join(words)
-    parser = typer_command(
-        option for option in options if any(flag.lstrip("-") in line for flag in option.flags)
-    )
-    context = typer.Context(parser, allow_interspersed_args=interspersed)
+    line = " ".join(word for word in words if word.startswith("-"))
+    candidates = {
+        option: None for option in options for flag in option.flags if flag.lstrip("-") in line
+    }
+    parser = _option_parser(tuple(candidates), interspersed=interspersed)
     try:
-        found, positional, _ = parser.make_parser(context).parse_args(list(words))
+        found, positional, _ = parser.parse_args(list(words))
     except typer.TyperException as error:
         flag = str(getattr(error, "option_name", error))
         raise _usage_error(command, flag, options, words) from error
     for name, values in found.items():
         given.setdefault(name, []).extend(values if isinstance(values, list) else [""])
-    return positional
+    return list(positional)
+
+
+@lru_cache
+def _option_parser(options: tuple[Parameter, ...], *, interspersed: bool) -> Any:
+    """Return Typer's parser for these options. The lines of a batch reuse it."""
+    command = typer_command(options)
+    return command.make_parser(typer.Context(command, allow_interspersed_args=interspersed))
 
 
 def _usage_error(

@@ -15,6 +15,7 @@ Public API:
   event loop.
 * `batch`: `Batch`, which pipelines many requests for bulk loads and benchmarks.
 * `scans`: paged scans of the ring, and `ScanGaps` for partial scans.
+* `ordered_reads`: pipelined reads of a list of keys, in order, on any engine.
 * `observing`: reads without read repair, for commands and views that only observe.
 * `results`: `GetResult`, `PutResult` and `Version`, which are decoded lazily. A read combines the
   siblings of a counter or a set into one version.

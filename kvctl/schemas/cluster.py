@@ -388,8 +388,7 @@ class ErrorDetails(Document, kw_only=True):
     hint: str
     """Suggested next step. Empty if there is none."""
     line: int | UnsetType = UNSET
-    """Input line number of the failed record. Present only in errors about a record being
-    imported."""
+    """Input line number of the failed record of an import, or of the failed command of a batch."""
     key: str | UnsetType = UNSET
     """Key of the failed record, if known."""
     value: str | UnsetType | None = UNSET

@@ -207,6 +207,17 @@ class SetUpdateDocument(PutDocument, kw_only=True):
     """The number of elements that were added or removed."""
 
 
+class DeleteKeysDocument(Document):
+    """The output of `kvctl del` with several keys, even if some of the deletes fail."""
+
+    deleted: int
+    """Number of distinct keys that were deleted, including any that did not exist."""
+    failed: list[str]
+    """Keys that were definitely not deleted, including those skipped after a failure."""
+    unknown: list[str]
+    """Keys that may or may not have been deleted."""
+
+
 class DeletePrefixDocument(Document):
     """The output of `kvctl del --prefix`, even if it fails partway."""
 

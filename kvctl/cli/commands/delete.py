@@ -1,4 +1,4 @@
-"""`kvctl del`: write a tombstone for one key, or for every key with a prefix."""
+"""`kvctl del`: write a tombstone for each of the given keys, or for every key with a prefix."""
 
 from __future__ import annotations
 
@@ -20,11 +20,13 @@ from kvctl.cli.options import (
     WriteQuorum,
     check_mutually_exclusive,
 )
+from kvctl.cli.parameters import AFTER_OPTIONS
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import run_write, show_put
 from kvctl.cli.suggestions import hint_for_pattern, usage_hint
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
+from kvctl.terminal.streams import is_stdin_piped
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
 def delete(
     run: Invocation,
     key: Annotated[bytes | None, "KEY", "Key to delete."] = None,
+    other_keys: Annotated[list[bytes] | None, "OTHER_KEYS", "More keys to delete."] = None,
     *,
     key_prefix: Annotated[
         bytes | None, "--prefix", "PREFIX", "Prefix of the keys to delete."
@@ -60,7 +63,12 @@ def delete(
     A delete removes only the versions that it reads (see `kvctl put --help`). A delete can miss a
     write when R+W <= N, and the key then keeps that value.
 
-    The --if options work as in `kvctl put`.
+    The --if options work as in `kvctl put`. Like --context, --explain and --trace, they take a
+    single key.
+
+    Several keys are validated first, and then deleted concurrently. If only some are deleted, the
+    command lists the others and exits with code 4. In a script, put `--` before the keys, so that
+    no key is mistaken for an option or for another command, as in `del node n1`.
 
     With --prefix, the command prints the number of deleted keys. It is not atomic, so keys that are
     written meanwhile may survive. If it fails partway, it reports what remains and exits with
@@ -68,8 +76,10 @@ def delete(
 
     Examples:
       kvctl del user:1
+      kvctl del user:2 user:3
       kvctl del lock:db --if-value alice    release a lock only if you still hold it
       kvctl del --prefix session: --dry-run
+      kvctl scan -0 | grep -z ':draft$' | xargs -0 -r kvctl del --
     """
     check_mutually_exclusive(prefix=key_prefix, context=context, if_revision=if_revision)
     check_mutually_exclusive(prefix=key_prefix, context=context, if_value=if_value)
@@ -90,6 +100,9 @@ def delete(
         raise InvalidRequestError("missing argument KEY", hint=usage_hint("del"))
     if dry_run:
         raise InvalidRequestError("--dry-run requires --prefix")
+    if other_keys:
+        _delete_several(run, [key, *other_keys], at, {"w": w, "mode": mode, "via": via})
+        return ExitCode.DONE
     with run.connect(at, w=w) as client:
         write = partial(
             client.delete, key, context=context, w=w, mode=mode, level=at.level, via=via,
@@ -97,7 +110,29 @@ def delete(
         )  # fmt: skip
         show = partial(_show_delete, run, context)
         run_write(run, client, "delete", write, show, trace=trace, explain=explain)
+    _warn_if_dash(run, [key])
     return ExitCode.DONE
+
+
+def _delete_several(
+    run: Invocation, keys: list[bytes], at: DcOptions, options: WriteOptions
+) -> None:
+    from kvctl.cli.commands import delete_several  # noqa: PLC0415 - only for several keys
+
+    delete_several.check_arguments(run)
+    with run.connect(at, w=options["w"]) as client:
+        delete_several.delete_several(run, client, keys, options)
+    _warn_if_dash(run, keys)
+
+
+def _warn_if_dash(run: Invocation, keys: list[bytes]) -> None:
+    """Warn if the key `-` was probably meant to read the keys from a pipe."""
+    is_deliberate = run.batch_line is not None or "-" in run.raw_values(AFTER_OPTIONS)
+    if b"-" in keys and not is_deliberate and is_stdin_piped():
+        run.out.warn(
+            "deleted the key '-'; `del` does not read keys from standard input",
+            hint="pipe NUL-separated keys, as from `kvctl scan -0`, to `xargs -0 -r kvctl del --`",
+        )
 
 
 def _delete_prefix(

@@ -8,25 +8,41 @@ code 6 instead.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.options import DcOptions, ReadQuorum, RequestMode, Trace, Via
+from kvctl.cli.options import (
+    DcOptions,
+    ReadQuorum,
+    RequestMode,
+    Trace,
+    Via,
+    check_mutually_exclusive,
+)
+from kvctl.cli.parameters import Seconds
 from kvctl.cli.registration import command
-from kvctl.cli.render.siblings import KeyNotFoundError, conflict_hint, maybe_trace, show_siblings
+from kvctl.cli.render.siblings import (
+    KeyNotFoundError,
+    abbreviate_key,
+    conflict_hint,
+    maybe_trace,
+    show_siblings,
+)
 from kvctl.cli.suggestions import equivalent_hint, hint_for_pattern
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
-from kvctl.terminal.output import VALUE_PREVIEW_CHARS, OutputFormat, escape_line
+from kvctl.terminal.output import OutputFormat, escape_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.durations import format_duration
-from kvctl_node.errors import StoreError
+from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.cli.render.trace import RequestTrace
-    from kvctl.client import GetResult
+    from kvctl.client import GetResult, KeyValueClient
+    from kvctl.client.operations import GetOptions
 
 
 @command("get", needs=Capability.KEY_VALUE)
@@ -34,6 +50,8 @@ def get(
     run: Invocation,
     keys: Annotated[list[bytes], "KEY", "One or more keys to read."],
     *,
+    with_key: Annotated[bool, "Print key<TAB>value even for a single key."] = False,
+    wait_s: Annotated[Seconds | None, "--wait", "Time to wait for the key to exist."] = None,
     r: ReadQuorum = None,
     mode: RequestMode = None,
     via: Via = None,
@@ -58,38 +76,74 @@ def get(
     expiry of a value are shown on a terminal (on standard error) and with -o json.
 
     The exit code is 1 if a key is not found, and 6 if a key has siblings. The siblings are listed
-    if the output is a terminal or you pass -o json.
+    if the output is a terminal or you pass -o json. With --wait, the command polls one key, even
+    during an outage, and exits with code 124 if it does not find the key in time.
 
     Examples:
       kvctl get user:1
       kvctl get photo > photo.jpg
       kvctl get user:1 user:2 -o jsonl
+      kvctl get job:7:result --wait 30s
       kvctl get user:1 --explain      show each replica's version and read path
       kvctl get user:1 -r all --repair none --explain   look without repairing
     """
-    worst = ExitCode.DONE
+    if wait_s is not None:
+        check_mutually_exclusive(wait=wait_s, explain=explain)
+        check_mutually_exclusive(wait=wait_s, trace=trace)
+        if len(keys) > 1:
+            raise InvalidRequestError("--wait takes only one key", hint="wait for each key in turn")
+    options: GetOptions = {
+        "r": r, "mode": mode, "level": at.level, "repair": repair, "via": via, "explain": explain,
+    }  # fmt: skip
     # JSON output has `failover_dc`, and a note would precede the error document of a missing key.
     with run.connect(at, r=r, note_failovers=not run.out.is_json) as client:
+        results = _read_keys(run, client, keys, options, trace=trace, wait_s=wait_s)
+        return _show_results(run, keys, results, is_only_key=len(keys) == 1 and not with_key)
+
+
+def _read_keys(
+    run: Invocation,
+    client: KeyValueClient,
+    keys: list[bytes],
+    options: GetOptions,
+    *,
+    trace: Path | None,
+    wait_s: float | None,
+) -> Iterator[GetResult]:
+    """Yield the result of each key in order. A trace covers only one request at a time."""
+    explain = options["explain"]
+    if wait_s is not None:
+        from kvctl.cli.commands.get_wait import wait_for_key  # noqa: PLC0415 - only for --wait
+
+        yield wait_for_key(run, client, keys[0], options, wait_s)
+    elif explain or trace is not None:
         for key in keys:
-            read = partial(
-                client.get, key, r=r, mode=mode, level=at.level, repair=repair, via=via,
-                explain=explain,
-            )  # fmt: skip
-            try:
-                with maybe_trace(run, client, trace, explain=explain) as traced:
-                    result = _read_and_explain(run, read, traced) if explain else read()
-            except StoreError as error:
-                if len(keys) > 1:
-                    error.message = f"cannot read key '{_abbreviate(key)}': {error.message}"
-                raise
-            worst = max(worst, _show_get(run, result, is_only_key=len(keys) == 1))
+            read = partial(client.get, key, **options)
+            with maybe_trace(run, client, trace, explain=explain) as traced:
+                result = _read_and_explain(run, read, traced) if explain else read()
+            yield result
+    elif len(keys) == 1:
+        yield client.get(keys[0], **options)
+    else:
+        from kvctl.client.ordered_reads import read_in_order  # noqa: PLC0415 - only for several keys
+
+        yield from read_in_order(client, keys, options)
+
+
+def _show_results(
+    run: Invocation, keys: list[bytes], results: Iterator[GetResult], *, is_only_key: bool
+) -> ExitCode:
+    worst = ExitCode.DONE
+    for key in keys:
+        try:
+            result = next(results)
+        except StoreError as error:
+            if len(keys) > 1:
+                error.message = f"cannot read key '{abbreviate_key(key)}': {error.message}"
+            raise
+        worst = max(worst, _show_get(run, result, is_only_key=is_only_key))
     run.out.note_truncated()
     return worst
-
-
-def _abbreviate(key: bytes) -> str:
-    preview = escape_line(key[:VALUE_PREVIEW_CHARS])
-    return f"{preview}..." if len(key) > VALUE_PREVIEW_CHARS else preview
 
 
 def _read_and_explain(
@@ -135,6 +189,8 @@ def _show_value(run: Invocation, result: GetResult, *, is_only_key: bool) -> Non
             run.out.line(f"{escape_line(result.key)}\t{run.out.format_value(value)}")
         elif is_set:
             run.out.line(escape_line(value))
+        elif run.batch_line is not None and not value.endswith(b"\n"):
+            run.out.content(value + b"\n")
         else:
             run.out.content(value)
     if is_only_key and run.out.is_terminal and result.revision:

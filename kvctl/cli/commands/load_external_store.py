@@ -7,6 +7,7 @@ rejected. After the load, all records are read back and verified.
 
 from __future__ import annotations
 
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX, LoadVerifier
@@ -41,7 +42,7 @@ STALL_S = 20.0
 
 def connect(
     run: Invocation, target: str, at: DcOptions, *, r: Quorum | None = None, w: Quorum | None = None
-) -> KeyValueClient | StoreClient:
+) -> AbstractContextManager[KeyValueClient | StoreClient]:
     """Return a client for the external store at the URL `target`.
 
     If `target` is empty, connect to the selected cluster instead. The client is a context manager.

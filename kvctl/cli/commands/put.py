@@ -95,7 +95,7 @@ def put(
     if value is None:
         raise InvalidRequestError("missing argument VALUE", hint=_HINT_NO_VALUE)
     is_empty_pipe = False
-    if value == b"-":
+    if value == b"-" and run.batch_line is None:
         value = _read_stdin(run)
         is_empty_pipe = not value and is_stdin_piped()
     show = partial(_show_put, run, is_empty_pipe=is_empty_pipe)

@@ -50,7 +50,7 @@ def scan(
     Examples:
       kvctl scan user:                   one key<TAB>value line per key
       kvctl scan --keys-only | wc -l
-      kvctl scan tmp: -0 | xargs -0 -rn1 kvctl get --
+      kvctl scan tmp: -0 | xargs -0 -r kvctl get --with-key --
       kvctl scan --partial               list what is reachable during an outage
       kvctl scan user: -o jsonl | jq -r .key
     """

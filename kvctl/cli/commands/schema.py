@@ -82,6 +82,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "config-set": (settings.QuorumChange,),
     "config-show": (ClusterConfig, settings.ServerSettingsDocument),
     "conflicts": (data.ConflictDocument,),
+    "del-keys": (data.DeleteKeysDocument,),
     "del-prefix": (data.DeletePrefixDocument,),
     "demo": (DemoResult,),
     "demos": (reports.DemosDocument,),

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from kvctl.cli.context import Invocation
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
-from kvctl.terminal.output import Output, Table
+from kvctl.terminal.output import VALUE_PREVIEW_CHARS, Output, Table, escape_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.dots import format_dot
 from kvctl_node.errors import InvalidRequestError
@@ -28,6 +28,12 @@ class KeyNotFoundError(KvctlError):
 
     kind = "not_found"
     exit_code = ExitCode.NO
+
+
+def abbreviate_key(key: bytes) -> str:
+    """Return a key for an error message, even if the key is invalid or too long."""
+    preview = escape_line(key[:VALUE_PREVIEW_CHARS])
+    return f"{preview}..." if len(key) > VALUE_PREVIEW_CHARS else preview
 
 
 def maybe_trace(

@@ -100,7 +100,7 @@ def record_calls(monkeypatch: pytest.MonkeyPatch) -> Calls:
     record("client", Client, "__init__")
     for name in _CLIENT_METHODS:
         record("client", Client, name)
-    for name in ("put", "delete"):
+    for name in ("get", "put", "delete"):
         record("batch", Batch, name)
     for name, result in _ENGINE_RESULTS.items():
         record("engine", BuiltinEngine, name, _returning(result))

@@ -111,6 +111,8 @@ def _key_rows() -> Iterator[Row]:
     yield row("del cart", "--context CONTEXT", holds("cart", b"milk"))
     yield row("del lock", "--if-revision 1", called("client.delete", if_revision=1))
     yield row("del lock", "--if-value held", called("client.delete", if_value=b"held"))
+    yield _requests("del user:1 user:2", "-w --mode --via", "batch.delete")
+    yield _connects("del user:1 user:2")
     yield row("del", "--prefix user:", holds("user:1"), holds("user:2"), holds("lock", b"held"))
     yield _requests("del --prefix user:", "-w --mode", "batch.delete")
     yield _requests("del --prefix user:", "--via", "client.scan", "batch.delete")
@@ -121,6 +123,11 @@ def _key_rows() -> Iterator[Row]:
     yield from _single_key("get user:1", "-r", "client.get", repair="async")
     for mode in ("blocking", "none"):
         yield row("get user:1", f"--repair {mode}", called("client.get", repair=mode))
+    yield row("get user:1", "--with-key", prints("user:1\tann\n"))
+    yield row("get absent", "--wait 1ms", called("client.get", key=b"absent"), code=124)
+    yield _requests("get user:1 user:2 user:3", "-r --mode --via", "client.get", "batch.get")
+    yield row("batch", "--keep-going", holds("k", b"v"), stdin=b"get k\nput k v", code=4)
+    yield row("batch", "--timeout 7s", called("client.__init__", timeout_s=7), stdin=b"put k v")
 
     yield from _single_key("incr hits", "-w --ttl", "client.increment", by=1)
     yield row("incr hits 5", "", called("client.increment", by=5))

@@ -37,6 +37,7 @@ PROMPT_OPTIONS = {
     for parameter in syntax.definition.parameters
     if parameter.flags and parameter.name in syntax.supported
 }
+SHELL_ONLY_ARGUMENTS = ("node add extra", "del user:1 user:2", "get user:1 user:2 user:3")
 Option = tuple[str, str]
 """A command's full name, and one of its flags."""
 
@@ -56,7 +57,7 @@ def options_with_a_row(rows: Iterable[Row]) -> set[Option]:
 
 
 def is_accepted_at_the_prompt(row: Row) -> bool:
-    if command_path(row) not in PROMPT_SYNTAXES or row.command == "node add extra":
+    if command_path(row) not in PROMPT_SYNTAXES or row.command in SHELL_ONLY_ARGUMENTS:
         return False
     return options_in(row, row.line) <= PROMPT_OPTIONS
 

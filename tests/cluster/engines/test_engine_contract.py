@@ -79,6 +79,19 @@ def test_a_conditional_write_with_a_ttl_expires_the_entire_row(cluster: Subject,
         client.put(key, "next", if_absent=True)
 
 
+def test_one_process_handles_many_commands_and_keys(cluster: Subject, key: str) -> None:
+    keys = [f"{key}:{number}" for number in range(70)]
+    script = "".join(f"put {name} old\nput -- {name} -\nget {name}\n" for name in keys)
+    assert cluster.ok("batch", stdin=script.encode()).text == "-\n" * len(keys)
+    cluster.ok("del", *keys[::2])
+    result = cluster("get", *keys)
+    assert result.code == ExitCode.NO
+    assert result.text == "".join(f"{name}\t-\n" for name in keys[1::2])
+    assert cluster.ok("get", keys[1], "--wait", "1m").text == "-"
+    assert cluster("get", keys[0], "--wait", "10ms").code == ExitCode.TIMED_OUT
+    cluster.ok("del", *keys)
+
+
 def test_quorums_can_be_numbers_or_names(cluster: Subject, key: str) -> None:
     cluster.ok("put", key, "value", "-w", "all")
     for quorum in ("one", "QUORUM", "all", "2"):
