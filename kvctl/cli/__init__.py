@@ -32,6 +32,7 @@ Other modules:
 * `guesses`: derives the hints for unknown commands, options and arguments.
 * `suggestions` and `equivalents`: the fixed hints for other tools' commands and common mistakes.
 * `log_reader`: the merged log files behind `logs` and `events`.
+* `watch`: the stream of changes behind `kvctl watch`.
 * `render`: human-readable output that several commands share.
 * `request_explanation`: the `--explain` output of reads and writes.
 """

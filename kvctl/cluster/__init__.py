@@ -39,7 +39,6 @@ The remaining modules:
 * `repair` and `repair_sessions`: hinted handoff and anti-entropy repair.
 * `hint_states`: why a hint queue is or is not draining.
 * `slow_motion`: the lease that makes recoveries slow enough to watch.
-* `watch`: follows the writes under a prefix.
 * `flush_compact`: on-demand flushes and compactions.
 * `lost_found`: reports what recovery has set aside, and restores its records.
 * `permissions`: checks file permissions and keys for `doctor`.

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 ROTATIONS_MAX = 99
+_BLOCK_BYTES = 64 * 1024
 
 
 def read_lines(path: Path) -> Iterator[bytes]:
@@ -29,30 +30,58 @@ def read_lines(path: Path) -> Iterator[bytes]:
         lines.close()
 
 
+def _read_last_lines(file: BinaryIO) -> list[bytes]:
+    """Read to the end. Return at least two lines if possible, followed by any partial line."""
+    size, length = file.seek(0, os.SEEK_END), _BLOCK_BYTES
+    while length < size:
+        file.seek(size - length)
+        _, *lines = file.read().split(b"\n")
+        if lines[2:]:
+            return lines
+        length *= 2
+    file.seek(0)
+    return file.read().split(b"\n")
+
+
 class LogTail:
     """A reader that yields each complete line of a rotated file once, oldest first."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._file: BinaryIO | None = None
+        self._newer: list[BinaryIO] = []
+        """The open files that follow `_file`, oldest first."""
         self._partial = b""
 
     def new_lines(self) -> Iterator[bytes]:
-        """Yield the lines added since the last call (all lines at first), without newlines."""
+        """Yield the lines that no earlier call has yielded, without newlines."""
         if self._file is not None:
             if self._was_truncated(self._file):
                 self._file.seek(0)
                 self._partial = b""
             yield from self._drain(self._file)
-        for newer in self._open_newer():
+        self._newer += self._open_newer()
+        while self._newer:
             if self._file is not None:
                 yield from self._drain(self._file)  # lines written just before the rotation
                 self._file.close()
-            self._file, self._partial = newer, b""
-            yield from self._drain(newer)
+            self._file, self._partial = self._newer.pop(0), b""
+            yield from self._drain(self._file)
+
+    def skip_to_end(self) -> list[bytes]:
+        """Make a new reader skip the existing lines. Return the last few of them, newest first."""
+        lines: list[bytes] = []
+        for file in self._open_newer():
+            self.close()
+            *complete, self._partial = _read_last_lines(file)
+            self._file = file
+            lines += complete
+        return lines[::-1]
 
     def close(self) -> None:
-        """Close the file. This is idempotent."""
+        """Close the files. This is idempotent."""
+        while self._newer:
+            self._newer.pop().close()
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -67,11 +96,12 @@ class LogTail:
             yield line[:-1]
 
     def _open_newer(self) -> list[BinaryIO]:
-        """Open all files that are newer than the current one, oldest first.
+        """Open all files that are newer than the open ones, oldest first.
 
         They are all opened up front, so that a rotation cannot remove one before it is read.
         """
-        current = None if self._file is None else os.fstat(self._file.fileno()).st_ino
+        newest = self._newer[-1] if self._newer else self._file
+        current = None if newest is None else os.fstat(newest.fileno()).st_ino
         newer: list[BinaryIO] = []
         seen: set[int] = set()
         for path in self._paths():
@@ -95,7 +125,8 @@ class LogTail:
         yield self._path
         for number in range(1, ROTATIONS_MAX + 1):
             older = self._path.with_name(f"{self._path.name}.{number}")
-            if not older.exists():
+            # A rotation in progress leaves one number unused.
+            if not older.exists() and not older.with_suffix(f".{number + 1}").exists():
                 return
             yield older
 

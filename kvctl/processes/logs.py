@@ -64,8 +64,6 @@ class NodeLogTails:
         self._directory, self._file, self._selectors = directory, file, selectors
         self._next_refresh_s = 0.0
         self.by_name: dict[str, LogTail] = {}
-        self.departed: set[str] = set()
-        """Nodes that have left the cluster. Their last lines may still be unread."""
         self.refresh_nodes()
 
     def refresh_nodes(self) -> None:
@@ -77,12 +75,6 @@ class NodeLogTails:
         for name in names:
             if name not in self.by_name:
                 self.by_name[name] = LogTail(self._directory.node(name) / self._file)
-        self.departed = self.by_name.keys() - set(names)
-
-    def close_node(self, name: str) -> None:
-        """Stop tailing a departed node, once its remaining lines have been read."""
-        self.by_name.pop(name).close()
-        self.departed.remove(name)
 
     def close(self) -> None:
         """Close all files."""

@@ -377,13 +377,16 @@ class ChangeDocument(Document, kw_only=True):
     """True if the write was acknowledged to the client, or false if its outcome was
     indeterminate."""
     now: list[VersionDocument] | None
-    """The key's versions, read shortly after the write. Null if the key was not read, for example
-    with `--keys-only`."""
+    """The key's versions, read shortly after the write. Empty if the key does not exist. Null if
+    the read failed, and with `--keys-only`."""
     position: str
     """Position in the change stream. Pass it to `--after` to resume after this write."""
     missed: int
-    """Number of writes that the nodes reported as skipped since the previous line, including writes
-    to keys outside the prefix. If it is not 0, read the keys you depend on again."""
+    """Number of writes since the previous line that nodes skipped while they did not know of a
+    watch on the prefix, including writes to other keys. If it is not 0, read your keys again."""
+    initial: bool | UnsetType = UNSET
+    """True for an existing key that `--initial` lists, and otherwise omitted. Then `at` is the time
+    of the listing, `dot` is that of the first version, and `node` and `position` are empty."""
 
 
 class StoryDocument(Document):

@@ -1,58 +1,52 @@
 """`kvctl watch`: stream key changes from the event logs of all nodes.
 
-A node logs a put's event before it responds to the client, so following every node's events reveals
-every acknowledged write. Under heavy load the nodes record only a sample, unless
-`limits.writes_told_per_s` is 0, and count the rest in `writes_skipped` events.
+A watch starts in this order, which leaves no gap (see `kvctl_node.runtime.watched_prefixes`):
 
-A position identifies the last event read from each node, as node:generation:sequence:
+1. It registers its prefix, and the nodes confirm it. Every write that they acknowledge from then on
+   has an event. A node that confirms late, or never, counts the writes that it skips.
+2. It opens the event logs at their ends.
+3. With `--initial`, it scans the prefix, and so finds the writes that were acknowledged earlier.
 
-    n1:3:512,n2:3:498,n3:4:77
-
-Sequence numbers have no gaps, so a watch that resumes from a position can detect missing events,
-and fails if it does. A node's events are deleted when it leaves the cluster. A running watch has
-read them by then, and drops the node from its position.
+A value is read after its event, and after the values of all earlier lines or together with them.
+If reads see every acknowledged write, the last line for a key therefore has its final value.
 """
 
 from __future__ import annotations
 
 import math
-import re
 import time
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing
-from heapq import merge
-from itertools import chain, islice
-from operator import attrgetter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing
 from typing import Annotated
 
-from kvctl.analysis.cluster_view.event_sequence import EventPosition
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between, Seconds
 from kvctl.cli.registration import command
-from kvctl.cli.render.siblings import format_content
-from kvctl.client import GetResult, KeyValueClient
-from kvctl.client.observing import observe_key
+from kvctl.cli.watch.feed import ChangeFeed, parse_position
+from kvctl.cli.watch.lines import Change, show_change, show_initial
+from kvctl.cli.watch.registration import notify_nodes, registered
+from kvctl.cli.watch.values import Outcome, read_values
+from kvctl.client import Client
+from kvctl.client.scans import pages_of
 from kvctl.engine.capabilities import Capability
-from kvctl.errors import MissedChangesError, WaitTimeoutError
-from kvctl.paths import ClusterDirectory
-from kvctl.processes.log_tail import LogTail
-from kvctl.processes.logs import NodeLogTails
-from kvctl.terminal.output import Output, escape_line
+from kvctl.errors import HomeError, MissedChangesError, WaitTimeoutError
+from kvctl.terminal.output import Output
 from kvctl.terminal.streams import sleep_while_stdout_open
 from kvctl.text.plural import pluralize
-from kvctl_node.config.node_layout import EVENT_FILE
-from kvctl_node.errors import InvalidRequestError, StoreError
-from kvctl_node.protocol.events import NodeEvent, read_event
+from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.events import NodeEvent
 
 POLL_INTERVAL_S = 0.1
+CONFIRM_TIMEOUT_S = 2.0
+START_DELAY_MAX_S = 0.5
+"""How long an unresponsive node may delay the start, unless a scan will cover that time."""
 WARNING_INTERVAL_S = 1.0
 """Minimum time between warnings about missed writes."""
-_RECORD_ALL_HINT = (
-    "to see every write, run `kvctl config set limits.writes_told_per_s=0` and restart the nodes"
+_MISSED_HINT = (
+    "nodes sample writes until they learn of a watch, and always before release 0.16.0; "
+    "start a new watch with --initial to read all keys again"
 )
-_POSITION = re.compile(r"([^:]+):([0-9]{1,19}):([0-9]{1,19})")
-_RESTART_HINT = "read all keys again, then start a new watch without --after"
 
 
 @command("watch", needs=Capability.KEY_HISTORY)
@@ -60,6 +54,9 @@ def watch(
     run: Invocation,
     prefix: Prefix = b"",
     *,
+    initial: Annotated[
+        bool, "Print the existing keys first, as puts that do not count toward --limit."
+    ] = False,
     after: Annotated[
         str | None,
         "POSITION",
@@ -74,30 +71,57 @@ def watch(
 ) -> None:
     """Stream changes to keys as they happen.
 
-    A change is reported when the write is acknowledged. The value is read a moment later, so two
-    writes in quick succession may both show the newer value. On a terminal, a value that has
-    already been overwritten is marked as such. An update of a counter or a set is reported as a
-    put, with the current total or elements. The expiry of a value is not reported.
+    Every write that is acknowledged while the watch runs is reported. The value is read a moment
+    later, so two writes in quick succession may both show the newer value. On a terminal, a value
+    that has already been overwritten is marked as such. A failed or stale read causes a warning.
+    If it yields no value, the text line starts with `unknown` instead of `put`. An update of a
+    counter or a set is reported as a put, with the current total or elements.
 
-    Under heavy load, only a sample of the writes is reported, unless the nodes were started with
-    `limits.writes_told_per_s=0`. The number of unreported writes appears in a warning on stderr
-    and in the `missed` field of the next JSON line. If no nodes are running, the command waits for
-    them to start.
+    Repair, expiry and writes with an unknown outcome can change a key without a line. Writes can
+    also be missed if a node is unresponsive when the watch starts or runs an older release, or if
+    --after spans a time without a watch. Their number appears in a warning and in the `missed`
+    field of the next JSON line. A watch fails if it falls so far behind that its events are gone.
+
+    --initial leaves no gap before the changes, but may print a key twice. It fails if the scan is
+    incomplete. Without it, the command waits for a stopped cluster to start. With --for, all
+    changes from before the deadline are printed, even if that takes longer.
 
     Examples:
       kvctl watch                           print changes until Ctrl-C
-      kvctl watch user: -o jsonl            machine-readable output for one prefix
+      kvctl watch user: --initial -o jsonl  print a prefix's keys, then its changes
       kvctl watch job:1 --limit 1 --for 1m  wait up to a minute for a change
     """
+    if initial and after is not None:
+        raise InvalidRequestError(
+            "--initial and --after cannot be used together",
+            hint="use --after to resume a watch, or --initial to start over",
+        )
+    start = None if after is None else parse_position(after)
     directory, config = run.builtin().open()
-    if config.limits.writes_told_per_s:
-        run.out.note(f"writes are sampled under heavy load; {_RECORD_ALL_HINT}")
-    run.note_if_stopped()
     run.warn_if_pattern("watch", prefix)
     if run.options.timeout is not None and for_ is None:
         run.out.note("--timeout limits each read of a value; use --for DURATION to end the watch")
-    feed = ChangeFeed(directory, None if after is None else parse_position(after))
-    count = _print_changes(run, feed, prefix, limit, for_, keys_only=keys_only)
+    text = prefix.decode("utf-8", "replace")
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(registered(directory, text))
+        except HomeError as error:
+            run.out.warn(f"writes may be missed under heavy load: {error.message}")
+        timeout_s = CONFIRM_TIMEOUT_S if initial else START_DELAY_MAX_S
+        confirmed = notify_nodes(directory, text, timeout_s)
+        feed = stack.enter_context(closing(ChangeFeed(directory, start, for_)))
+        gaps = stack.enter_context(closing(_MissedWrites(run.out, text)))
+        if config.limits.writes_told_per_s:
+            _warn_if_running(run, [name for name in config.names if name not in confirmed])
+        client = stack.enter_context(run.connect_builtin())
+        if initial:
+            _print_initial(run.out, client, text, keys_only=keys_only)
+        elif confirmed:
+            run.out.note_if_table("watching for changes; press Ctrl-C to stop")
+        else:
+            run.note_if_stopped()
+        count = _follow(run.out, None if keys_only else client, feed, gaps, limit)
+    run.out.end_items()
     if for_ is not None and limit is not None and count < limit:
         raise WaitTimeoutError(
             f"timed out after {for_:g}s with {count} of {pluralize(limit, 'change')}",
@@ -105,52 +129,84 @@ def watch(
         )
 
 
-def _print_changes(
-    run: Invocation,
-    feed: ChangeFeed,
-    prefix: bytes,
-    limit: int | None,
-    for_s: float | None,
-    *,
-    keys_only: bool,
+def _warn_if_running(run: Invocation, unconfirmed: Sequence[str]) -> None:
+    """Warn about nodes that may still sample. A stopped node finds the watch when it starts."""
+    running = run.builtin().running_nodes() if unconfirmed else ()
+    if names := [name for name in unconfirmed if name in running]:
+        run.out.warn(
+            f"{', '.join(names)} did not confirm the watch, so writes may be missed",
+            "run `kvctl status` to check for nodes that are unresponsive or run an older release",
+        )
+
+
+def _print_initial(out: Output, client: Client, prefix: str, *, keys_only: bool) -> None:
+    for page in pages_of(client.scan(prefix, keys_only=keys_only)):
+        with out.batched():
+            for result in page:
+                show_initial(out, result, keys_only=keys_only)
+
+
+def _follow(
+    out: Output, client: Client | None, feed: ChangeFeed, gaps: _MissedWrites, limit: int | None
 ) -> int:
-    """Print changes until either limit is reached, and return their number."""
-    prefix_text = prefix.decode("utf-8", "replace")
-    gaps = _MissedWrites(run.out, has_prefix=bool(prefix))
-    until_s = math.inf if for_s is None else time.monotonic() + for_s
-    changes = (
-        event
-        for event in gaps.counting(feed.events(after_poll=gaps.warn_if_due, until_s=until_s))
-        if event.kind == "key_written" and str(event.fields.get("key")).startswith(prefix_text)
-    )
+    """Print changes until the feed ends or `limit` is reached, and return their number."""
     count = 0
-    with closing(feed), closing(gaps), run.connect() as client:
-        for event in islice(changes, limit):
-            current = None if keys_only else _read_current(run, client, str(event.fields["key"]))
-            _show(run, event, current, feed.position, gaps.take())
-            count += 1
-    run.out.end_items()
-    return count
+    while True:
+        changes: list[Change] = []
+        try:
+            for change in _poll_changes(feed, gaps):
+                changes.append(change)
+                count += 1
+                if count == limit:
+                    break
+        except MissedChangesError:
+            _print_changes(out, client, changes)
+            raise
+        _print_changes(out, client, changes)
+        gaps.warn_if_due()
+        if count == limit or (feed.is_idle and feed.is_ending):
+            return count
+        sleep_while_stdout_open(POLL_INTERVAL_S if feed.is_idle else 0)
+
+
+def _poll_changes(feed: ChangeFeed, gaps: _MissedWrites) -> Iterator[Change]:
+    for event in feed.poll():
+        if event.kind == "writes_skipped":
+            gaps.add(event)
+        elif event.kind == "key_written" and str(event.fields.get("key")).startswith(gaps.prefix):
+            yield Change(event, feed.position, gaps.take())
+
+
+def _print_changes(out: Output, client: Client | None, changes: Sequence[Change]) -> None:
+    """Print the changes in order, with their values unless `client` is None."""
+    keys = [change.key for change in changes]
+    groups: Iterable[Sequence[Outcome | None]]
+    groups = [[None] * len(keys)] if client is None else read_values(client, keys)
+    unprinted = iter(changes)
+    for outcomes in groups:
+        with out.batched():
+            for outcome in outcomes:
+                show_change(out, next(unprinted), outcome)
 
 
 class _MissedWrites:
     """A counter of skipped writes, reported on stderr and in the next output record."""
 
-    def __init__(self, out: Output, *, has_prefix: bool) -> None:
+    def __init__(self, out: Output, prefix: str) -> None:
+        self.prefix = prefix
         self._out = out
-        self._scope = " (counting all keys, not only the prefix)" if has_prefix else ""
+        self._scope = " (counting all keys, not only the prefix)" if prefix else ""
         self._since_record = self._since_warning = 0
         self._next_warning_s = -math.inf
-        self._hint = _RECORD_ALL_HINT
+        self._hint = _MISSED_HINT
 
-    def counting(self, events: Iterable[NodeEvent]) -> Iterator[NodeEvent]:
-        """Yield the events unchanged, while counting the writes that they report as skipped."""
-        for event in events:
-            count = event.fields.get("count") if event.kind == "writes_skipped" else None
-            if isinstance(count, int):
-                self._since_record += count
-                self._since_warning += count
-            yield event
+    def add(self, event: NodeEvent) -> None:
+        """Count a `writes_skipped` event, unless it excludes the prefix."""
+        count = event.fields.get("count")
+        is_excluded = self.prefix.startswith(tuple(event.fields.get("watched", ())))
+        if isinstance(count, int) and not is_excluded:
+            self._since_record += count
+            self._since_warning += count
 
     def take(self) -> int:
         """Return the number of writes missed since the previous call."""
@@ -169,164 +225,3 @@ class _MissedWrites:
             self._out.warn(f"missed {missed} under heavy load{self._scope}", self._hint)
             self._since_warning, self._hint = 0, ""
             self._next_warning_s = time.monotonic() + WARNING_INTERVAL_S
-
-
-def _read_current(run: Invocation, client: KeyValueClient, key: str) -> GetResult | None:
-    """Read the key's current value. On failure, warn and return None so the watch continues."""
-    try:
-        return observe_key(client, key)
-    except StoreError as error:
-        run.out.warn(f"{key} changed, but its value could not be read: {error.message}")
-        return None
-
-
-def _show(
-    run: Invocation, event: NodeEvent, current: GetResult | None, position: str, missed: int
-) -> None:
-    key, op, dot = (event.fields.get(name) for name in ("key", "op", "dot"))
-    how, siblings = event.fields.get("how"), () if current is None else current.siblings
-    document = {
-        "at": event.at_ms,
-        "node": event.node,
-        "key": key,
-        "op": op,
-        "dot": dot,
-        **({"revision": event.fields["dot"][1]} if how == "paxos" else {}),
-        "sure": event.fields.get("sure", True),
-        "now": None if current is None else [sibling.to_json() for sibling in siblings],
-        "position": position,
-        "missed": missed,
-    }
-    values = "\t".join(
-        format_content(run.out, sibling, terminal=False)
-        for sibling in siblings
-        if not sibling.deleted
-    )
-    # An update is combined with later ones, and a counter or a set has no single dot.
-    is_current = how == "update" or any(
-        sibling.type != "value" or [*sibling.dot] == dot for sibling in siblings
-    )
-    if op == "del":
-        values = ""  # Any current value was written after this delete.
-    elif run.out.is_terminal and current and not is_current:
-        values = "(already overwritten)"
-    run.out.item(document, f"{op}\t{escape_line(str(key).encode())}\t{values}")
-
-
-def parse_position(text: str) -> dict[str, EventPosition]:
-    """Parse a position into the last event seen per node, or raise `InvalidRequestError`."""
-    positions = {}
-    for part in text.split(","):
-        match = _POSITION.fullmatch(part)
-        if match is None:
-            raise InvalidRequestError(
-                f"invalid watch position {part[:100]!r}",
-                hint="use the `position` field printed by `kvctl watch -o jsonl`",
-            )
-        positions[match[1]] = EventPosition(int(match[2]), int(match[3]))
-    return positions
-
-
-class ChangeFeed:
-    """A merged stream of all nodes' events, starting from a saved position or from now."""
-
-    def __init__(self, directory: ClusterDirectory, after: dict[str, EventPosition] | None) -> None:
-        """Open the feed at `after`, or at the end of the logs if `after` is None.
-
-        Nodes that are absent from `after` are treated as new and read from the start. Raises
-        `MissedChangesError` if a node in `after` has left the cluster or lacks the given event.
-        """
-        self._positions = dict(after or {})
-        self._nodes = NodeLogTails(directory, EVENT_FILE)
-        for name in sorted(self._positions.keys() - self._nodes.by_name.keys()):
-            raise MissedChangesError(
-                f"cannot resume from this position: {name} has left the cluster, "
-                "so its events are no longer available",
-                hint=_RESTART_HINT,
-            )
-        self._unread = {name: file.new_lines() for name, file in self._nodes.by_name.items()}
-        """The lines after the starting position, in the files that existed when the feed opened."""
-        for name, lines in self._unread.items():
-            if after is None:
-                for position, _ in _parse_events(lines):
-                    self._positions[name] = position
-            elif name in after:
-                _skip_through(after[name], name, lines)
-
-    @property
-    def position(self) -> str:
-        """The position of the last event yielded, in the format that `--after` accepts."""
-        return ",".join(
-            f"{name}:{last[0]}:{last[1]}" for name, last in sorted(self._positions.items())
-        )
-
-    def events(
-        self, after_poll: Callable[[], None] = lambda: None, until_s: float = math.inf
-    ) -> Iterator[NodeEvent]:
-        """Yield each event once, and poll for more until stdout is closed or `until_s` passes.
-
-        The events of each poll are merged by timestamp, and `after_poll` is called once they have
-        been yielded. Raises `MissedChangesError` if events were deleted before they could be read.
-        """
-        while time.monotonic() < until_s:
-            departed = tuple(self._nodes.departed)
-            for event in merge(
-                *(self._new_events(name, file) for name, file in self._nodes.by_name.items()),
-                key=attrgetter("at_ms"),
-            ):
-                self._positions[event.node] = EventPosition(event.generation, event.seq)
-                yield event
-                if time.monotonic() >= until_s:
-                    return
-            for name in departed:
-                self._nodes.close_node(name)
-                self._positions.pop(name, None)
-            after_poll()
-            sleep_while_stdout_open(POLL_INTERVAL_S)
-            self._nodes.refresh_nodes()
-
-    def close(self) -> None:
-        """Close the event files."""
-        self._nodes.close()
-
-    def _new_events(self, name: str, file: LogTail) -> Iterator[NodeEvent]:
-        last = self._positions.get(name)
-        for position, event in _parse_events(chain(self._unread.pop(name, ()), file.new_lines())):
-            if last is not None and position not in (
-                last._replace(seq=last.seq + 1),
-                (position[0], 1),
-            ):
-                raise _missed_events_error(name)
-            last = position
-            yield event
-
-
-def _parse_events(lines: Iterable[bytes]) -> Iterator[tuple[EventPosition, NodeEvent]]:
-    for line in lines:
-        event = read_event(line)
-        if event is not None:  # A full disk can truncate a line; the next event reveals the gap.
-            yield EventPosition(event.generation, event.seq), event
-
-
-def _skip_through(target: EventPosition, name: str, lines: Iterable[bytes]) -> None:
-    """Consume lines up to and including the `target` event.
-
-    Raises `MissedChangesError` if that event is missing, since later events may be missing too.
-    """
-    for position, _ in _parse_events(lines):
-        if position > target:
-            raise _missed_events_error(name)
-        if position == target:
-            return
-    raise MissedChangesError(
-        f"the position is ahead of the event log of {name}; the position comes from another "
-        "cluster, or from an earlier cluster with the same name",
-        hint=_RESTART_HINT,
-    )
-
-
-def _missed_events_error(name: str) -> MissedChangesError:
-    return MissedChangesError(
-        f"missed some events from {name}, which retains only its most recent events",
-        hint=_RESTART_HINT,
-    )

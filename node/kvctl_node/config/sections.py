@@ -138,7 +138,8 @@ class LimitsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     writes_told_per_s: int = 16
     """Maximum number of per-write events that a node records per second, after an initial burst. In
     clusters of more than three nodes, the nodes share a total of three times this rate. 0 records
-    every write, so that `kvctl watch` misses none, at a cost of a few microseconds per write."""
+    every write, at a cost of about 30 microseconds each. Writes under the prefix of a running
+    `kvctl watch` are always recorded."""
     recent_requests_max: int = 32
     """Number of request IDs retained per key to make retries idempotent."""
 

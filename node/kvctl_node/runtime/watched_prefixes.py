@@ -1,7 +1,7 @@
 """The prefixes that `kvctl watch` is following, whose writes are exempt from event sampling.
 
 Each watch registers by holding an exclusive `flock` on a file in `CLUSTER_DIR/watches` that
-contains its prefix (`kvctl.cluster.watch.registration`). Unlike a lease, a lock needs no renewal,
+contains its prefix (`kvctl.cli.watch.registration`). Unlike a lease, a lock needs no renewal,
 so it lasts while the watch is blocked on a full pipe, and ends however the process does.
 
 Invariants:

@@ -1,21 +1,23 @@
-"""Tests that a watch either reads a departed node's last events or reports that they are lost."""
+"""Tests that the feed of a watch yields each event between its start and its end, or fails."""
 
 from __future__ import annotations
 
 import json
 import shutil
-from itertools import islice
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cli.commands import watch
-from kvctl.cli.commands.watch import ChangeFeed, parse_position
+from kvctl.cli.watch import cursor
+from kvctl.cli.watch.feed import ChangeFeed, parse_position
 from kvctl.errors import MissedChangesError
 from kvctl.paths import ClusterDirectory
-from kvctl.processes import logs
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EVENT_FILE
+from kvctl_node.protocol.events import read_event
 
 
 class EventLogCluster:
@@ -24,6 +26,17 @@ class EventLogCluster:
     def __init__(self, path: Path) -> None:
         self.directory = ClusterDirectory(path)
         self.directory.write_format()
+        self.feeds = ExitStack()
+
+    def open_feed(self, after: str = "", for_s: float | None = None) -> ChangeFeed:
+        feed = ChangeFeed(self.directory, parse_position(after) if after else None, for_s)
+        return self.feeds.enter_context(closing(feed))
+
+    def log(self, node: str) -> Path:
+        return self.directory.node(node) / EVENT_FILE
+
+    def rotate(self, node: str, number: int = 1) -> None:
+        self.log(node).replace(f"{self.log(node)}.{number}")
 
     def set_nodes(self, *names: str) -> None:
         """Set the cluster's nodes, and delete the directories of all other nodes."""
@@ -33,54 +46,130 @@ class EventLogCluster:
             if node.name not in names:
                 shutil.rmtree(node)
 
-    def append_events(self, node: str, *numbers: int) -> None:
-        path = self.directory.node(node) / EVENT_FILE
+    def append_events(self, node: str, *numbers: int, **fields: object) -> None:
+        path = self.log(node)
         path.parent.mkdir(parents=True, exist_ok=True)
         with path.open("a") as file:
             for number in numbers:
                 event = {"at": number, "node": node, "generation": 1, "seq": number, "kind": "x"}
-                file.write(json.dumps(event) + "\n")
+                file.write(json.dumps({**event, "clock": {node: number}, **fields}) + "\n")
 
 
 @pytest.fixture
-def told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> EventLogCluster:
-    monkeypatch.setattr(logs, "MEMBERSHIP_POLL_INTERVAL_S", 0.0)
-    monkeypatch.setattr(watch, "POLL_INTERVAL_S", 0.0)
-    return EventLogCluster(tmp_path)
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[EventLogCluster]:
+    """Return two nodes with one event each."""
+    monkeypatch.setattr("kvctl.cli.watch.feed.MEMBERSHIP_POLL_INTERVAL_S", 0.0)
+    cluster = EventLogCluster(tmp_path)
+    cluster.set_nodes("n1", "n2")
+    cluster.append_events("n1", 1)
+    cluster.append_events("n2", 1)
+    with cluster.feeds:
+        yield cluster
 
 
-def test_resumed_watch_fails_if_a_node_has_left(told: EventLogCluster) -> None:
-    told.set_nodes("n1", "n2")
-    told.append_events("n1", 1, 2)
-    told.append_events("n2", 1, 2)
-    after = parse_position("n1:1:1,n2:1:1")
-    assert [event.seq for event in islice(ChangeFeed(told.directory, after).events(), 2)] == [2, 2]
+def drain(feed: ChangeFeed) -> list[str]:
+    events = list(feed.poll())
+    while not feed.is_idle:
+        events += feed.poll()
+    return [f"{event.node}:{event.seq}" for event in events]
 
-    open_feed = ChangeFeed(told.directory, after)
-    told.set_nodes("n1")
-    assert [event.seq for event in islice(open_feed.events(), 2)] == [2, 2], (
-        "the logs were already open"
-    )
+
+def open_expired_feed(cluster: EventLogCluster) -> ChangeFeed:
+    """Return a feed whose deadline has passed before its first poll."""
+    feed = cluster.open_feed("n1:1:1,n2:1:1", for_s=0)
+    assert feed._deadline is not None
+    feed._deadline.last_events()
+    return feed
+
+
+def test_resumed_watch_fails_if_a_node_has_left(cluster: EventLogCluster) -> None:
+    cluster.append_events("n2", 2)
+    feed = cluster.open_feed("n1:1:1,n2:1:1")
+    cluster.set_nodes("n1")
+    assert drain(feed) == ["n2:2"], "the log was already open"
     with pytest.raises(MissedChangesError, match="n2 has left the cluster"):
-        ChangeFeed(told.directory, after)
+        cluster.open_feed("n1:1:1,n2:1:1")
 
 
 def test_running_watch_drains_a_leaving_node_and_drops_it_from_the_position(
-    told: EventLogCluster,
+    cluster: EventLogCluster,
 ) -> None:
-    told.set_nodes("n1", "n2")
-    told.append_events("n1", 1)
-    told.append_events("n2", 1)
-    feed = ChangeFeed(told.directory, None)
-    events = feed.events()
-    told.append_events("n1", 2)
-    assert next(events).node == "n1"
-    told.append_events("n2", 2)
-    told.set_nodes("n1")
-    assert next(events).node == "n2"
-    assert feed.position == "n1:1:2,n2:1:2"
-    told.append_events("n1", 3)
-    assert next(events).node == "n1"
-    told.append_events("n1", 4)
-    assert next(events).node == "n1"
-    assert feed.position == "n1:1:4"
+    feed = cluster.open_feed()
+    cluster.append_events("n2", 2)
+    cluster.append_events("n1", 2, clock={"n1": 2, "n2": 2})
+    cluster.set_nodes("n1")
+    assert drain(feed) == ["n1:2", "n2:2"]
+    assert feed.position == "n1:1:2"
+
+
+def test_an_unopened_file_of_a_departed_node_is_a_gap(cluster: EventLogCluster) -> None:
+    feed = cluster.open_feed()
+    cluster.rotate("n2")
+    cluster.append_events("n2", 2)
+    cluster.append_events("n1", 2, clock={"n1": 2, "n2": 2})
+    cluster.set_nodes("n1")
+    with pytest.raises(MissedChangesError, match="n2"):
+        drain(feed)
+
+
+def test_a_node_that_joined_and_left_unnoticed_is_a_gap(cluster: EventLogCluster) -> None:
+    feed = cluster.open_feed()
+    cluster.append_events("n1", 2, kind="peer_reachable", peer="n3")
+    with pytest.raises(MissedChangesError, match="n3"):
+        drain(feed)
+
+
+@pytest.mark.parametrize("node", ["n1", "n3"])
+def test_events_that_rotated_away_are_a_gap(cluster: EventLogCluster, node: str) -> None:
+    feed = cluster.open_feed()
+    cluster.set_nodes("n1", "n2", "n3")
+    cluster.append_events(node, 3)
+    with pytest.raises(MissedChangesError, match=node):
+        drain(feed)
+
+
+def test_a_backlog_is_read_while_the_files_are_being_renamed(cluster: EventLogCluster) -> None:
+    feed = cluster.open_feed()
+    cluster.rotate("n1", 3)
+    cluster.append_events("n1", *range(2, 3000))
+    cluster.rotate("n1", 2)
+    cluster.append_events("n1", 3000)
+    assert drain(feed) == [f"n1:{seq}" for seq in range(2, 3001)]
+
+
+def test_startup_parses_only_the_last_event_and_keeps_a_partial_line(
+    cluster: EventLogCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.append_events("n1", *range(2, 2001))
+    content = cluster.log("n1").read_bytes()
+    cluster.log("n1").write_bytes(content[:-9])
+    cluster.rotate("n2")
+    cluster.log("n2").touch()
+    parse = Mock(wraps=read_event)
+    monkeypatch.setattr(cursor, "read_event", parse)
+    feed = cluster.open_feed()
+    assert (feed.position, parse.call_count) == ("n1:1:1999,n2:1:1", 2)
+    cluster.log("n1").write_bytes(content)
+    assert drain(feed) == ["n1:2000"]
+
+
+def test_a_late_reader_gets_exactly_the_events_before_the_deadline(
+    cluster: EventLogCluster,
+) -> None:
+    cluster.append_events("n1", *range(2, 3000), at=2**50)  # The clock is wrong.
+    feed = open_expired_feed(cluster)
+    cluster.set_nodes("n1", "n2", "n3")
+    for node, seq in (("n1", 3000), ("n2", 2), ("n3", 1)):
+        cluster.append_events(node, seq)
+    assert drain(feed) == [f"n1:{seq}" for seq in range(2, 3000)]
+    assert feed.is_ending
+
+
+def test_events_that_are_deleted_after_the_deadline_are_a_gap(cluster: EventLogCluster) -> None:
+    feed = cluster.open_feed(for_s=0)
+    cluster.rotate("n1")
+    cluster.append_events("n1", 2)
+    feed._end_at(cursor.last_events(cluster.directory, ["n1", "n2"]))
+    cluster.log("n1").unlink()
+    with pytest.raises(MissedChangesError, match="n1"):
+        drain(feed)

@@ -68,7 +68,7 @@ def test_a_watch_times_out_only_if_it_misses_its_limit(kvctl):
 
 
 def test_a_watch_with_a_timeout_points_to_for(kvctl, monkeypatch):
-    monkeypatch.setattr("kvctl.cli.commands.watch.ChangeFeed.events", lambda *_, **__: ())
+    monkeypatch.setattr("kvctl.cli.commands.watch._follow", lambda *_: 0)
     assert "use --for" in kvctl("watch", "--timeout", "1s").stderr
 
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pytest
 
 import kvctl
-from kvctl.cli.commands.watch import ChangeFeed
+from kvctl.cli.watch.feed import ChangeFeed
 from kvctl.dashboard.key_browser.requests import KeyStore
 from kvctl.dashboard.node_queries import Lookups
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfig

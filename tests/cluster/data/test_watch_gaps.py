@@ -1,4 +1,4 @@
-"""Tests that, with sampling on, `watch` either shows each write or counts it as missed."""
+"""Tests that `watch --after` shows each write from a time without a watch, or counts it."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ import re
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.cli.commands.watch import ChangeFeed
+from kvctl.cli.watch.feed import ChangeFeed
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EVENT_FILE
 from tests.cli.cli_run import Command
+from tests.support.waiting import attempts
 
 BATCHED, SINGLE = 1000, 50
 CONFIG = ClusterConfig(nodes=(NodeSpec("n1"),), quorum=QuorumConfig(1, 1, 1))
@@ -29,11 +30,13 @@ def test_records_and_missed_writes_add_up(restart: bool, monkeypatch: pytest.Mon
             for number in range(SINGLE):
                 client.put(f"single{number}", "v")
         if not restart:  # An idle node reports the end of the gap without another write.
-            events, total = feed.events(), 0
-            while total < BATCHED + SINGLE:
-                event = next(events)
-                total += event.kind == "key_written"
-                total += event.fields["count"] if event.kind == "writes_skipped" else 0
+            total = 0
+            for _ in attempts("the count of skipped writes"):
+                for event in feed.poll():
+                    total += event.kind == "key_written"
+                    total += event.fields["count"] if event.kind == "writes_skipped" else 0
+                if total >= BATCHED + SINGLE:
+                    break
         feed.close()
         cluster.restart("n1")  # Also refills the sampling budget, so the next write is recorded.
         with cluster.client() as client:

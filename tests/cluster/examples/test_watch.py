@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.cli.commands.watch import ChangeFeed, parse_position
+from kvctl.cli.watch.feed import ChangeFeed, parse_position
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command

@@ -44,8 +44,8 @@ def _create_locked(folder: Path, content: bytes, cleanup: ExitStack) -> None:
             return
 
 
-def notify_nodes(directory: ClusterDirectory, prefix: str) -> set[str]:
+def notify_nodes(directory: ClusterDirectory, prefix: str, timeout_s: float) -> set[str]:
     """Make the nodes read the registrations now, and return those that confirm `prefix`."""
-    with AdminClient(directory, directory.load()) as nodes:
+    with AdminClient(directory, directory.load(), timeout_s=timeout_s) as nodes:
         answers = nodes.query(dict.fromkeys(nodes.names, NoArguments()), WATCHES, may_refuse=True)
     return {name for name, answer in answers.items() if prefix in answer.prefixes}
