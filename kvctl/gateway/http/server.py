@@ -16,11 +16,12 @@ from functools import partial
 from typing import Final
 
 from aiohttp import web
-from aiohttp.http_exceptions import LineTooLong
+from aiohttp.http_exceptions import HttpProcessingError, LineTooLong
 
 from kvctl.errors import ClusterNotFoundError, ExitCode, exit_code_of
 from kvctl.gateway.error_log import ErrorLog
 from kvctl.gateway.gateway_types import HTTP
+from kvctl.gateway.http.overflow import OVERFLOW_MESSAGE, RejectedConnection
 from kvctl.gateway.http.responses import HttpError, error_response
 from kvctl.gateway.http.routes import MANAGEMENT_PATHS, HttpApi, PagingClient
 from kvctl.gateway.settings import BACKLOG, listen
@@ -111,10 +112,7 @@ class _Connections:
         idle = [connection for connection in self.open if connection.is_idle]
         if not idle:
             return False
-        oldest = min(idle, key=lambda connection: connection.used_at_s)
-        self.open.remove(oldest)
-        assert oldest.transport is not None
-        oldest.transport.abort()  # A fault could delay an orderly close.
+        min(idle, key=lambda connection: connection.used_at_s).evict()
         return True
 
     def follow(self, plan: PlanFollower) -> None:
@@ -183,6 +181,9 @@ async def _count_message(request: web.BaseRequest, faults: Callable[[], StreamFa
 class _Connection(web.RequestHandler):
     """One client connection."""
 
+    _socket_transport: asyncio.Transport
+    """The transport without any fault interceptor, which `transport` may be."""
+
     def __init__(
         self, manager: web.Server, api: HttpApi, connections: _Connections, connections_max: int
     ) -> None:
@@ -203,7 +204,9 @@ class _Connection(web.RequestHandler):
         self._is_at_eof = False
         self._stall_timeout_s = api.stall_timeout_s
         self._header_timer: asyncio.TimerHandle | None = None
-        """The deadline of a request whose headers have begun to arrive."""
+        """The deadline of the next request's headers, if some of them may have arrived."""
+        self._is_reading_headers = False
+        """Whether part of a request has arrived since the last response."""
         self.used_at_s = time.monotonic()
         """The time of the last response, or of the connection's start."""
 
@@ -219,20 +222,32 @@ class _Connection(web.RequestHandler):
             return False
         interceptor = self._connections.interceptors.by_protocol.get(self)
         is_clear = interceptor is None or interceptor.is_clear
-        return self._awaits_request and self._header_timer is None and is_clear
+        return self._awaits_request and not self._is_reading_headers and is_clear
 
     @property
     def _awaits_request(self) -> bool:
         return self._waiter is not None and not self._messages
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        super().connection_made(transport)
+        assert isinstance(transport, asyncio.Transport)
+        self._socket_transport = transport
         connections = self._connections
         if len(connections.open) < self._connections_max or connections.evict_idle():
+            super().connection_made(transport)
             connections.open.add(self)
             connections.interceptors.intercept(self)
         else:
-            transport.close()
+            RejectedConnection(transport, self._stall_timeout_s)
+            if connections.error_log is not None:
+                connections.error_log.add("new connection", f"503 {OVERFLOW_MESSAGE}")
+
+    def evict(self) -> None:
+        """Give up an idle connection, with a 503 response in case a request is on its way."""
+        self.transport = None  # Otherwise, aiohttp would close it.
+        self._socket_transport.get_protocol().connection_lost(None)
+        rejected = RejectedConnection(self._socket_transport, self._stall_timeout_s)
+        if self._request_count:
+            rejected.respond()  # The client's pool then discards the connection.
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._connections.open.discard(self)
@@ -242,12 +257,36 @@ class _Connection(web.RequestHandler):
     def data_received(self, data: bytes) -> None:
         """Parse the data, and limit the time that the rest of a request's headers may take."""
         super().data_received(data)
-        if not self._awaits_request:
+        if self._messages:
             self._cancel_header_timer()
-        elif self._header_timer is None and data.strip():  # An empty line may precede a request.
-            self._header_timer = self._loop.call_later(self._stall_timeout_s, self.force_close)
+        # An empty line may precede a request.
+        elif self._awaits_request and not self._is_reading_headers and data.strip():
+            self._start_header_timer()
+            self._is_reading_headers = True
+
+    def _start_header_timer(self) -> None:
+        self._cancel_header_timer()
+        self._header_timer = self._loop.call_later(self._stall_timeout_s, self._close_if_stalled)
+
+    def _close_if_stalled(self) -> None:
+        if self._awaits_request and (self._is_reading_headers or self._discard_partial_headers()):
+            self.force_close()
+
+    def _discard_partial_headers(self) -> bool:
+        """Return True if the parser held unfinished headers, in which case it is now unusable.
+
+        The parser does not expose its state. However, it ignores empty lines between requests,
+        whereas they either complete unfinished headers or make them invalid.
+        """
+        assert self._parser is not None
+        try:
+            messages, _, _ = self._parser.feed_data(b"\r\n\r\n")
+        except HttpProcessingError:
+            return True
+        return bool(messages)
 
     def _cancel_header_timer(self) -> None:
+        self._is_reading_headers = False
         if self._header_timer is not None:
             self._header_timer.cancel()
             self._header_timer = None
@@ -264,6 +303,8 @@ class _Connection(web.RequestHandler):
     ) -> tuple[web.StreamResponse, bool]:
         result = await super().finish_response(request, resp, start_time)
         self.used_at_s = time.monotonic()
+        if self.is_open and not self._messages:
+            self._start_header_timer()  # Part of a pipelined request may have arrived meanwhile.
         self._close_after_last_request()
         return result
 

@@ -288,6 +288,7 @@ def test_a_new_connection_replaces_the_one_that_has_been_idle_the_longest(gatewa
             first, second = await clients.connect(), await clients.connect()
             assert await second.put() == await first.put() == (200, {})
             third = await clients.connect()
+            assert (await read_reply(second.reader)).status == 503
             assert await read_reply(second.reader) is None
             assert await third.put() == await first.put() == (200, {})
 
@@ -300,11 +301,63 @@ def test_a_new_connection_does_not_replace_one_that_has_a_request(gateway: Gatew
             busy = await clients.connect()
             busy.writer.write(f"{PUT}Expect: 100-continue\r\nContent-Length: 2\r\n\r\n".encode())
             await busy.reader.readuntil(b"\r\n\r\n")
-            assert await (await clients.connect()).put() is None
+            rejected, size = await clients.connect(), 8 << 20
+            rejected.writer.write(f"{PUT}Content-Length: {size}\r\n\r\n".encode() + bytes(size))
+            await rejected.writer.drain()
+            status, body = await read_reply(rejected.reader)
+            assert (status, body["error"]["code"], body["error"]["kind"]) == (503, 3, "overloaded")
+            assert await read_reply(rejected.reader) is None
             busy.writer.write(b"hi")
             assert await read_reply(busy.reader) == (200, {})
 
     asyncio.run(exchange())
+    assert gateway.client.put.await_count == 1
+
+
+def test_every_connection_of_a_burst_learns_its_outcome(gateway: Gateway) -> None:
+    async def exchange() -> list[Reply | None]:
+        async with gateway.serving(connections_max=2) as port, Clients(port) as clients:
+            burst = [await clients.connect() for _ in range(10)]
+            return [await client.put() for client in burst]
+
+    statuses = [reply and reply.status for reply in asyncio.run(exchange())]
+    assert set(statuses) == {200, 503}
+    assert statuses.count(200) == gateway.client.put.await_count
+
+
+@pytest.mark.parametrize("has_spare_fds", [True, False])
+def test_a_rejected_connection_is_closed_even_if_it_sends_nothing(
+    rejecting: Gateway, monkeypatch: pytest.MonkeyPatch, has_spare_fds: bool
+) -> None:
+    async def exchange() -> bytes:
+        async with rejecting.serving(connections_max=0) as port, Clients(port) as clients:
+            return await (await clients.connect()).reader.read()
+
+    monkeypatch.setattr("kvctl.gateway.http.overflow.has_spare_fds", lambda _: has_spare_fds)
+    rejecting.api.stall_timeout_s = 0.01 if has_spare_fds else 2 * DEADLINE_S
+    assert asyncio.run(exchange()).startswith(b"HTTP/1.1 503")
+
+
+@pytest.mark.parametrize("partial", ["P", PUT, f"{PUT}Acce", f"{PUT}\r"])
+@pytest.mark.parametrize(
+    ("ending", "count"), [("\r\n", 1), ("Content-Length: 1\r\n\r\nP", 1), ("\r\n", 50)]
+)
+def test_unfinished_headers_behind_complete_requests_time_out(
+    gateway: Gateway, ending: str, count: int, partial: str
+) -> None:
+    async def exchange() -> None:
+        async with gateway.serving() as port, Clients(port) as clients:
+            idle, stalled = await clients.connect(), await clients.connect()
+            for client, rest in ((idle, ""), (stalled, partial)):
+                client.writer.write(((PUT + ending) * count + rest).encode())
+                for _ in range(count):
+                    assert await read_reply(client.reader) == (200, {})
+            assert await read_reply(stalled.reader) is None
+            assert await idle.put() == (200, {})
+
+    gateway.api.stall_timeout_s = 0.05
+    asyncio.run(exchange())
+    assert gateway.client.put.await_count == 2 * count + 1
 
 
 def test_an_increment_may_have_an_empty_chunked_body(gateway: Gateway) -> None:

@@ -1,0 +1,62 @@
+"""The 503 response on a connection that does not fit within the gateway's limit.
+
+Nothing that arrives on such a connection is parsed, so no request can be applied. The data is still
+read, because closing a socket with unread data resets it, which can destroy the response.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from kvctl.gateway.http.responses import error_response
+from kvctl_node.errors import OverloadedError
+from kvctl_node.runtime.fd_limits import has_spare_fds
+
+OVERFLOW_MESSAGE: Final = "the gateway has too many open connections; the request was not applied"
+_SPARE_FDS: Final = 16
+"""With fewer free file descriptors, a rejected connection does not wait for its client."""
+
+
+class RejectedConnection(asyncio.Protocol):
+    """A protocol that takes over a transport, and closes it within `timeout_s`.
+
+    It responds once a request begins, because some clients treat an earlier response as an error.
+    """
+
+    def __init__(self, transport: asyncio.Transport, timeout_s: float) -> None:
+        self._transport = transport
+        self._has_responded = False
+        delay_s = timeout_s if has_spare_fds(_SPARE_FDS) else 0.0
+        self._deadline = asyncio.get_running_loop().call_later(delay_s, self._close)
+        transport.set_protocol(self)
+
+    def respond(self) -> None:
+        """Send the response and end the output, unless that has been done."""
+        if self._has_responded:
+            return
+        self._has_responded = True
+        self._transport.write(_encode_response())
+        try:
+            self._transport.write_eof()
+        except OSError:  # The client has just disconnected.
+            self._transport.abort()
+
+    def data_received(self, data: bytes) -> None:
+        self.respond()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._deadline.cancel()
+
+    def _close(self) -> None:
+        self.respond()
+        self._transport.abort()
+
+
+def _encode_response() -> bytes:
+    error = OverloadedError(OVERFLOW_MESSAGE, hint="retry the request, or use fewer connections")
+    response = error_response(error)
+    assert isinstance(response.body, bytes)
+    headers = {**response.headers, "Content-Length": len(response.body), "Connection": "close"}
+    lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+    return f"HTTP/1.1 {response.status} {response.reason}\r\n{lines}\r\n".encode() + response.body
