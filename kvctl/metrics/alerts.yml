@@ -15,6 +15,28 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.node }} is rejecting writes. Run `kvctl status` for the reason."
+      - alert: KvctlWriteQuorumUnreachable
+        expr: >-
+          1 + sum without (peer) (kvctl_peer_reachable)
+          < ignoring (node, parameter) group_left kvctl_quorum{parameter="w"}
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.node }} reaches fewer than W nodes, including itself. Run `kvctl status` and `kvctl faults` for the cause."
+      - alert: KvctlNetworkPartition
+        # KvctlNodeNotUp covers the peers that are not running.
+        expr: >-
+          count without (peer) (
+            kvctl_peer_reachable == 0
+            and ignoring (node, kvctl_node_state)
+            label_replace(kvctl_node_state{kvctl_node_state="up"} == 1, "peer", "$1", "node", "(.*)")
+          )
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.node }} cannot reach {{ $value }} of its running peers. Run `kvctl faults` or `kvctl gossip` to find the broken links."
       - alert: KvctlDamagedRecords
         expr: "increase(kvctl_corrupt_records_total[10m]) > 0"
         for: 0m

@@ -1,0 +1,127 @@
+"""Tests that evaluate the alerting rules with promtool, on the exporter's own output."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from kvctl.engine.reports import ClusterStatus
+from kvctl.metrics.exposition import format_metrics
+from kvctl_node.config import QuorumConfig
+from kvctl_node.protocol.status import NodeSnapshot
+from tests.cli.cli_run import Command
+from tests.support.node_statuses import node_status
+
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed"),
+]
+ALL = "n1 n2 n3"
+NO_QUORUM, PARTITION = "KvctlWriteQuorumUnreachable", "KvctlNetworkPartition"
+Alerts = Mapping[str, str]
+"""The nodes for which each alert fires."""
+Check = Callable[[str, str, int, Alerts], None]
+
+
+def metrics(sides: str = ALL, **fields_of_n1: object) -> str:
+    """Return the metrics of a cluster that is split as in `n1 / n2 n3`. Omitted nodes are dead."""
+    nodes = {name: node_status(name, "dead", snapshot=None) for name in ALL.split()}
+    for side in map(str.split, sides.split("/")):
+        for name in side:
+            peers = {peer: {"reachable": peer in side} for peer in nodes if peer != name}
+            fields = {"peers": peers, **(fields_of_n1 if name == "n1" else {})}
+            nodes[name] = node_status(name, "up", snapshot=msgspec.convert(fields, NodeSnapshot))
+    quorum = QuorumConfig(3, 2, 2)
+    return format_metrics(
+        ClusterStatus(cluster="shop", quorum=quorum, epoch=1, nodes=tuple(nodes.values()))
+    )
+
+
+CASES = {
+    "healthy": (metrics(), 90, {}),
+    "total partition": (metrics("n1 / n2 / n3"), 1, {NO_QUORUM: ALL, PARTITION: ALL}),
+    "brief partition": (metrics("n1 / n2 / n3"), 0, {}),
+    "isolated node": (metrics("n1 / n2 n3"), 1, {NO_QUORUM: "n1", PARTITION: ALL}),
+    "dead node": (metrics("n1 n2"), 1, {"KvctlNodeNotUp": "n3"}),
+    "dead majority": (metrics("n1"), 1, {"KvctlNodeNotUp": "n2 n3", NO_QUORUM: "n1"}),
+    "full disk": (metrics(accepts_writes=False), 1, {"KvctlNodeTakesNoWrites": "n1"}),
+    "corruption": (metrics(storage={"corrupt_records": 1}), 0, {"KvctlDamagedRecords": "n1"}),
+    "recent hints": (metrics(hints=1), 14, {}),
+    "old hints": (metrics(hints=1), 15, {"KvctlHintsNotDelivered": "n1"}),
+    "rebuild": (metrics(unproven_partitions=1), 60, {"KvctlRebuildingForLong": "n1"}),
+    "siblings": (metrics(conflicts=1), 60, {"KvctlConflicts": "n1"}),
+    "wrong key": (metrics(transport={"handshakes_refused": 1}), 0, {"KvctlStrangersKnock": "n1"}),
+}
+"""The metrics during a failure, the minutes that it has lasted, and the alerts that fire."""
+
+
+def scraped_series(instance: str, before: str, after: str, minutes: int) -> list[dict[str, str]]:
+    """Return promtool's input for one scrape of `before`, followed by scrapes of `after`."""
+    first, later = (dict(re.findall(r"^(\w.*)} (\S+)$", text, re.M)) for text in (before, after))
+    return [
+        {
+            "series": f'{series},instance="{instance}"}}',
+            "values": f"{value} {later[series]}+0x{minutes}"
+            if series in later
+            else f"{value} stale",
+        }
+        for series, value in first.items()
+    ]
+
+
+@pytest.fixture
+def check_alerts(kvctl: Command, tmp_path: Path) -> Check:
+    """A function that asserts which alerts fire some minutes after the metrics have changed.
+
+    Prometheus also scrapes a healthy cluster of the same name, which must not affect the alerts.
+    """
+    (tmp_path / "rules.yml").write_text(kvctl("metrics", "--alerts").text)
+
+    def check(before: str, after: str, minutes: int, expected: Alerts) -> None:
+        firing = {
+            "expr": 'count by (alertname, node) (ALERTS{alertstate="firing"})',
+            "eval_time": f"{minutes + 1}m",
+            "exp_samples": [
+                {"labels": f'{{alertname="{alert}",node="{node}"}}', "value": 1}
+                for alert, nodes in expected.items()
+                for node in nodes.split()
+            ],
+        }
+        series = scraped_series("failing", before, after, minutes)
+        series += scraped_series("healthy", before, before, minutes)
+        test = {"interval": "1m", "input_series": series, "promql_expr_test": [firing]}
+        path = tmp_path / "test.yml"
+        path.write_text(json.dumps({"rule_files": ["rules.yml"], "tests": [test]}))
+        subprocess.run(["promtool", "test", "rules", path], check=True)
+
+    return check
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_a_failure_fires_exactly_its_alerts(check_alerts: Check, case: str) -> None:
+    check_alerts(metrics(), *CASES[case])
+
+
+def test_every_rule_fires_in_some_case(kvctl: Command) -> None:
+    rules = re.findall(r"alert: (\w+)", kvctl("metrics", "--alerts").text)
+    assert set(rules) == {alert for _, _, alerts in CASES.values() for alert in alerts}
+
+
+def test_a_total_partition_of_real_nodes_fires_alerts(kvctl: Command, check_alerts: Check) -> None:
+    try:
+        assert kvctl("up", "-n", "3").code == 0
+        before = kvctl("metrics").text
+        assert kvctl("partition", "n1", "n2", "n3").code == 0
+        assert kvctl("wait", "noticed").code == 0
+        assert kvctl("put", "k", "v").code == 3
+        after = kvctl("metrics").text
+    finally:
+        kvctl("down", "--purge")
+    check_alerts(before, after, 1, {NO_QUORUM: ALL, PARTITION: ALL})
