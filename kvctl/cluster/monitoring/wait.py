@@ -20,6 +20,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from itertools import combinations
 
+from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import poll_interval_s
 from kvctl.cluster.processes.readiness import can_reach
@@ -46,6 +47,7 @@ from kvctl_node.protocol.status import MemberBelief
 
 _LEFT = "left the cluster without being stopped"
 _CHANGING, _REBUILDING = "a membership change is in progress", "is rebuilding"
+_HELD = "hint delivery is paused by `kvctl hints hold`"
 _REQUEST_TIMEOUT_S = 0.5
 _POLL_INTERVAL_S = 0.05
 
@@ -117,6 +119,8 @@ def timeout_hint(text: str, missing: str) -> str:
         )
     if _LEFT in missing:
         return "run `kvctl up` to stop the nodes that have left"
+    if _HELD in missing:
+        return REMEDIES[HintState.HELD]
     return "increase --timeout, or check `kvctl status` and `kvctl faults` for the cause"
 
 
@@ -162,7 +166,11 @@ def check_no_hints(nodes: AdminClient) -> str:
         for queue in response.queues
         if queue.count
     )
-    return summarize_list(queues, "; ")
+    pending = summarize_list(queues, "; ")
+    is_held = any(
+        queue.held and queue.count for response in responses.values() for queue in response.queues
+    )
+    return f"{pending}; {_HELD}" if is_held else pending
 
 
 def check_seen(nodes: AdminClient, member: str, liveness: str) -> str:

@@ -339,3 +339,13 @@ def test_dc_repair_runs_across_data_centers_first_and_then_locally() -> None:
     across, within = (requests for command, requests in nodes.requests if command == "repair")
     assert {peer for request in across.values() for peer in request["peers"]} <= {"n1", "n2", "n3"}
     assert within == {"n4": {"peers": ["n5"]}}
+
+
+@pytest.mark.parametrize("condition", ["converged", "hints=0"])
+@pytest.mark.parametrize("is_held", [True, False])
+def test_timeout_names_a_hold_on_pending_hints(condition: str, is_held: bool) -> None:
+    queues = hints(n1=3, n3=1)
+    queues["n3"]["queues"][0]["held"] = is_held
+    reason = unmet_reason(condition, changes=topologies(), hints=queues)
+    assert ("hints hold" in reason) == is_held
+    assert ("hints release" in timeout_hint(condition, reason)) == is_held
