@@ -52,6 +52,8 @@ def _run_pager(command: str, text: str) -> int:
     """Run a pager until the user quits it, and return its exit code."""
     # -R displays styles. The default also skips paging if the text fits on one screen.
     environment = {**os.environ, "LESS": f"-R {os.environ.get('LESS', '-FX')}"}
+    # The text is UTF-8, but `less` assumes ASCII if the locale is not installed.
+    environment.setdefault("LESSCHARSET", "utf-8")
     pager = subprocess.Popen(command, shell=True, stdin=subprocess.PIPE, env=environment)
     assert pager.stdin is not None
     # The user may quit before the end. Ctrl-C is meant for the pager, which owns the terminal.

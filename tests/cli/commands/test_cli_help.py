@@ -17,7 +17,7 @@ def paged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     less.write_text(f"#!/bin/sh\n(printf '%s\\n' \"$LESS\"; cat) > '{tmp_path}/paged'\n")
     less.chmod(0o700)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-    for name in ("MANPAGER", "PAGER", "LESS"):
+    for name in ("MANPAGER", "PAGER", "LESS", "LESSCHARSET"):
         monkeypatch.delenv(name, raising=False)
     return tmp_path / "paged"
 
@@ -30,6 +30,18 @@ def test_less_displays_styles_and_keeps_the_users_options(
     options, _, page = paged.read_text().partition("\n")
     assert options.split() == ["-R", "-i"]
     assert "\x1b[" in page and "124" in page and "```" not in page
+
+
+@pytest.mark.parametrize("chosen", [None, "latin1"])
+def test_less_is_told_the_encoding_unless_the_user_chose_one(
+    kvctl: Command, paged: Path, monkeypatch: pytest.MonkeyPatch, chosen: str | None
+) -> None:
+    monkeypatch.setenv("LC_ALL", "xx_XX.UTF-8")
+    monkeypatch.setenv("PAGER", f"printenv LESSCHARSET > '{paged}'")
+    if chosen:
+        monkeypatch.setenv("LESSCHARSET", chosen)
+    kvctl("help", "exit-codes", terminal=True)
+    assert paged.read_text().strip() == (chosen or "utf-8")
 
 
 def test_any_other_pager_receives_plain_text(
