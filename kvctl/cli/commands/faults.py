@@ -308,6 +308,9 @@ def heal(
     `kvctl wait converged` to wait for the cluster to recover. A killed, stopped or paused node
     stays that way until you run `kvctl start NODE`, `kvctl resume NODE` or `kvctl reset`.
 
+    Requests and other messages that are already delayed still arrive when their delay ends, so a
+    write can take effect after this command returns.
+
     Examples:
       kvctl heal          remove all faults
       kvctl heal f2       remove one fault
