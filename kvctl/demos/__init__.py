@@ -5,6 +5,8 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 
 * `cli`: those two commands.
 * `scenario`: the file format and its validation.
+* `step_commands`: whether a command injects a fault, runs a program or never exits.
+* `shell_syntax`: finds shell operators, which have no effect in a step.
 * `library`: the bundled scenarios, and the course's programming exercises in `exercises/`.
 * `assertions`: checks on a command's output.
 * `comparisons`: how a check compares two values.
@@ -12,6 +14,7 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `variables`: `$name` substitution.
 * `cluster_fixture`: the cluster that a scenario runs on, temporary or existing.
 * `command_executor`: runs a kvctl command line and captures its output.
+* `child_process`: runs a subprocess within limits, and stops everything that it started.
 * `recorded_main`: the entry point of a command that runs in a subprocess.
 * `lab_backend`: runs the commands in `kvctl.lab` instead of on real nodes.
 * `runner`: executes the steps and reaches a verdict.

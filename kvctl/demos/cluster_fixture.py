@@ -20,7 +20,7 @@ import msgspec
 
 from kvctl.analysis.quorum_summary import describe_configured_sizes
 from kvctl.api import Cluster
-from kvctl.demos.command_executor import CommandResult, Execute, run_in_process, temporary_env
+from kvctl.demos.command_executor import CommandResult, Execute, run_on_cluster, temporary_env
 from kvctl.demos.scenario import Scenario
 from kvctl.errors import ContradictionError
 from kvctl.paths import open_cluster
@@ -80,9 +80,9 @@ def engine_cluster(scenario: Scenario, engine: str, *, timeout_s: float) -> Iter
     )
     with Cluster(engine=engine, timeout_s=timeout_s, **size) as cluster:
 
-        def execute(arguments: Sequence[str], stdin: bytes) -> CommandResult:
+        def execute(arguments: Sequence[str], stdin: bytes, limit_s: float | None) -> CommandResult:
             with temporary_home(str(cluster.home)):
-                return run_in_process(cluster.name, arguments, stdin)
+                return run_on_cluster(cluster.name, arguments, stdin, limit_s)
 
         yield execute
 

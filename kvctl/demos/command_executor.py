@@ -2,7 +2,8 @@
 
 In-process execution runs the same code as a command typed at a prompt, with the standard streams
 replaced. The replacements are not terminals, so `--output table` is passed to get tables and notes.
-A subprocess is slower, but leaves this process's terminal untouched.
+A subprocess is slower, but leaves this process's terminal untouched, can be stopped at a timeout,
+and can be replaced by another program.
 """
 
 from __future__ import annotations
@@ -13,22 +14,25 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from functools import partial
-from signal import SIGINT
-from subprocess import PIPE, Popen, TimeoutExpired
-from tempfile import NamedTemporaryFile, TemporaryFile
+from pathlib import Path
+from signal import SIGHUP, SIGTERM
+from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 import msgspec
 
 from kvctl.cli.app import main
+from kvctl.demos.child_process import SIGNAL_EXIT_BASE, Limits, run_child
+from kvctl.demos.step_commands import runs_program
 from kvctl.engine.base import Engine
-from kvctl.errors import ExitCode
+from kvctl.errors import ExitCode, Terminated
 from kvctl.terminal.output import active_recording
 from kvctl.text.command_hints import wants_json
 
-POLL_INTERVAL_S = 0.2
-KVCTL = (sys.executable, "-P", "-m", "kvctl")
-RECORDED_KVCTL = (*KVCTL[:-1], "kvctl.demos.recorded_main")
+PROGRAM_OUTPUT_BYTES_MAX = 16 * 1024 * 1024
+COMMAND_GRACE_S = 30.0
+"""The time that an interrupted kvctl command, such as `check`, has to undo its changes."""
+RECORDED_KVCTL = (sys.executable, "-P", "-m", "kvctl.demos.recorded_main")
 OUTPUT_OPTIONS = ("--output", "table", "--no-color")
 CLUSTER_VARIABLE = "KVCTL_CLUSTER"
 """Selects the cluster. With `-c`, hints would mention an option that the transcript omits."""
@@ -40,6 +44,10 @@ class CommandResult(NamedTuple):
     code: int
     stdout: bytes
     stderr: str
+    is_from_program: bool = False
+    """Whether another program replaced kvctl, so that the code has none of kvctl's meanings."""
+    problem: str = ""
+    """Why the result proves nothing, such as a timeout, or "" if the command ended normally."""
 
     def document(self, arguments: Sequence[str]) -> Any:
         """Return the document that selectors are evaluated against.
@@ -59,7 +67,7 @@ class CommandResult(NamedTuple):
             lines = [msgspec.json.decode(line) for line in self.stdout.splitlines() if line.strip()]
         except msgspec.DecodeError:
             return None
-        if not lines and self.code != ExitCode.DONE:
+        if not lines and self.code != ExitCode.DONE and not self.is_from_program:
             return _parse_error(self.stderr)
         if len(lines) == 1 and "jsonl" not in " ".join(arguments):
             return lines[0]
@@ -82,11 +90,20 @@ def _parse_error(stderr: str) -> Any:
     return None
 
 
-Execute = Callable[[Sequence[str], bytes], CommandResult]
-"""A function that runs a command, given the arguments after `kvctl` and its standard input.
+Execute = Callable[[Sequence[str], bytes, float | None], CommandResult]
+"""A function that runs a command, given the arguments after `kvctl`, its input and its timeout.
 
 It raises `KeyboardInterrupt` if the command is interrupted.
 """
+
+
+def run_on_cluster(
+    cluster: str, arguments: Sequence[str], stdin: bytes, timeout_s: float | None
+) -> CommandResult:
+    """Run a command on the named cluster, in a subprocess only if it needs one."""
+    if timeout_s is not None or runs_program(arguments):
+        return run_in_subprocess(cluster, lambda: False, arguments, stdin, timeout_s)
+    return run_in_process(cluster, arguments, stdin)
 
 
 def run_in_process(cluster: str, arguments: Sequence[str], stdin: bytes) -> CommandResult:
@@ -112,6 +129,8 @@ def _capture(run: Callable[[], int], stdin: bytes) -> CommandResult:
         sys.stdin = stdin_before
     if code == ExitCode.INTERRUPTED:
         raise KeyboardInterrupt
+    if code - SIGNAL_EXIT_BASE in (SIGTERM, SIGHUP):
+        raise Terminated(code - SIGNAL_EXIT_BASE)
     return CommandResult(code, _content(out), _content(err).decode("utf-8", "replace"))
 
 
@@ -120,43 +139,35 @@ def run_in_subprocess(
     is_canceled: Callable[[], bool],
     arguments: Sequence[str],
     stdin: bytes,
-    *,
-    program: Sequence[str] = KVCTL,
+    timeout_s: float | None = None,
 ) -> CommandResult:
-    """Run a command in a subprocess, so that this process can keep drawing its UI.
-
-    Interrupt the command if `is_canceled()` changes from False to True while it runs.
-    """
-    words, recorded = _with_options(cluster, arguments), active_recording()
-    if recorded is None:
-        return _communicate([*program, *words], cluster, is_canceled, stdin)
-    with NamedTemporaryFile(prefix="kvctl-results-") as file:
-        result = _communicate([*RECORDED_KVCTL, file.name, *words], cluster, is_canceled, stdin)
-        recorded += file.read().splitlines()
-    return result
-
-
-def _communicate(
-    argv: Sequence[str], cluster: str, is_canceled: Callable[[], bool], stdin: bytes
-) -> CommandResult:
-    was_canceled = is_canceled()
-    env = os.environ | {CLUSTER_VARIABLE: cluster}
-    # The input is a file, because `communicate` stops writing to a pipe after its first timeout.
-    with TemporaryFile() as file:
-        file.write(stdin)
-        file.seek(0)
-        # Use a new session, so that closing the terminal cannot kill a command halfway.
-        process = Popen(argv, stdin=file, stdout=PIPE, stderr=PIPE, env=env, start_new_session=True)
-    with process:
-        while True:
-            try:
-                out, err = process.communicate(timeout=POLL_INTERVAL_S)
-            except TimeoutExpired:
-                if is_canceled() and not was_canceled:
-                    process.send_signal(SIGINT)
-                    raise KeyboardInterrupt from None
-            else:
-                return CommandResult(process.returncode, out, err.decode("utf-8", "replace"))
+    """Run a command in a subprocess, and interrupt it once `is_canceled()` is true."""
+    is_program = runs_program(arguments)
+    if is_program:
+        limits = Limits(timeout_s, output_bytes=PROGRAM_OUTPUT_BYTES_MAX)
+    else:
+        limits = Limits(timeout_s, interrupt_grace_s=COMMAND_GRACE_S)
+    environment = os.environ | {CLUSTER_VARIABLE: cluster}
+    with TemporaryDirectory(prefix="kvctl-results-") as folder:
+        results = Path(folder, "results")
+        argv = [*RECORDED_KVCTL, str(results), *_with_options(cluster, arguments)]
+        try:
+            child = run_child(argv, environment, stdin, limits, is_canceled)
+        except (OSError, ValueError) as error:  # An argument may be too long, or contain NUL.
+            reason = error.strerror if isinstance(error, OSError) else error
+            problem = f"the command could not run: {reason}"
+            return CommandResult(ExitCode.FAILED, b"", "", problem=problem)
+        has_returned = results.exists()
+        recorded = active_recording()
+        if recorded is not None and has_returned and not child.exceeded:
+            recorded += results.read_bytes().splitlines()
+    return CommandResult(
+        child.code,
+        child.stdout,
+        child.stderr.decode("utf-8", "replace"),
+        is_from_program=is_program and not has_returned,
+        problem=child.exceeded,
+    )
 
 
 def _with_options(cluster: str, arguments: Sequence[str]) -> list[str]:

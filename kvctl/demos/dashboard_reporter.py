@@ -20,19 +20,14 @@ from kvctl.dashboard.widgets.narration_pane import Narration, Subject
 from kvctl.demos.cluster_fixture import ClusterFixture
 from kvctl.demos.command_executor import CommandResult, run_in_subprocess
 from kvctl.demos.dashboard_views import COMMAND_VIEWS, VIEW_PAGES
-from kvctl.demos.runner import (
-    FAULT_COMMANDS,
-    ScenarioReporter,
-    ScenarioRunner,
-    check_label,
-    explain_failure,
-)
+from kvctl.demos.runner import ScenarioReporter, ScenarioRunner, check_label, explain_failure
 from kvctl.demos.scenario import Scenario
 from kvctl.demos.signals import defer_signals
+from kvctl.demos.step_commands import injects_fault
 from kvctl.paths import open_cluster
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
-from kvctl.text.shell_split import split_posix
+from kvctl.text.shell_split import split_command_line
 
 _STYLES = {Verdict.HOLDS: OK, Verdict.NO: BAD, Verdict.UNDECIDED: WARN}
 
@@ -71,7 +66,7 @@ class DashboardReporter(ScenarioReporter):
             self._narration.subject = subject
 
     def on_command(self, line: str, waits_s: float) -> None:
-        _, command, *arguments = split_posix(line)
+        _, command, *arguments = split_command_line(line)
         self._is_output_on_page = False
         if not self._is_view_named and (view := COMMAND_VIEWS.get(command)):
             subject = _command_subject(view, command, arguments)
@@ -198,11 +193,14 @@ def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -
     """Run a scenario on the dashboard. Raise the same errors as `play.run_scenario`."""
     story = Narration()
     reporter = PacingReporter(story, scenario, fixture.cluster)
+    is_cleaning_up = False
 
-    def execute(arguments: Sequence[str], stdin: bytes) -> CommandResult:
-        can_cancel = arguments[0] not in FAULT_COMMANDS
+    def execute(arguments: Sequence[str], stdin: bytes, timeout_s: float | None) -> CommandResult:
+        if story.is_closed and not is_cleaning_up:
+            raise KeyboardInterrupt
+        can_cancel = not (is_cleaning_up or injects_fault(arguments))
         return run_in_subprocess(
-            fixture.cluster, lambda: can_cancel and story.is_closed, arguments, stdin
+            fixture.cluster, lambda: can_cancel and story.is_closed, arguments, stdin, timeout_s
         )
 
     runner = ScenarioRunner(scenario, execute, reporter, keys=fixture.keys, pause=story.pause)
@@ -212,5 +210,6 @@ def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -
     finally:
         reporter.release()
         if fixture.needs_cleanup:
+            is_cleaning_up = True
             for problem in runner.clean_up():
                 out.warn(problem)

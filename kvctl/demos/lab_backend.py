@@ -14,9 +14,11 @@ import msgspec
 from kvctl.cli.app import find_command
 from kvctl.cli.parameters import RawValues
 from kvctl.cli.parsing import Command
+from kvctl.cli.registry import COMMANDS
 from kvctl.demos.command_executor import CommandResult, run_on_engine
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
-from kvctl.demos.scenario import Scenario, ScenarioCluster
+from kvctl.demos.scenario import Scenario, ScenarioCluster, Step
+from kvctl.demos.step_commands import is_endless, runs_program
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.lab.engine.cluster import LabEngine
@@ -91,14 +93,14 @@ def create_lab_runner(
     try:
         for step in scenario.steps:
             if step.run:
-                _check_supported(engine, step.arguments)
+                _check_supported(engine, step)
     except UnsupportedError as error:
         raise UnsupportedError(
             f"scenario {scenario.name!r} {error.message}",
             hint="omit --lab to run the scenario on real nodes",
         ) from error
 
-    def execute(arguments: Sequence[str], stdin: bytes) -> CommandResult:
+    def execute(arguments: Sequence[str], stdin: bytes, _: float | None) -> CommandResult:
         before_command()
         return run_on_engine(engine, arguments, stdin)
 
@@ -113,11 +115,16 @@ def create_lab_runner(
     )
 
 
-def _check_supported(engine: Engine, arguments: Sequence[str]) -> None:
+def _check_supported(engine: Engine, step: Step) -> None:
     """Raise `UnsupportedError` if a command cannot run in the lab.
 
     The engine must support the command, and the command must have no effects outside the engine.
+    The exception is the shell command of `resolve --merge`. The lab cannot stop a command, so it
+    compares a timeout with the simulated time after the command has ended.
     """
+    arguments = step.arguments
+    if runs_program(arguments):
+        raise engine.unsupported("running programs", f"`kvctl {arguments[0]}`")
     given: RawValues = {}
     command, rest = find_command(arguments, given)
     if not isinstance(command, Command) or command.path == WITHOUT_CLUSTER:
@@ -126,3 +133,6 @@ def _check_supported(engine: Engine, arguments: Sequence[str]) -> None:
     if command.needs is None or command.unless in given:
         raise engine.unsupported("commands outside its cluster", f"`kvctl {command.path}`")
     command.check_capabilities(engine, given)
+    runs_shell = given.keys() & COMMANDS[arguments[0]].runs_program_with
+    if is_endless(arguments) or (step.timeout and runs_shell):
+        raise engine.unsupported("stopping a command at a timeout", f"`kvctl {command.path}`")

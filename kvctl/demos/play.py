@@ -15,7 +15,7 @@ from kvctl.demos.cluster_fixture import (
     existing_fixture,
     temporary_fixture,
 )
-from kvctl.demos.command_executor import run_in_process
+from kvctl.demos.command_executor import run_on_cluster
 from kvctl.demos.console_reporter import ConsoleReporter
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario
@@ -58,7 +58,7 @@ def run_scenario(
         runner = partial(
             ScenarioRunner,
             scenario,
-            partial(run_in_process, fixture.cluster),
+            partial(run_on_cluster, fixture.cluster),
             keys=fixture.keys,
             by_engine=by_engine,
         )

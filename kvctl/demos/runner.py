@@ -3,7 +3,7 @@
     every check passed and every requirement was met          holds
     a check failed                                            no         (stops the run)
     a requirement was not met, a command could not run,
-    or a selected value was missing                           undecided  (stops the run)
+    a timeout was reached, or a selected value was missing    undecided  (stops the run)
 
 `undecided` is a separate verdict because some runs prove nothing, such as one in which a partition
 dropped no messages or a read found no value. A step with `within` retries its command until all of
@@ -15,7 +15,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from os.path import exists
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -23,11 +23,13 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from kvctl.demos.assertions import evaluate_check
+from kvctl.demos.child_process import describe_timeout
 from kvctl.demos.command_executor import CommandResult, Execute, recorded_document
 from kvctl.demos.dashboard_views import parse_view
 from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, select
 from kvctl.demos.scenario import DIRECTORY, Scenario, Step
 from kvctl.demos.signals import defer_signals
+from kvctl.demos.step_commands import injects_fault, is_endless, runs_program
 from kvctl.demos.transcript import build_transcript, format_brief, input_note
 from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
@@ -41,17 +43,15 @@ INCONCLUSIVE_CODES = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, Exi
 """Exit codes that reveal nothing about the store, because the command was invalid or did not run.
 """
 READING_COMMANDS = ("get", "scan", "dump", "conflicts")
-FAULT_COMMANDS = ("partition", "isolate", "link", "clock", "disk", "kill", "stop", "pause")
-"""Commands that inject a fault, and must not be interrupted.
-
-Cleanup can undo a fault only if it has been fully injected, and if its ID has been saved.
-"""
+FALLBACK_TIMEOUT_S = 60.0
+"""The default timeout of a command that might otherwise block the run forever."""
 _UNDO_COMMANDS = (
     ("start",),
     ("resume",),
     ("hints", "release"),
     ("config", "set"),
     ("autoscale", "off"),
+    ("exec",),  # A program may undo anything.
 )
 _FAULT_ID = re.compile(r"f[0-9]+")
 _EXIT_LABELS: dict[int, str] = {
@@ -104,6 +104,11 @@ class _Attempt(NamedTuple):
     @property
     def passed(self) -> bool:
         return all(result.verdict is Verdict.HOLDS for result in self.results)
+
+    @property
+    def is_final(self) -> bool:
+        """Whether `within` must not retry the command."""
+        return self.passed or bool(self.command_result.problem)
 
 
 class ScenarioRunner:
@@ -172,11 +177,15 @@ class ScenarioRunner:
         """Run the `[[finally]]` steps, and return a message for each one that failed.
 
         All steps run before any is reported, so neither a signal nor a closed terminal stops them.
+        A program therefore always has a timeout.
         """
         executed = []
         with defer_signals():
             for step, arguments, stdin in self._cleanup_steps():
-                result = self._execute(arguments, stdin)
+                timeout_s = step.timeout_s
+                if timeout_s is None and runs_program(arguments):
+                    timeout_s = FALLBACK_TIMEOUT_S
+                result = self._run_command(self._execute, arguments, stdin, timeout_s)
                 executed.append((step, arguments, stdin, result))
         problems = []
         for step, arguments, stdin, result in executed:
@@ -185,7 +194,9 @@ class ScenarioRunner:
             if stdin:
                 self._reporter.on_notes([input_note(stdin)])
             self._show(result, arguments, None)
-            if result.code != (step.exit or ExitCode.DONE):
+            if result.problem:
+                problems.append(f"cleanup command `{line}` failed: {result.problem}")
+            elif result.code != (step.exit or ExitCode.DONE):
                 problems.append(f"cleanup command `{line}` exited with code {result.code}")
         return problems
 
@@ -218,11 +229,11 @@ class ScenarioRunner:
         stdin = self._render_input(step)
         if stdin:
             self._reporter.on_notes([input_note(stdin)])
-        with defer_signals() if arguments[0] in FAULT_COMMANDS else nullcontext():
+        with defer_signals() if injects_fault(arguments) else nullcontext():
             began_s = self._clock()
             attempt = self._attempt(number, step, arguments, stdin)
             deadline_s = self._clock() + step.within_s
-            while not attempt.passed and self._clock() < deadline_s:
+            while not attempt.is_final and self._clock() < deadline_s:
                 self._pause(RETRY_DELAY_S)
                 began_s = self._clock()
                 attempt = self._attempt(number, step, arguments, stdin)
@@ -260,21 +271,40 @@ class ScenarioRunner:
         self._reporter.on_output(output)
         self._reporter.on_notes(notes)
 
+    def _run_command(
+        self, execute: Execute, arguments: Sequence[str], stdin: bytes, timeout_s: float | None
+    ) -> CommandResult:
+        """Run a command once. One that cannot be stopped at its timeout is timed instead."""
+        if timeout_s is None and is_endless(arguments):
+            timeout_s = FALLBACK_TIMEOUT_S
+        if timeout_s is None or not (self._simulated or injects_fault(arguments)):
+            return execute(arguments, stdin, timeout_s)
+        began_s = self._clock()
+        result = execute(arguments, stdin, None)
+        if self._clock() - began_s > timeout_s:
+            return result._replace(problem=describe_timeout(timeout_s))
+        return result
+
     def _attempt(self, number: int, step: Step, arguments: Sequence[str], stdin: bytes) -> _Attempt:
         """Run the command once and check its output."""
         execute = self._execute if step.engine is None else self._by_engine[step.engine]
         if step.check_json:
             with recording() as recorded:
-                outcome = execute(arguments, stdin)
+                outcome = self._run_command(execute, arguments, stdin, step.timeout_s)
             document = recorded_document(recorded, arguments)
         else:
-            outcome = execute(arguments, stdin)
+            outcome = self._run_command(execute, arguments, stdin, step.timeout_s)
             document = outcome.document(arguments)
         if step.extract:
             text = outcome.stdout.decode("utf-8", "replace") + outcome.stderr
             document |= extract_fields(text, step.extract)
         results = [_check_exit_code(number, step, arguments, outcome)]
         bindings: dict[str, Any] = {}
+        if outcome.problem and injects_fault(arguments):
+            for name, selector in step.selectors.items():
+                with suppress(ValueNotFoundError):  # Cleanup needs the ID of a late fault too.
+                    bindings[name] = select(document, self._variables.expand(selector))
+            return _Attempt(outcome, results, bindings)
         if results[0].verdict is not Verdict.HOLDS:
             advice = _path_advice(self._scenario.directory, arguments, outcome.stderr)
             results[0] = replace(results[0], problem=results[0].problem + advice)
@@ -334,7 +364,8 @@ def explain_failure(result: CheckResult) -> str:
 
 def _implicit_assertion(arguments: Sequence[str]) -> str:
     """Return the text of the assertion implied by a step without `exit`: the command succeeds."""
-    return f"`{shell_join('kvctl', *arguments[:2])}` succeeds"
+    count = 3 if "--" in arguments[:2] else 2
+    return f"`{shell_join('kvctl', *arguments[:count])}` succeeds"
 
 
 def _check_exit_code(
@@ -344,12 +375,16 @@ def _check_exit_code(
     expected = ExitCode.DONE if step.exit is None else step.exit
     claim = _implicit_assertion(arguments)
     if step.exit is not None:
-        claim = f"`{arguments[0]}` exits with code {_format_exit_code(expected, arguments)}"
+        claim = f"`{arguments[0]}` exits with code {_format_exit_code(expected, arguments, result)}"
+    if result.problem:
+        return CheckResult(number, claim, Verdict.UNDECIDED, None, result.problem)
     if result.code == expected:
         return CheckResult(number, claim, Verdict.HOLDS, result.code)
     is_unavailable_read = arguments[0] in READING_COMMANDS and result.code == ExitCode.UNAVAILABLE
-    is_inconclusive = step.exit is None or result.code in INCONCLUSIVE_CODES or is_unavailable_read
-    problem = f"expected exit code {int(expected)}, got {_format_exit_code(result.code, arguments)}"
+    did_not_run = result.code in INCONCLUSIVE_CODES and not result.is_from_program
+    is_inconclusive = step.exit is None or did_not_run or is_unavailable_read
+    actual = _format_exit_code(result.code, arguments, result)
+    problem = f"expected exit code {int(expected)}, got {actual}"
     verdict = Verdict.UNDECIDED if is_inconclusive else Verdict.NO
     return CheckResult(number, claim, verdict, None, problem)
 
@@ -368,7 +403,9 @@ def _path_advice(directory: str, arguments: Sequence[str], error: str) -> str:
     return ""
 
 
-def _format_exit_code(code: int, arguments: Sequence[str]) -> str:
+def _format_exit_code(code: int, arguments: Sequence[str], result: CommandResult) -> str:
+    if result.is_from_program:
+        return str(int(code))
     is_missing_key = code == ExitCode.NO and arguments[0] == "get"
     label = "key not found" if is_missing_key else _EXIT_LABELS.get(code)
     return f"{int(code)} ({label})" if label else str(int(code))

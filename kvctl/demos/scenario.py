@@ -30,7 +30,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable
 from functools import partial
-from itertools import chain
+from itertools import chain, takewhile
 from pathlib import Path
 
 import msgspec
@@ -41,6 +41,8 @@ from kvctl.cli.registry import COMMANDS
 from kvctl.demos.assertions import Check
 from kvctl.demos.dashboard_views import parse_view
 from kvctl.demos.output_selectors import validate_pattern, validate_selector
+from kvctl.demos.shell_syntax import find_shell_operator
+from kvctl.demos.step_commands import is_endless, runs_program
 from kvctl.demos.variables import NAME, Variables, variable_names
 from kvctl.engine.node_selectors import nodes_by_dc
 from kvctl.engine.up_config import new_config
@@ -66,8 +68,7 @@ LINES_MAX = 100_000
 COUNTER = "n"
 DIRECTORY = "scenario_dir"
 """The predefined variable that holds the directory of the scenario file."""
-FORBIDDEN_COMMANDS = ("up", "down", "demo", "run", "dashboard")
-"""Commands that start or stop a cluster, run another scenario, or never exit."""
+FORBIDDEN_COMMANDS = tuple(name for name in COMMANDS if COMMANDS[name].step_kind == "forbidden")
 RECORDED_COMMANDS = (
     *(
         "get",
@@ -87,8 +88,8 @@ RECORDED_COMMANDS = (
     *("hints", "merkle", "repair", "node"),
 )
 """Commands that support `check_json`, because they report their results to `Output.record`."""
-ENDLESS_OPTIONS = ("-f", "--follow", "--watch")
 
+_SHELL_HINT = "use `exec -- sh -c 'SCRIPT'` for shell syntax"
 _SECTIONS = ("storage", "limits", "timing", "repair")
 _HEADER = re.compile(r"^[ \t]*\[\[[ \t]*(step|finally)[ \t]*\]\]", re.MULTILINE)
 _ERROR_PATH = re.compile(r" - at `\$\.(step|finally)\[(\d+)\](.*)`$")
@@ -119,7 +120,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     say: str = ""
     """Narration to print before the command runs."""
     run: str = ""
-    """Command to run, starting with `kvctl`. Pipes and redirection are not supported."""
+    """Command to run, starting with `kvctl`. For shell syntax, use `kvctl exec -- sh -c`."""
     exit: int | None = None
     """Expected exit code. If omitted, a nonzero exit code makes the run inconclusive."""
     extract: dict[str, str] = {}
@@ -149,6 +150,8 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     as `vnodes n5` (default: chosen by each command)."""
     slow_motion: bool = False
     """Whether `--dashboard` keeps the cluster in slow motion from this step until the next one."""
+    timeout: str = ""
+    """Time limit for each attempt, such as `30s`. Reaching it makes the run inconclusive."""
 
     @property
     def selectors(self) -> dict[str, str]:
@@ -176,6 +179,11 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """The retry period in seconds, or 0 if the command runs only once."""
         return parse_duration(self.within, option="within") if self.within else 0.0
 
+    @property
+    def timeout_s(self) -> float | None:
+        """The time limit in seconds, or None if the step sets none."""
+        return parse_duration(self.timeout, option="timeout") if self.timeout else None
+
     def validate(self, known: set[str]) -> None:
         """Add the step's variables to `known`, or raise `ConfigError` if the step is invalid."""
         if self.engine not in (None, "cassandra"):
@@ -191,7 +199,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                     "a step with `let`, `check`, `require` or `exit` must also have `run`"
                 )
         else:
-            _check_command(self.arguments)
+            _check_command(self)
         self._check_output_fields()
         checks = (*self.check, *self.require)
         _check_variables_defined((self.say, self.run, self.dashboard), known)
@@ -217,7 +225,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             _check_variables_defined((self.input.line,), known | {COUNTER})
             if not 1 <= self.input.count <= LINES_MAX:
                 raise ConfigError(f"`input.count` must be between 1 and {LINES_MAX}")
-        assert self.within_s >= 0  # Accessing the property validates the duration.
+        _ = self.within_s, self.timeout_s  # Accessing the properties validates the durations.
         known.update(self.selectors)
 
     def _check_output_fields(self) -> None:
@@ -338,7 +346,7 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Cluster size and settings."""
     finally_: list[Step] = msgspec.field(name="finally", default_factory=list)
     """Cleanup steps for `-c`, which run even after a failure or signal. A command that already
-    passed is skipped, unless it clears faults or restores settings."""
+    passed is skipped, unless it is `exec`, clears faults or restores settings."""
     name: str = ""
     """Set by kvctl to the file name without its extension."""
     directory: str = ""
@@ -387,8 +395,17 @@ def parse_scenario(text: str, *, source: str, name: str = "", folder: Path = Pat
     return msgspec.structs.replace(scenario, name=name or source, directory=str(folder.absolute()))
 
 
-def load_scenario(path: Path) -> Scenario:
-    """Load a scenario file. Raise `ScenarioError` if it is unreadable or invalid."""
+def load_scenario(
+    path: Path,
+    *,
+    runs_cleanup: bool = False,
+    warn: Callable[[str, str], None] = lambda message, hint: None,
+) -> Scenario:
+    """Load a scenario file. Raise `ScenarioError` if it is unreadable or invalid.
+
+    Set `runs_cleanup` if the `[[finally]]` steps will run. `warn` receives a message and a hint for
+    each step that contains shell syntax.
+    """
     try:
         with path.open("rb") as file:
             data = file.read(SCENARIO_BYTES_MAX + 1)
@@ -405,8 +422,23 @@ def load_scenario(path: Path) -> Scenario:
     name = escape_unprintable(path.stem)
     scenario = parse_scenario(text, source=str(path), name=name, folder=path.parent)
     for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
+        _warn_of_shell_syntax(section, steps, text, str(path), warn)
         _check_steps(section, steps, text, str(path), _check_options)
+        if section == "step" or runs_cleanup:
+            _check_steps(section, steps, text, str(path), _check_ends)
     return scenario
+
+
+def _warn_of_shell_syntax(
+    section: str, steps: list[Step], text: str, source: str, warn: Callable[[str, str], None]
+) -> None:
+    for index, step in enumerate(steps):
+        if operator := find_shell_operator(step.run):
+            warn(
+                f"{source}, {_step_location(section, index, text)}: {operator!r} is passed to the "
+                "command as text, because steps do not run in a shell",
+                f"{_SHELL_HINT}, or quote the argument if you mean the text",
+            )
 
 
 def _check_config_is_alone(text: str) -> None:
@@ -433,7 +465,8 @@ def _check_steps(
             ) from error
 
 
-def _check_command(arguments: list[str]) -> None:
+def _check_command(step: Step) -> None:
+    arguments = step.arguments
     if arguments[0] in FORBIDDEN_COMMANDS:
         raise ConfigError(
             f"`kvctl {arguments[0]}` is not allowed in a scenario",
@@ -447,18 +480,31 @@ def _check_command(arguments: list[str]) -> None:
         )
     if arguments[0] not in COMMANDS:
         raise ConfigError(f"unknown command {arguments[0]!r}", hint=hint_for_command(arguments[0]))
-    for option in ENDLESS_OPTIONS:
-        if option in arguments:
-            raise ConfigError(
-                f"{option} is not allowed in a scenario because the command would never exit",
-                hint="use `within = '10s'` to retry the command instead",
-            )
-    for argument in arguments:
+    for argument in takewhile(lambda word: word != "--", arguments):
         if argument in ("-c", "--cluster") or argument.startswith("--cluster="):
+            hint = "pass -c to `kvctl run` instead"
+            if runs_program(arguments):
+                hint = f"put -- before the program and its options, or {hint}"
+            elif find_shell_operator(step.run):
+                hint = _SHELL_HINT
             raise ConfigError(
-                f"{argument} is not allowed in a step: all steps run on the same cluster",
-                hint="pass -c to `kvctl run` instead",
+                f"{argument} is not allowed in a step: all steps run on the same cluster", hint=hint
             )
+
+
+def _check_ends(step: Step) -> None:
+    """Raise `ConfigError` if the step could never pass, because its command would not exit.
+
+    A step that expects an error can pass, and the runner gives it a timeout.
+    """
+    if step.run and not (step.timeout or step.exit) and is_endless(step.arguments):
+        name = step.arguments[0]
+        flags = [f"--{option.rstrip('_')}" for option in COMMANDS[name].endless_without]
+        remedy = f"add {' or '.join(flags)}" if flags else "poll with `within = '10s'` instead"
+        raise ConfigError(
+            f"this `kvctl {name}` command may never exit",
+            hint=f"{remedy}, or set `timeout = '10s'` on the step",
+        )
 
 
 def _check_options(step: Step) -> None:

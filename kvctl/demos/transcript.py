@@ -41,13 +41,16 @@ def build_transcript(
     """Split a command's result into real output and commentary.
 
     `show` selects JSON fields to summarize in place of the output. The lab only approximates what
-    commands print, so a `simulated` result is all commentary.
+    commands print, so a `simulated` result is all commentary. Long output is cut short, unless it
+    comes from a program that failed, which usually gives the reason last.
     """
     stdout = result.stdout.decode("utf-8", "replace").splitlines()
     stderr = result.stderr.splitlines()
     document = result.document(arguments) if wants_json(list(arguments)) else None
     notes = []
-    if show is not None and document is not None:
+    if show is not None and document is not None and result.is_from_program:
+        stdout, notes = [], _summary(document, show)
+    elif show is not None and document is not None:
         notes = _summary(document, show)
         for line in stderr:
             if line.startswith(_JSON_ERROR):
@@ -55,7 +58,7 @@ def build_transcript(
         stdout, stderr = [], [line for line in stderr if not line.startswith(_JSON_ERROR)]
     elif show == [] and stdout:
         stdout, notes = [], ["output omitted"]
-    elif len(stdout) > LINES_SHOWN_MAX:
+    elif len(stdout) > LINES_SHOWN_MAX and not (result.is_from_program and result.code):
         stdout, notes = stdout[:LINES_SHOWN_MAX], [_omission_note(len(stdout) - LINES_SHOWN_MAX)]
     output = [*stdout, *stderr]
     if simulated and output:

@@ -1,10 +1,12 @@
-"""Helpers that run every demo, several at a time, because demos often wait."""
+"""Helpers that write scenarios, run several demos at a time, and look for what they leave."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import psutil
 import pytest
@@ -52,3 +54,37 @@ def leftovers_in(home: Path) -> list[str]:
         if any(str(home) in argument for argument in process.info["cmdline"] or ())
     ]
     return processes + [str(path) for path in home.glob("kvctl-*")]
+
+
+def is_alive(pid: int) -> bool:
+    try:
+        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return False
+
+
+def write_scenario(folder: Path, *steps: dict[str, Any], cleanup: Sequence[str] = ()) -> Path:
+    """Write a scenario for three nodes. Each step is a dict of its fields."""
+    lines = ["title = 't'", "cluster.nodes = 3"]
+    for section, tables in (("step", steps), ("finally", map(step, cleanup))):
+        for table in tables:
+            lines += [f"[[{section}]]", *_assignments(table)]
+    path = folder / "steps.toml"
+    path.write_text("\n".join(lines))
+    return path
+
+
+def step(command: str, **fields: Any) -> dict[str, Any]:
+    return {"run": f"kvctl {command}", **fields}
+
+
+def _assignments(table: dict[str, Any]) -> list[str]:
+    return [f"{name} = {_toml(value)}" for name, value in table.items()]
+
+
+def _toml(value: Any) -> str:
+    if isinstance(value, dict):
+        return f"{{{', '.join(_assignments(value))}}}"
+    if isinstance(value, list):
+        return f"[{', '.join(map(_toml, value))}]"
+    return json.dumps(value)

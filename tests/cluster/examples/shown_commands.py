@@ -13,8 +13,9 @@ the next `text` block is its output.
 * Workloads are scaled down, and checks use a fixed seed so that their faults are reproducible.
 
 A `lab` block is saved under the file name that ends the sentence before it.
-A `toml` block is saved as `mine.toml`. `python` blocks run last, and those that contain tests run
-together under pytest. A block that starts with a decorator is an excerpt, and is not run.
+A `toml` block is saved as `mine.toml`, unless it follows "Save this as `NAME`:".
+`python` blocks run last, and those that contain tests run together under pytest. A block that
+starts with a decorator is an excerpt, and is not run.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ _INTERRUPT = "^C"
 _INTERRUPTED_EXIT_CODE = 130
 _PYTHON = re.compile(r"```python\n(?!@)(.*?)```", re.DOTALL)
 _LAB = re.compile(r"`(\w+\.lab)`:\n\n```lab\n(.*?)```", re.DOTALL)
-_TOML = re.compile(r"```toml\n(.*?)```", re.DOTALL)
+_TOML = re.compile(r"(?:this as `(\w+\.toml)`:\n\n)?```toml\n(.*?)```", re.DOTALL)
 
 
 class ShownCommand(NamedTuple):
@@ -192,8 +193,8 @@ def open_reader(page: str, folder: Path) -> Iterator[Reader]:
     """
     for name, file in _LAB.findall(page):
         (folder / name).write_text(file, encoding="utf-8")
-    for file in _TOML.findall(page):
-        (folder / "mine.toml").write_text(file, encoding="utf-8")
+    for name, file in _TOML.findall(page):
+        (folder / (name or "mine.toml")).write_text(file, encoding="utf-8")
     if not has_own_cluster(page):
         with Cluster(nodes=3) as cluster:
             cluster.wait("converged", timeout_s=DEADLINE_S)

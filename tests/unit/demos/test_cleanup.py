@@ -47,7 +47,7 @@ class Player:
         """What happens while a command runs, by command name."""
         fixture = ClusterFixture("mine", {}, [], needs_cleanup=True)
         monkeypatch.setattr(play, "existing_fixture", lambda *_: fixture)
-        monkeypatch.setattr(play, "run_in_process", self._execute)
+        monkeypatch.setattr(play, "run_on_cluster", self._execute)
 
     def play(self, text: str) -> None:
         scenario, out = parse_scenario(text, source="s"), Output(OutputFormat.TABLE)
@@ -55,7 +55,9 @@ class Player:
             scenario, out, cluster="mine", timing="real", by_step=False, start_timeout_s=1
         )
 
-    def _execute(self, cluster: str, arguments: Sequence[str], stdin: bytes) -> CommandResult:
+    def _execute(
+        self, cluster: str, arguments: Sequence[str], stdin: bytes, timeout_s: float | None
+    ) -> CommandResult:
         self.during.get(arguments[0], lambda: None)()
         self.completed.append(" ".join(arguments))
         return CommandResult(0, b'{"id": "f1"}\n', "")
@@ -75,7 +77,7 @@ def send(number: signal.Signals) -> None:
     ("line", "runs"),
     [
         *((line, 2) for line in ("heal", "start --all", "resume n1", "hints release")),
-        *((line, 2) for line in ("config set r=2", "autoscale off")),
+        *((line, 2) for line in ("config set r=2", "autoscale off", "exec -- ./undo")),
         *((line, 1) for line in ("incr k", "heal f1", "hints hold")),
     ],
 )

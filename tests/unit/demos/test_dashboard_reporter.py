@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from typing import Any
@@ -24,6 +23,7 @@ from kvctl.demos.scenario import parse_scenario
 from kvctl.errors import ClusterUnreachableError
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import recording
+from kvctl.text.escaping import shell_join
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.support.waiting import DEADLINE_S
 
@@ -96,24 +96,15 @@ def test_closing_the_narration_interrupts_the_scenario_and_its_command() -> None
         narration.next_step("2")
     assert narration.hint == RUNNING_HINT
 
-    is_closed = iter((False, True))
-    sleep_program = (sys.executable, "-c", "import time; time.sleep(60)")
     with pytest.raises(KeyboardInterrupt):
-        run_in_subprocess("demo", lambda: next(is_closed), [], b"", program=sleep_program)
+        run_in_subprocess("demo", lambda: narration.is_closed, ["version"], b"")
 
 
-def test_subprocess_command_returns_its_exit_code_and_output() -> None:
-    echo_program = (sys.executable, "-c", "print(input()); raise SystemExit(3)")
-    result = run_in_subprocess("demo", lambda: False, [], b"bread\n", program=echo_program)
-    assert result == (3, b"bread\n", "")
-
-
-@pytest.mark.slow
-def test_a_command_that_starts_slowly_receives_all_of_a_large_input() -> None:
-    script = "import signal, sys, time; signal.alarm(20); time.sleep(0.3); print(len(input()))"
-    program = (sys.executable, "-c", script)
-    result = run_in_subprocess("demo", lambda: False, [], b"x" * 1_000_000, program=program)
-    assert result.stdout == b"1000000\n"
+def test_a_script_with_newlines_and_quotes_is_shown() -> None:
+    narration = Narration()
+    line = shell_join("kvctl", "exec", "--", "sh", "-c", "# it's a script\ntrue")
+    DashboardReporter(narration, SCENARIO).on_command(line, 0)
+    assert narration_lines(narration) == [f"$ {line}"]
 
 
 def test_failure_before_the_dashboard_starts_closes_it_and_is_raised() -> None:

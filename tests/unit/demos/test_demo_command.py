@@ -140,7 +140,7 @@ def test_failed_scenario_sets_its_exit_code_and_cleans_up(
 ) -> None:
     execute = Mock(side_effect=[answer, CommandResult(0, b"", "")])
     fixture = Mock(return_value=ClusterFixture("mine", {}, [], needs_cleanup=True))
-    monkeypatch.setattr(play, "run_in_process", execute)
+    monkeypatch.setattr(play, "run_on_cluster", execute)
     monkeypatch.setattr(play, "existing_fixture", fixture)
     file = tmp_path / "mine.toml"
     step = f"[[step]]\nrun='kvctl put a b -o json'\n{checks}"

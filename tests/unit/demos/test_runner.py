@@ -38,7 +38,9 @@ class ScriptedExecutor:
         self.lines: list[str] = []
         self.stdin: list[bytes] = []
 
-    def __call__(self, arguments: Sequence[str], stdin: bytes) -> CommandResult:
+    def __call__(
+        self, arguments: Sequence[str], stdin: bytes, timeout_s: float | None
+    ) -> CommandResult:
         self.lines.append(" ".join(arguments))
         self.stdin.append(stdin)
         script = self._scripts[arguments[0]]
@@ -346,7 +348,7 @@ def test_a_timed_step_shows_the_duration_of_its_last_attempt(
     clock, reporter = FakeClock(), Mock(ScenarioReporter)
     attempts = iter([(2.0, ExitCode.NO), (0.25, ExitCode.DONE)])
 
-    def execute(arguments: Sequence[str], stdin: bytes) -> CommandResult:
+    def execute(arguments: Sequence[str], stdin: bytes, timeout_s: float | None) -> CommandResult:
         seconds, code = next(attempts)
         clock.pause(seconds)
         return CommandResult(code, b"", "")

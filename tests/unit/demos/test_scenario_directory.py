@@ -23,7 +23,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("here.csv").write_text("b,2\n")
 
 
-def load(arguments: Sequence[str], stdin: bytes) -> CommandResult:
+def load(arguments: Sequence[str], stdin: bytes, timeout_s: float | None) -> CommandResult:
     if Path(arguments[1]).exists():
         return CommandResult(0, b"", "")
     return CommandResult(2, b"", f"error: cannot read {arguments[1]}")

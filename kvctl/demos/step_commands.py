@@ -1,0 +1,38 @@
+"""What a step's command line does, according to the classification in the command registry."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kvctl.cli.app import find_command
+from kvctl.cli.parameters import RawValues
+from kvctl.cli.parsing import Command
+from kvctl.cli.registry import COMMANDS
+from kvctl_node.errors import InvalidRequestError
+
+
+def injects_fault(arguments: Sequence[str]) -> bool:
+    """Return True if the command injects a fault, and must therefore not be interrupted."""
+    return COMMANDS[arguments[0]].step_kind == "fault"
+
+
+def runs_program(arguments: Sequence[str]) -> bool:
+    """Return True if the purpose of the command is to run another program."""
+    return COMMANDS[arguments[0]].step_kind == "program"
+
+
+def is_endless(arguments: Sequence[str]) -> bool:
+    """Return True if the command may run until it is interrupted."""
+    entry = COMMANDS[arguments[0]]
+    if not (entry.endless_with or entry.endless_without):
+        return False
+    given: RawValues = {}
+    try:
+        command, rest = find_command(arguments, given)
+        if isinstance(command, Command):
+            command.parse_options(rest, given)
+    except InvalidRequestError:
+        return False  # The command reports this error and exits.
+    if given.keys() & {"help", "version", *entry.endless_without}:
+        return False
+    return bool(entry.endless_without or given.keys() & entry.endless_with)
