@@ -21,6 +21,7 @@ from kvctl.lab.puzzles.progress import FILE
 from kvctl.lab.puzzles.puzzle import all_puzzles
 from kvctl.paths import home_directory
 from tests.cli.cli_run import Command
+from tests.support.program_commands import program_commands
 
 # These tests run the command inside pytest, which has threads. The real command has none.
 pytestmark = [
@@ -125,6 +126,19 @@ def test_every_submission_gets_the_right_verdict(kvctl: Command) -> None:
         assert grade["passed"] == (grade["verdict"] == "passed")
     assert (document["passed"], document["failed"]) == (12, len(files) - 12)
     assert set(Path().rglob("*")) == before
+
+
+def test_a_submission_cannot_run_a_program(kvctl: Command, tmp_path: Path) -> None:
+    marker = tmp_path / "ran"
+    conflict = "put k a --blind\nput k b --blind\nput doc a\nsettle\n"
+    write("hw.lab", HEADER.replace(", --blind", "") + GOAL)
+    files = [
+        write(f"{number}.lab", f"{conflict}{line}\n")
+        for number, line in enumerate(program_commands(marker))
+    ]
+    outcomes = [(grade["verdict"], grade["line"]) for grade in grades(kvctl, *files)]
+    assert outcomes == [("invalid", 5)] * len(files)
+    assert not marker.exists()
 
 
 @pytest.mark.ci
