@@ -1,6 +1,7 @@
 """The search for a failing run, and its verdicts and reports.
 
-* `decorator`: `kvctl.simulate`, which repeats and checks runs.
+* `decorator`: `kvctl.simulate` and its options.
+* `searcher`: the loop that repeats and checks runs.
 * `simulation`: the `sim` object that a test receives.
 * `parameters`: which of its functions are passed a client.
 * `systematic`: the single faults that follow the random runs, and the summary of their coverage.

@@ -8,7 +8,7 @@ import redis
 
 import kvctl
 from kvctl.simtest.faults.schedule import parse_schedule
-from kvctl.simtest.search import decorator
+from kvctl.simtest.search import searcher
 from tests.support.redis_programs import store
 
 pytest.importorskip("fakeredis")
@@ -68,7 +68,7 @@ def reported_faults(test, **options):
 def test_a_crash_is_reported_without_the_faults_that_only_moved_it(
     test, drawn, shrunk, monkeypatch
 ):
-    monkeypatch.setattr(decorator, "RandomSchedule", lambda *_: parse_schedule(f"0 {drawn}", ()))
+    monkeypatch.setattr(searcher, "RandomSchedule", lambda *_: parse_schedule(f"0 {drawn}", ()))
     assert reported_faults(test, runs=1) == [shrunk]
 
 
