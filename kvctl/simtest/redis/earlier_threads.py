@@ -18,7 +18,7 @@ from unittest import mock
 from kvctl.errors import SimulationError
 from kvctl.simtest.adapters.versions import private_api
 from kvctl.simtest.runs.run import Run, current_actor
-from kvctl.simtest.runtime.delegation import Handoffs
+from kvctl.simtest.runtime.delegation import Delegations
 from kvctl.simtest.runtime.locks import REAL_THREAD_WAIT_S, real_threads
 from kvctl.simtest.runtime.network_guard import NetworkPolicy
 from kvctl.simtest.runtime.patches import Function
@@ -42,7 +42,7 @@ class EarlierThreads:
 
     def __init__(self, policy: NetworkPolicy, stall_s: float) -> None:
         self._policy, self._stall_s = policy, stall_s
-        self._handoffs = Handoffs()
+        self._delegations = Delegations()
         self._escape = ""
         """The description of the first command that a recipient has sent, or tried to send."""
         self.run: Run | None = None
@@ -56,7 +56,7 @@ class EarlierThreads:
         """
         with ExitStack() as stack:
             if real_threads():
-                stack.enter_context(self._handoffs.tracking())
+                stack.enter_context(self._delegations.tracking())
                 for library in filter(sys.modules.__contains__, REDIS_CLIENTS):
                     with private_api(library):
                         self._patch(stack, library)
@@ -69,7 +69,7 @@ class EarlierThreads:
 
     def finish(self) -> list[str]:
         """Wait for the runs' work, and `check`. Return the names of the threads that are busy."""
-        busy = self._handoffs.await_idle(
+        busy = self._delegations.await_idle(
             lambda: self._stall_s if self._has_refused else REAL_THREAD_WAIT_S
         )
         self.check()
@@ -104,9 +104,11 @@ class EarlierThreads:
     def _on_command(self, refusal: type[Exception]) -> None:
         thread, location = threading.current_thread().name, locate_caller()
         place = f" ({location})" if location else ""
-        sender = self._handoffs.sender()
+        sender = self._delegations.sender()
         if (run := self.run) and (sender or run.has_running_functions):
-            run.bystander = run.bystander or f"the thread {thread!r} from before the test{place}"
+            run.outside_thread = (
+                run.outside_thread or f"the thread {thread!r} from before the test{place}"
+            )
         if not sender:
             return
         verb = "tried to use" if self._policy == "deny" else "used"

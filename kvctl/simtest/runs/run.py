@@ -91,9 +91,9 @@ class Run:
         self.escapes: dict[str, Escape] = {}
         """The first escape of each kind."""
         self.has_requests = self.has_function_requests = self.has_read_wall_clock = False
-        self.unstruck_requests = 0
+        self.fault_exempt_requests = 0
         """The number of requests that the test's own threads have sent during `sim.run`."""
-        self.bystander = ""
+        self.outside_thread = ""
         """The first thread outside the functions that seems to have sent a request for them."""
         self.pauses = 0
         """The number of functions that are paused now."""
@@ -140,11 +140,13 @@ class Run:
             self.has_function_requests = True
             return
         is_concurrent = self.has_running_functions
-        self.unstruck_requests += is_concurrent
+        self.fault_exempt_requests += is_concurrent
         # A thread can also do a function's work after `sim.run` has returned.
         if is_concurrent or (actor.number and any(a.process.number for a in self.actors)):
             place = f" ({actor.location})" if actor.location else ""
-            self.bystander = self.bystander or f"the test's thread {actor.task.name}{place}"
+            self.outside_thread = (
+                self.outside_thread or f"the test's thread {actor.task.name}{place}"
+            )
 
     def _hurry(self) -> Callable[[], object]:
         """Lower the network's latency. Return a function that restores it."""

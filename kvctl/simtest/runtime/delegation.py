@@ -1,9 +1,9 @@
 """The threads from before the test to which a run has handed work.
 
-A *handoff* is a `put` on a queue, a notification of a condition (and so of an event, a semaphore or
-a future), or a callback on an event loop. Its recipient can pass the work on through a queue, an
-event loop or a new thread. A thread remains a recipient until the search ends, because its later
-work cannot be told from the run's.
+A run delegates work with a `put` on a queue, a notification of a condition (and so of an event, a
+semaphore or a future), or a callback on an event loop. The recipient can pass the work on through a
+queue, an event loop or a new thread. A thread remains a recipient until the search ends, because
+its later work cannot be told from the run's.
 
 A thread that polls a list or reads a pipe is not noticed. Nor is a call of a `SimpleQueue`'s bound
 `put` method that was stored before the search, because it runs no Python code.
@@ -37,7 +37,7 @@ from kvctl.simtest.timeline.locations import locate_caller
 __tracebackhide__ = True
 
 context_sender: ContextVar[str] = ContextVar("context_sender", default="")
-"""The name of an actor, in its context and in copies of it. This reveals a handoff to uvloop."""
+"""The name of an actor, in its context and in copies of it. This reveals work sent to uvloop."""
 _ATTRIBUTE_DEPTH_MAX = 3
 _POLL_INTERVAL_S = 0.002
 _WAIT = threading.Condition.wait.__code__
@@ -51,8 +51,8 @@ class _Wait(NamedTuple):
     """Where a `get` from before the search is blocked. It will not return through the hook."""
 
 
-class Handoffs:
-    """The handoffs of one search. Each *sender* is a description, such as "pay at shop.py:7"."""
+class Delegations:
+    """The delegations of one search. A *sender* is a description, such as "pay at shop.py:7"."""
 
     def __init__(self) -> None:
         self._recipients: dict[Thread, str] = {}

@@ -127,7 +127,7 @@ class Search:
         self._evidence.check(runs, has_redis=self.serve_redis is not None)
         if kinds:
             self._evidence.check_faults(busy_threads)
-            coverage += self._evidence.describe_unstruck()
+            coverage += self._evidence.describe_fault_exempt_requests()
         publish_coverage(coverage)
 
     def _try_random(self, plan: SearchPlan, number: int, runs: int) -> tuple[Schedule, StepLog]:

@@ -23,8 +23,8 @@ class Evidence:
     def __init__(self) -> None:
         self.has_requests = False
         self._has_function_requests = False
-        self._bystander = ""
-        self._unstruck_requests: int | None = None
+        self._outside_thread = ""
+        self._fault_exempt_requests: int | None = None
         """Those of the first run without faults."""
         self._returned: set[str] = set()
         self._errors: dict[str, BaseException] = {}
@@ -34,12 +34,12 @@ class Evidence:
         """Record which threads of a run have sent requests."""
         self.has_requests |= run.has_requests
         self._has_function_requests |= run.has_function_requests
-        self._bystander = self._bystander or run.bystander
+        self._outside_thread = self._outside_thread or run.outside_thread
 
     def record_outcomes(self, run: Run) -> None:
         """Record which functions of a run that passed have returned or raised an error."""
-        if self._unstruck_requests is None and not run.schedule.faults:
-            self._unstruck_requests = run.unstruck_requests
+        if self._fault_exempt_requests is None and not run.schedule.faults:
+            self._fault_exempt_requests = run.fault_exempt_requests
         for actor in run.actors[1:]:
             task = actor.task
             is_main_thread = actor.number == actor.process.number
@@ -72,18 +72,18 @@ class Evidence:
 
         `busy_threads` names the threads from before the test that have not finished such work.
         """
-        if self._has_function_requests or not (self._bystander or busy_threads):
+        if self._has_function_requests or not (self._outside_thread or busy_threads):
             return
-        thread = self._bystander or f"the thread {busy_threads[0]!r} from before the test"
+        thread = self._outside_thread or f"the thread {busy_threads[0]!r} from before the test"
         message = (
             "no fault struck the code under test, because the functions of `sim.run` sent no "
             f"request, and left their work to {thread}"
         )
         warnings.warn(f"{message}\nhint: {_THREAD_HINT}", RuntimeWarning, stacklevel=1)
 
-    def describe_unstruck(self) -> str:
+    def describe_fault_exempt_requests(self) -> str:
         """Return the end of the coverage line, or "" if faults could strike every request."""
-        if not self._unstruck_requests:
+        if not self._fault_exempt_requests:
             return ""
-        requests = pluralize(self._unstruck_requests, "request")
+        requests = pluralize(self._fault_exempt_requests, "request")
         return f"; no fault could strike {requests} that the test's own threads sent"

@@ -173,10 +173,10 @@ def django_client(sync_view):
 
     if not settings.configured:
         settings.configure(
-            ROOT_URLCONF="handoff_urls", ALLOWED_HOSTS=["testserver"], LOGGING_CONFIG=None
+            ROOT_URLCONF="delegation_urls", ALLOWED_HOSTS=["testserver"], LOGGING_CONFIG=None
         )
         django.setup(set_prefix=False)
-        sys.modules["handoff_urls"] = urls = ModuleType("handoff_urls")
+        sys.modules["delegation_urls"] = urls = ModuleType("delegation_urls")
 
         def view(request):
             request.scope["job"]()
