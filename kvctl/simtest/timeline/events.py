@@ -54,7 +54,8 @@ def render(events: Sequence[Event], *, in_full: bool) -> list[str]:
     kept = set(range(len(rows))) if in_full else _select(rows)
     actor_width = max(len(rows[index].actor) for index in kept)
     location_width = max(len(rows[index].location) for index in kept)
-    time_width = max(7, len(f"{rows[-1].time_s:.3f}"))
+    gap = 2 if number_width else 0
+    time_width = max(7, gap + len(f"{rows[-1].time_s:.3f}"))
     lines = []
     for index, row in enumerate(rows):
         if index in kept:

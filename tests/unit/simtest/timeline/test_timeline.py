@@ -1,9 +1,12 @@
-"""The rows that a shortened timeline keeps."""
+"""The layout of a timeline, and the rows that a shortened one keeps."""
+
+import time
 
 import pytest
 
 import kvctl
 from tests.support.redis_programs import store
+from tests.support.restart_programs import replay
 
 pytest.importorskip("fakeredis")
 pytestmark = pytest.mark.slow
@@ -42,3 +45,14 @@ def test_a_timeline_shows_the_odd_one_among_the_final_reads(count, checker):
     assert "TTL n -> -1" in timeline
     assert "INCRBY n 1 -> 1" in timeline
     assert len(timeline.splitlines()) < 45
+
+
+@pytest.mark.parametrize("seconds", [0, 120, 86_400])
+def test_a_row_number_is_separate_from_its_time(seconds):
+    def test(sim):
+        time.sleep(seconds)
+        sim.run(lambda: store.set("k", 1))
+
+    _, timeline = replay("1.1:redis-failover:1lost", test)
+    number, time_s, *_ = timeline.splitlines()[1].split()
+    assert (number, time_s.partition(".")[0]) == ("1", str(seconds))
