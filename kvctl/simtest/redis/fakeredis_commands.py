@@ -101,7 +101,10 @@ class CorrectedSocket(FakeSocket):
         if sig.name in _STRING_COMMANDS and not (is_plain_set or self._pubsub):
             with suppress(BlockAbortedError):
                 return self._run_on_strings([sig.name.encode(), *args])
+        database = self._db_num
         result = super()._run_command(func, sig, args, from_script)
+        if sig.name.startswith(("eval", "fcall")):
+            self.select(database)  # A script's SELECT lasts only until the script ends.
         # Clients build valid commands, so this is an option that fakeredis does not know.
         if getattr(result, "value", "") == "ERR syntax error" and sig.name not in ("set", "scan"):
             self._lack(f"an option of this {sig.name.upper()} command")

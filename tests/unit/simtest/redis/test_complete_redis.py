@@ -390,3 +390,20 @@ def test_the_server_is_the_version_that_the_manual_names():
 def test_a_json_command_names_the_package_that_it_needs():
     with pytest.raises(kvctl.SimulationError, match="pip install jsonpath-ng"):
         values(lambda: store.json().set("k", "$", 1))
+
+
+@pytest.mark.parametrize("ending", ["return 1", "return redis.call('lpop', 'inner')"])
+@pytest.mark.parametrize("command", ["eval", "evalsha", "fcall"])
+def test_select_in_a_script_does_not_affect_the_connection(command, ending):
+    body = f"redis.call('select', 2) redis.call('set', 'inner', 1) {ending}"
+    first, second = (redis.Redis("127.0.0.1", PORT, db=number) for number in (1, 2))
+
+    def use():
+        first.function_load(f"#!lua name=lib\nredis.register_function('f', function() {body} end)")
+        script = {"eval": body, "evalsha": first.script_load(body), "fcall": "f"}[command]
+        with suppress(redis.ResponseError):
+            first.execute_command(command, script, 0)
+        first.set("outer", 1)
+        return first.keys(), second.keys()
+
+    assert values(use)[0] == ([b"outer"], [b"inner"])
