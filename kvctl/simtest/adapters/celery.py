@@ -6,6 +6,7 @@ Each function gets its own values of those variables, and its own copy of each o
 from __future__ import annotations
 
 import copy
+import itertools
 import sys
 import uuid
 from collections.abc import Iterator
@@ -13,16 +14,23 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import cache, partial
 from importlib import import_module
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from kvctl.simtest.adapters.versions import private_api
 from kvctl.simtest.runs.process import Process
 from kvctl.simtest.runs.run import Actor, Run, actor_of
-from kvctl.simtest.runtime.patches import Function, redirect, wrap
+from kvctl.simtest.runtime.patches import Function, observe, redirect, wrap
 from kvctl.simtest.runtime.polling import Poller
 
 __tracebackhide__ = True
 
-_MODULES = ("kombu.common", "kombu.utils.eventio", "kombu.resource", "kombu.transport.virtual")
+_MODULES = (
+    "kombu.common",
+    "kombu.utils.eventio",
+    "kombu.resource",
+    "kombu.asynchronous.timer",
+    "kombu.transport.virtual",
+)
 _GLOBALS = {
     ("kombu.asynchronous.hub", "_current_loop"): None,
     ("celery._state", "_task_join_will_block"): False,
@@ -47,6 +55,24 @@ class _KombuPoller(Poller):
 
     def close(self) -> None:
         """Do nothing, because a poll object has no descriptor."""
+
+
+class _TimerOrder:
+    """The order in which timers were scheduled, which breaks ties between their deadlines.
+
+    kombu compares memory addresses instead. Ties are rare on a real clock, but simulated time
+    stands still while code runs.
+    """
+
+    def __init__(self) -> None:
+        self._counter = itertools.count(1)
+        self._numbers: WeakKeyDictionary[object, int] = WeakKeyDictionary()
+
+    def record(self, actor: Actor, timer: object, entry: object, *_: object, **__: object) -> None:
+        self._numbers[entry] = next(self._counter)
+
+    def is_earlier(self, actor: Actor, entry: object, other: object) -> bool:
+        return self._numbers.get(entry, 0) < self._numbers.get(other, 0)
 
 
 def _generate_oid(actor: Actor, node: int, pid: int, thread: int, instance: object) -> str:
@@ -91,7 +117,7 @@ def simulated_kombu() -> Iterator[None]:
     if not _kombu_modules():
         yield
         return
-    common, eventio, resource, virtual = _kombu_modules()
+    common, eventio, resource, timer, virtual = _kombu_modules()
     with ExitStack() as stack:
         stack.enter_context(redirect(common, "generate_oid", _generate_oid))
         with private_api("kombu"):
@@ -101,6 +127,9 @@ def simulated_kombu() -> Iterator[None]:
         # kombu keeps these objects in sets, whose order must not depend on memory addresses.
         for member in virtual.Channel, import_module("vine").promise:
             stack.enter_context(redirect(member, "__hash__", lambda actor, instance: 0))
+        order = _TimerOrder()
+        stack.enter_context(observe(timer.Timer, "enter_at", order.record))
+        stack.enter_context(redirect(timer.Entry, "__lt__", order.is_earlier))
         stack.enter_context(wrap(virtual.QoS, "__init__", _create_qos))
         for name in "acquire", "release", "replace":
             stack.enter_context(wrap(resource.Resource, name, _use_own_pool))

@@ -213,3 +213,18 @@ def test_other_leaked_state_beside_such_ids_stops_the_search():
     generate, numbers = uuid7_generator(), itertools.count()
     with pytest.raises(kvctl.SimulationError, match=r"(?s)differently on replay.*SET n 0"):
         simulate(lambda: (store.set(str(generate()), 1), store.set("n", next(numbers))), redis=True)
+
+
+def test_kombus_timers_with_one_deadline_fire_in_the_order_of_scheduling():
+    timers = pytest.importorskip("kombu.asynchronous.timer")
+
+    def schedule():
+        timer = timers.Timer()
+        entries = sorted((timers.Entry(store.ping) for _ in range(5)), key=id, reverse=True)
+        for entry in entries:
+            timer.enter_after(0, entry)
+        due = iter(timer)
+        assert [next(due)[1] for _ in entries] == entries
+        store.ping()
+
+    simulate(schedule, redis=True)
