@@ -14,6 +14,7 @@ import math
 import os
 import re
 import select
+import socket
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -346,11 +347,12 @@ class _Socket:
             self._connection.on_reply_read()
         return self.is_readable
 
-    def recv(self, size: int) -> bytes:
+    def recv(self, size: int, flags: int = 0) -> bytes:
         if not self.wait(self._timeout_s):
             raise TimeoutError("timed out")
         data = bytes(self._unread[:size])
-        del self._unread[:size]
+        if not flags & socket.MSG_PEEK:
+            del self._unread[:size]
         return data
 
     def recv_into(self, buffer: bytearray) -> int:

@@ -196,3 +196,14 @@ def test_an_outage_is_an_outcome(fault, errors):
 
     outcomes = simulate(write, write, redis=True, nodes=2, faults=[fault], runs=10)
     assert {type(outcome.error) for outcome in outcomes if outcome.error} == errors
+
+
+def test_peeking_at_a_socket_leaves_its_data_unread():
+    """With hiredis, redis-py peeks to tell a reply from a closed connection."""
+
+    def peek():
+        connection = redis.Connection(host="127.0.0.1", port=PORT)
+        connection.send_command("PING")
+        return connection._sock.recv(1, socket.MSG_PEEK), connection.read_response()
+
+    assert simulate(peek, redis=True)[0].value == (b"+", b"PONG")
