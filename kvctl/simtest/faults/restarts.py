@@ -5,7 +5,7 @@ it has executed, so a request either gets its reply or is not executed.
 
 Replication is asynchronous and in order, so a failover loses the most recent writes. A write is a
 command, a transaction or a script that changed data. The replica catches up whenever no function is
-running, so only the writes of the current `sim.run` can be lost.
+running, and at each WAIT, so only later writes can be lost.
 """
 
 from __future__ import annotations
@@ -71,9 +71,13 @@ class Restarts:
     def end(self) -> None:
         """Let the server recover and the replica catch up, at the end of `sim.run`."""
         self._is_active = self.can_lose_writes = False
-        self._writes.clear()
+        self.replicate()
         if self.server:
             self.server.recover()
+
+    def replicate(self) -> None:
+        """Let the replica catch up, so that the writes so far survive any failover."""
+        self._writes.clear()
 
     def add_write(self, undo: Undo, event: Event, *, is_acknowledged: bool) -> None:
         """Note a write that the server has just executed."""

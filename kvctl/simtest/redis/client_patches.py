@@ -64,7 +64,9 @@ _POOL_SETUP_METHODS = {
     "set_retry",
 }
 """These use the connections too, but can run before a pool is ready to be copied."""
-_OUTAGE = re.compile(r"(^|caused error: \(?['\"]?)(UNAVAILABLE|INDETERMINATE) ")
+_OUTAGE = re.compile(
+    r"(^|caused error: \(?['\"]?)(UNAVAILABLE|INDETERMINATE|WAIT cannot be used with replica) "
+)
 
 
 class SimulatedRedis(ExitStack):

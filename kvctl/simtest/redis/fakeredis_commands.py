@@ -13,7 +13,7 @@ from contextlib import suppress
 from importlib.util import find_spec
 from typing import Any, NoReturn
 
-from fakeredis._command_args_parsing import Timeout
+from fakeredis._command_args_parsing import Int, Timeout
 from fakeredis._commands import Signature
 from fakeredis._core import CommandItem
 from fakeredis._helpers import SimpleError, SimpleString, current_time
@@ -47,6 +47,7 @@ _HAS_LUA = hasattr(FakeSocket, "evalsha")
 _BLMOVE = Signature("blmove", "blmove", (bytes, bytes, bytes, bytes, Timeout))  # type: ignore[arg-type]
 _CONFIG_GET = Signature("config get", "config_get", (bytes,), (bytes,))
 _COMMAND_LIST = Signature("command list", "command_list", ())  # type: ignore[arg-type]
+_WAIT = Signature("wait", "wait", (Int, Int))  # type: ignore[arg-type]
 _SETTINGS = {
     b"appendonly": b"no", b"bind": HOST.encode(), b"databases": b"16", b"maxclients": b"10000",
     b"maxmemory": b"0", b"maxmemory-policy": b"noeviction", b"notify-keyspace-events": b"",
@@ -67,6 +68,7 @@ class CorrectedSocket(FakeSocket):
     An error reply would not be enough, because a script or a transaction can hide it.
     """
     get_lua: Callable[[], LuaInterpreter]
+    await_replicas: Callable[[int], int]
 
     def _lack(self, feature: str) -> NoReturn:
         self._give_up(f"the simulated server lacks {feature}")
@@ -82,6 +84,8 @@ class CorrectedSocket(FakeSocket):
             return self._config_get, _CONFIG_GET
         if cmd_name == "command list":
             return self._command_list, _COMMAND_LIST
+        if cmd_name == "wait":
+            return self._wait, _WAIT
         equivalent = "exists" if cmd_name == "touch" else cmd_name
         try:
             function, signature = super()._name_to_func(equivalent)
@@ -202,6 +206,11 @@ class CorrectedSocket(FakeSocket):
         if not names:
             self._lack("this setting")
         return {name: _SETTINGS[name] for name in names}
+
+    def _wait(self, replicas: int, timeout_ms: int) -> int:
+        if timeout_ms < 0:
+            raise SimpleError("ERR timeout is negative")
+        return self.await_replicas(replicas)
 
     def _command_list(self) -> list[bytes]:
         return [entry[0] for entry in self.command_()]

@@ -52,11 +52,18 @@ class RefusingSocket(CorrectedSocket):
         is_loading = self.is_loading()
         if not (is_loading or self.is_demoted):
             return ""
+        if is_loading and words[0] == b"WAIT":  # fakeredis 2.42.0 does not know its flags.
+            return _LOADING
         if (info := get_command_info(extract_command(words)[0].encode())) is None:
             return ""
         if is_loading:
             return "" if b"loading" in info.flags else _LOADING
         return _READONLY if b"write" in info.flags else ""
+
+    def _wait(self, replicas: int, timeout_ms: int) -> int:
+        if self.is_demoted:
+            raise SimpleError("ERR WAIT cannot be used with replica instances.")
+        return super()._wait(replicas, timeout_ms)
 
     def _run_command(self, func: Any, sig: Signature, args: list[Any], from_script: bool) -> Any:
         if from_script and self.is_demoted and is_write_command(sig.name.encode()):

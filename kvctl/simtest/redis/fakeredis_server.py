@@ -38,6 +38,16 @@ _IGNORED_SETUP = ([b"CLIENT", b"SETINFO"], [b"CLIENT", b"MAINT_NOTIFICATIONS"])
 Clients send them on every connection, so they would be a large part of the work of a short test.
 """
 _CLIENT_FIELDS = {"laddr": f"{HOST}:{REDIS_PORT}", "name": "", "flags": "N", "ssub": 0, "multi": -1}
+_NO_REPLICA_NOTE = (
+    "  WAIT returned 0, because the simulated server has no replica, so any code that requires one "
+    "was not tested.\n"
+    '  To simulate a replica, include "redis-failover" in `faults`.'
+)
+_ONE_REPLICA_NOTE = (
+    "  WAIT returned 1, because the simulated server has one replica, so any code that requires "
+    "more was not tested.\n"
+    "  To test that code, configure it to wait for one replica."
+)
 
 
 def ordered_sets() -> AbstractContextManager[object]:
@@ -92,8 +102,8 @@ class FakeredisServer:
 
     hint = "see `kvctl help simulate-reference` for what the simulated server lacks"
 
-    def __init__(self, run: Run) -> None:
-        self.run = run
+    def __init__(self, run: Run, *, has_replica: bool) -> None:
+        self.run, self._has_replica = run, has_replica
         with private_api("fakeredis"), serving_run.holding(run):
             self.fake = FakeServer()
         self.before_images = BeforeImages()
@@ -138,6 +148,18 @@ class FakeredisServer:
     def is_loading(self) -> bool:
         return self.run.clock.time_s < self._loading_ends_s
 
+    def await_replicas(self, wanted: int) -> int:
+        """Execute WAIT, and return the number of replicas that have the writes so far."""
+        if wanted <= 0:
+            return 0  # Redis replies at once, so the replica may still be behind.
+        if not self._has_replica:
+            self.run.notes["wait"] = _NO_REPLICA_NOTE
+            return 0
+        if wanted > 1:
+            self.run.notes["wait"] = _ONE_REPLICA_NOTE
+        self.run.restarts.replicate()
+        return 1
+
     def restart(self, loading_s: float) -> None:
         for session in list(self.fake.sockets):
             session.drop()
@@ -178,6 +200,7 @@ class _Session(RefusingSocket):
         self._output: list[bytes] | None = None
         """The replies to the command that is being executed."""
         self.get_lua, self.is_loading = lambda: server.lua, server.is_loading
+        self.await_replicas = server.await_replicas
         self._words: list[bytes] = []
         self._attempt: Callable[[bool], Any] | None = None
         """The next attempt of the blocked command."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Set
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from importlib import import_module
@@ -11,6 +11,7 @@ from importlib.util import find_spec
 
 from kvctl.errors import SimulationError
 from kvctl.simtest.adapters.versions import installed_version, private_api
+from kvctl.simtest.faults.kinds import NODE_FAULTS, Kind
 from kvctl.simtest.redis.backend import Server
 from kvctl.simtest.redis.client_patches import SimulatedRedis
 from kvctl.simtest.redis.gateway_server import GatewayServer
@@ -50,7 +51,7 @@ def _client_libraries() -> list[str]:
 
 
 @contextmanager
-def simulated_redis(gateway_reason: str, *, has_node_faults: bool) -> Iterator[ServeRedis]:
+def simulated_redis(gateway_reason: str, faults: Set[Kind]) -> Iterator[ServeRedis]:
     """Patch the clients. The server is the gateway if there is a reason, and else fakeredis."""
     create: Callable[[Run], Server]
     with ExitStack() as stack:
@@ -62,11 +63,13 @@ def simulated_redis(gateway_reason: str, *, has_node_faults: bool) -> Iterator[S
                 if gateway_reason == fakeredis_problem()
                 else "see `kvctl help simulate-reference` for how to use the complete server"
             )
+            has_node_faults = not faults.isdisjoint(NODE_FAULTS)
             create = partial(GatewayServer, hint=hint, has_node_faults=has_node_faults)
         else:
             with private_api("fakeredis"):
                 from kvctl.simtest.redis import fakeredis_server  # noqa: PLC0415 - optional
 
                 stack.enter_context(fakeredis_server.ordered_sets())
-            create = fakeredis_server.FakeredisServer
+            has_replica = Kind.REDIS_FAILOVER in faults
+            create = partial(fakeredis_server.FakeredisServer, has_replica=has_replica)
         yield lambda run: patches.serve(create(run))

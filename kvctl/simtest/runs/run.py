@@ -90,6 +90,8 @@ class Run:
         self.failure: Failure | None = None
         self.escapes: dict[str, Escape] = {}
         """The first escape of each kind."""
+        self.notes: dict[str, str] = {}
+        """Reasons to doubt the verdict, by topic. The search publishes one note on each topic."""
         self.has_requests = self.has_function_requests = self.has_read_wall_clock = False
         self.fault_exempt_requests = 0
         """The number of requests that the test's own threads have sent during `sim.run`."""

@@ -116,7 +116,7 @@ def simulate(
 
     def search_on(test: Callable[[Simulation], object], name: str, gateway_reason: str) -> None:
         check_server_faults(possible, has_redis=bool(redis), gateway_reason=gateway_reason)
-        server = partial(simulated_redis, gateway_reason, has_node_faults=has_node_faults)
+        server = partial(simulated_redis, gateway_reason, possible)
         with (
             server() if redis else nullcontext() as serve_redis,
             _patched(network or ("deny" if redis else "warn"), stall_s, bool(redis)) as hooks,

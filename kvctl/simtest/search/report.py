@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from kvctl.errors import SimulationError
 from kvctl.sim.hosts import WALL_START_MS
 from kvctl.simtest.faults.schedule import format_time
@@ -17,6 +19,11 @@ _SQLITE_HINT = (
     "no request and do not sleep inside a transaction, or connect with `timeout=0` and retry after "
     "`time.sleep`"
 )
+_WAIT_HINT = (
+    "hint: WAIT cannot protect a write in its own transaction, or one that was lost before the "
+    "client reconnected; send the write and WAIT together in a `pipeline(transaction=False)`"
+)
+_WAIT_COMMAND = re.compile(r"(^|; )WAIT [1-9]")
 
 
 def report(run: Run, title: str, *, in_full: bool) -> BaseException:
@@ -35,10 +42,24 @@ def report(run: Run, title: str, *, in_full: bool) -> BaseException:
     error.add_note("\n".join(lines[:-1] if in_full else lines))
     if hint := _wrapped_error_hint(run.failure):
         error.add_note(hint)
+    if _has_waited_for_lost_write(run):
+        error.add_note(_WAIT_HINT)
     trace = error.__traceback__
     while trace and not is_application(trace.tb_frame.f_globals.get("__name__", "")):
         trace = trace.tb_next
     return error.with_traceback(trace or error.__traceback__)
+
+
+def _has_waited_for_lost_write(run: Run) -> bool:
+    """Return whether a thread's WAIT was executed although a failover lost its latest write."""
+    is_latest_lost: dict[str, bool] = {}
+    for event in run.events:
+        if event.written:
+            is_latest_lost[event.actor] = event.is_lost
+        is_executed = event.keys is not None
+        if is_executed and is_latest_lost.get(event.actor) and _WAIT_COMMAND.search(event.text):
+            return True
+    return False
 
 
 def _wrapped_error_hint(failure: Failure) -> str:

@@ -72,8 +72,8 @@ class Search:
     """The earliest expiry of a key that the test is known to rely on, as in `Expiries`."""
     _notes: dict[tuple[object, bool], str] = field(default_factory=dict, init=False)
     """The excused failures, by their symptom and whether they need an expiry."""
-    _id_note: str = field(default="", init=False)
-    """The note that time-ordered IDs differ between a run and its replay, if they do."""
+    _caveats: dict[str, str] = field(default_factory=dict, init=False)
+    """The notes that are not about a failure, by topic."""
     _warm_ups: WarmUps = field(default_factory=WarmUps, init=False)
     _cold_failure: BaseException | None = field(default=None, init=False)
     """A failure during a warm-up. It cannot be replayed, so any other failure is preferred."""
@@ -91,10 +91,10 @@ class Search:
             yield
         except ClusterNeededError:
             self._notes.clear()
-            self._id_note = ""
+            self._caveats.clear()
             raise
         finally:
-            for note in filter(None, (*self._notes.values(), self._id_note)):
+            for note in (*self._notes.values(), *self._caveats.values()):
                 if note.endswith(_CLEANUP_NOTE):
                     publish_note(test_name, note)
                 elif is_wanted:
@@ -245,6 +245,7 @@ class Search:
             raise run.failure.error
         self._report_escapes(run)
         self._warm_ups.observe(run)
+        self._caveats = run.notes | self._caveats
         return run
 
     def _run_test(self, run: Run) -> None:
@@ -278,7 +279,8 @@ class Search:
         for _ in range(WARM_UPS_MAX + 1):
             again = self._execute(run.schedule.with_faults(run.schedule.faults))
             if (error := difference(run, again)) is None:
-                self._id_note = self._id_note or describe_changed_id(run, again)
+                if note := describe_changed_id(run, again):
+                    self._caveats.setdefault("ids", note)
                 return run
             if not self._warm_ups.accept(run, again):
                 break
