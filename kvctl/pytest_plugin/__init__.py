@@ -24,6 +24,7 @@
 * `environment`: implements `kvctl_env`.
 * `failure_report`: adds requests, gateway errors, faults and events to a failed test's report.
 * `simulation_report`: shows the notes of `kvctl.simulate`, and shortens its captured output.
+* `simulation_setup`: records what the fixtures of a simulated test write to the real Redis server.
 
 pytest loads every installed plugin in every project, so the rest of kvctl is not imported until a
 fixture is used.
@@ -44,6 +45,7 @@ from kvctl.pytest_plugin.factories import CLUSTER_FIXTURES, RUNNING, SHARED
 from kvctl.pytest_plugin.fixture_uses import FixtureUses
 from kvctl.pytest_plugin.shared_clusters import SharedClusters
 from kvctl.pytest_plugin.simulation_report import SimulationReport
+from kvctl.pytest_plugin.simulation_setup import SimulationSetup
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -72,6 +74,7 @@ def pytest_configure(config: pytest.Config) -> None:
         token = overrides.set(given)
         config.add_cleanup(lambda: overrides.reset(token))
     config.pluginmanager.register(SimulationReport())
+    config.pluginmanager.register(SimulationSetup())
     config.stash[RUNNING] = {}
     config.stash[SHARED] = SharedClusters(config.stash[RUNNING])
     config.stash[_USES] = FixtureUses(config.stash[SHARED])

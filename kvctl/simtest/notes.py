@@ -12,8 +12,14 @@ from contextlib import contextmanager
 
 OUTPUT_HEADING = "===== kvctl.simulate: output of the reported run"
 """The start of the line that precedes the reported run in a failed test's output and logs."""
+REDIS_TEST_ATTRIBUTE = "_kvctl_simulates_redis"
 _collectors: list[list[str]] = []
 _coverage_collectors: list[list[str]] = []
+
+
+def simulates_redis(test: object) -> bool:
+    """Return whether a test function has the `redis` option, so that its setup may need a note."""
+    return getattr(test, REDIS_TEST_ATTRIBUTE, False) is True
 
 
 @contextmanager

@@ -4,6 +4,7 @@ A command passes from `client_patches` through a `connection` to one of two serv
 
 * `client_patches`: simulated sockets, and a connection pool for each function.
 * `earlier_threads`: the guard that keeps threads from before the test away from a real server.
+* `setup_writes`: what a test's fixtures and `setUp` write to a real server.
 * `connection`: a connection to a server, with each request reported to the run.
 * `server_choice`: which of the two servers a test uses. `backend` is their interface.
 * `gateway_server`: the Redis gateway, behaving like a single Redis server.

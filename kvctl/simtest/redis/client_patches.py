@@ -247,7 +247,7 @@ async def _order_async(call: Function, actor: Actor, /, *arguments: Any, **optio
     return _with_ordered_sets(await call(*arguments, **options))
 
 
-def _join(command: Any) -> bytes:
+def join_request(command: Any) -> bytes:
     """Return a request in one piece, so that it is a single step."""
     if isinstance(command, str):
         return command.encode()
@@ -268,7 +268,7 @@ def _send(
     command: Any,
     check_health: bool = True,
 ) -> None:
-    data = _join(command)
+    data = join_request(command)
     if not is_handshake(parse_request(actor, data)):
         actor.think()
         _count_attempt(library, actor, connection)
@@ -283,7 +283,7 @@ async def _send_async(
     command: Any,
     check_health: bool = True,
 ) -> None:
-    data = _join(command)
+    data = join_request(command)
     if not is_handshake(parse_request(actor, data)):
         calling_task.set(asyncio.current_task())
         await think(actor)

@@ -9,6 +9,7 @@
 * `shrinking`: the removal of faults from a failed run.
 * `excuses`: the failures that are only notes.
 * `vacuous_pass`: the errors and warnings for a search that has tested nothing.
+* `missing_setup`: the note for data that a fixture wrote only to the real server.
 * `report`: the exception of a failed test, and its hints.
 * `runners`: integration with pytest and unittest.
 """

@@ -116,9 +116,8 @@ def simulate(
 
     def search_on(test: Callable[[Simulation], object], name: str, gateway_reason: str) -> None:
         check_server_faults(possible, has_redis=bool(redis), gateway_reason=gateway_reason)
-        server = partial(simulated_redis, gateway_reason, possible)
         with (
-            server() if redis else nullcontext() as serve_redis,
+            simulated_redis(gateway_reason, possible) if redis else nullcontext() as serve_redis,
             _patched(network or ("deny" if redis else "warn"), stall_s, bool(redis)) as hooks,
         ):
             budget = {"runs": runs, "seed": seed, **overrides.get({})}
@@ -137,7 +136,8 @@ def simulate(
             reason = needed.message
         return search_on(test, name, reason)
 
-    return partial(wrap_test, search=search) if test is None else wrap_test(test, search)
+    decorate = partial(wrap_test, search=search, has_redis=bool(redis))
+    return decorate if test is None else decorate(test)
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Integration with pytest and unittest: a test's parameters, subtests and captured output."""
+"""Integration with pytest and unittest: a test's parameters, setup, subtests and output."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ import logging
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from functools import wraps
+from functools import cache, wraps
 from typing import Any, TextIO
+from unittest import TestCase
 
-from kvctl.simtest.notes import OUTPUT_HEADING
+from kvctl.simtest.notes import OUTPUT_HEADING, REDIS_TEST_ATTRIBUTE, simulates_redis
+from kvctl.simtest.redis.setup_writes import as_current_setup, recorded_writes
 from kvctl.simtest.runs.run import Actor
 from kvctl.simtest.runtime.patches import Function, wrap
 from kvctl.simtest.search.simulation import Simulation
@@ -32,7 +34,10 @@ def is_failure(error: BaseException) -> bool:
 
 
 def wrap_test(
-    test: Callable[..., object], search: Callable[[Callable[[Simulation], object], str], None]
+    test: Callable[..., object],
+    search: Callable[[Callable[[Simulation], object], str], None],
+    *,
+    has_redis: bool,
 ) -> Callable[..., None]:
     """Return `test` without its `sim` parameter, so that pytest supplies only the others."""
     if not callable(test):
@@ -63,7 +68,30 @@ def wrap_test(
         search(call, getattr(test, "__qualname__", repr(test)))
 
     wrapper.__signature__ = outer  # type: ignore[attr-defined]
+    if has_redis:
+        setattr(wrapper, REDIS_TEST_ATTRIBUTE, True)
+        if "self" in signature.parameters:
+            _observe_unittest_setup()
     return wrapper
+
+
+@cache
+def _observe_unittest_setup() -> None:
+    """Record what `setUp` writes before each test that simulates Redis, under any runner.
+
+    The patch is permanent, because unittest has no hook, and calls `setUp` before the decorated
+    method gets control. The pytest plugin observes fixtures.
+    """
+    run = TestCase.run
+
+    @wraps(run)
+    def run_observed(case: TestCase, /, *arguments: Any, **options: Any) -> Any:
+        if not simulates_redis(getattr(case, case._testMethodName, None)):
+            return run(case, *arguments, **options)
+        with recorded_writes() as writes, as_current_setup(writes):
+            return run(case, *arguments, **options)
+
+    TestCase.run = run_observed  # type: ignore[assignment]
 
 
 @contextmanager

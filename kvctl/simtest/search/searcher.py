@@ -18,6 +18,7 @@ from kvctl.simtest.faults.step_log import StepLog
 from kvctl.simtest.notes import publish_coverage, publish_note
 from kvctl.simtest.redis.earlier_threads import EarlierThreads
 from kvctl.simtest.redis.server_choice import ServeRedis
+from kvctl.simtest.redis.setup_writes import setup_keys
 from kvctl.simtest.runs.execution import execute
 from kvctl.simtest.runs.run import ClusterNeededError, Limits, Run, actor_of
 from kvctl.simtest.runtime.delegation import context_sender
@@ -25,6 +26,7 @@ from kvctl.simtest.runtime.finalizers import finalize_garbage
 from kvctl.simtest.runtime.locks import await_real_threads
 from kvctl.simtest.runtime.network_guard import reject_network_only
 from kvctl.simtest.search.excuses import describe, has_crashed, has_outage
+from kvctl.simtest.search.missing_setup import describe_missing_setup
 from kvctl.simtest.search.replay_check import (
     WarmUps,
     describe_changed_id,
@@ -74,6 +76,7 @@ class Search:
     """The excused failures, by their symptom and whether they need an expiry."""
     _caveats: dict[str, str] = field(default_factory=dict, init=False)
     """The notes that are not about a failure, by topic."""
+    _setup_keys: dict[bytes, str] = field(default_factory=setup_keys, init=False)
     _warm_ups: WarmUps = field(default_factory=WarmUps, init=False)
     _cold_failure: BaseException | None = field(default=None, init=False)
     """A failure during a warm-up. It cannot be replayed, so any other failure is preferred."""
@@ -246,6 +249,8 @@ class Search:
         self._report_escapes(run)
         self._warm_ups.observe(run)
         self._caveats = run.notes | self._caveats
+        if note := describe_missing_setup(run, self._setup_keys):
+            self._caveats.setdefault("setup", note)
         return run
 
     def _run_test(self, run: Run) -> None:
