@@ -129,7 +129,8 @@ class Search:
         busy_threads = self.earlier_threads.finish()
         self._evidence.check(runs, has_redis=self.serve_redis is not None)
         if kinds:
-            self._evidence.check_faults(busy_threads)
+            if note := self._evidence.check_faults(busy_threads):
+                self._caveats["requests"] = note
             coverage += self._evidence.describe_fault_exempt_requests()
         publish_coverage(coverage)
 

@@ -15,6 +15,11 @@ _THREAD_HINT = (
     "start that thread or event loop inside the function that you pass to `sim.run`, or call its "
     "job directly, as in `sim.run(job)`; to search only for races, pass `faults=[]`"
 )
+_NO_REQUESTS = "the functions of `sim.run` sent none to the simulator"
+_FAKE_HINT = (
+    "check that no fixture or setting replaces the client with fakeredis, a mock or an in-memory "
+    "backend; if the functions need no requests, pass `faults=[]`"
+)
 
 
 class Evidence:
@@ -67,19 +72,28 @@ class Evidence:
             message = f"{name} never returned; even without faults, it raised {errors[name]!r}"
             warnings.warn(message, RuntimeWarning, stacklevel=1)
 
-    def check_faults(self, busy_threads: Sequence[str]) -> None:
-        """Warn if other threads did the work of the functions, and so escaped the faults.
+    def check_faults(self, busy_threads: Sequence[str]) -> str:
+        """Warn if no function sent a request, as when a fake or another thread did its work.
 
         `busy_threads` names the threads from before the test that have not finished such work.
+
+        A test without any request may be meant to check only threads and timers, and must still
+        pass with `-W error`. Return a note for such a test instead of warning, and otherwise "".
         """
-        if self._has_function_requests or not (self._outside_thread or busy_threads):
-            return
-        thread = self._outside_thread or f"the thread {busy_threads[0]!r} from before the test"
-        message = (
-            "no fault struck the code under test, because the functions of `sim.run` sent no "
-            f"request, and left their work to {thread}"
-        )
-        warnings.warn(f"{message}\nhint: {_THREAD_HINT}", RuntimeWarning, stacklevel=1)
+        if self._has_function_requests:
+            return ""
+        if self._outside_thread or busy_threads:
+            thread = self._outside_thread or f"the thread {busy_threads[0]!r} from before the test"
+            message = (
+                "no fault struck the code under test, because the functions of `sim.run` sent no "
+                f"request, and left their work to {thread}\nhint: {_THREAD_HINT}"
+            )
+        elif self.has_requests:
+            message = f"no fault struck a request, because {_NO_REQUESTS}\nhint: {_FAKE_HINT}"
+        else:
+            return f"  No fault struck a request, because {_NO_REQUESTS}.\n  hint: {_FAKE_HINT}"
+        warnings.warn(message, RuntimeWarning, stacklevel=1)
+        return ""
 
     def describe_fault_exempt_requests(self) -> str:
         """Return the end of the coverage line, or "" if faults could strike every request."""

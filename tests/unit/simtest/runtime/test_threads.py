@@ -246,7 +246,7 @@ def test_a_fault_affects_every_thread(fault, expected):
 
 @pytest.mark.parametrize("is_daemon", [False, True])
 def test_a_function_waits_for_its_threads_except_daemons(is_daemon):
-    @kvctl.simulate(runs=1)
+    @kvctl.simulate(runs=1, faults=[])
     def test(sim):
         def work():
             time.sleep(5)
