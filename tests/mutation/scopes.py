@@ -177,6 +177,18 @@ _DASHBOARD_TESTS = [
     "tests/unit/dashboard/test_key_reports.py",
 ]
 
+_GUARD_CODE = (
+    "redis/earlier_threads.py",
+    "runtime/delegation.py",
+    "runtime/finalizers.py",
+    "runtime/network_guard.py",
+)
+"""The code that keeps a simulated test from changing the data on a real Redis server."""
+_GUARD_TESTS = [
+    f"tests/unit/simtest/runtime/test_{name}.py"
+    for name in ("delegation", "finalizers", "network_guard")
+]
+
 SCOPES = {
     "node": Scope(
         [*(Path("node/kvctl_node", name) for name in _NODE_CODE), *_BACKUP_CODE],
@@ -195,6 +207,9 @@ SCOPES = {
         is_offline=True,
     ),
     "membership": Scope(_MEMBERSHIP_CODE, _MEMBERSHIP_TESTS, is_offline=True),
+    "simulate-guards": Scope(
+        [Path("kvctl/simtest", name) for name in _GUARD_CODE], _GUARD_TESTS, is_offline=True
+    ),
 }
 
 
