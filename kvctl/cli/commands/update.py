@@ -25,7 +25,12 @@ from kvctl.client import GetResult, PutResult
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.text.command_hints import kvctl_command
-from kvctl_node.errors import ConditionFailedError, InvalidRequestError, WrongTypeError
+from kvctl_node.errors import (
+    ConditionFailedError,
+    IndeterminateError,
+    InvalidRequestError,
+    WrongTypeError,
+)
 
 ATTEMPTS_MAX = 100
 """Each conflict means that another write succeeded, so this many concurrent updates all finish."""
@@ -102,25 +107,28 @@ def update(
       kvctl update session:9 --ttl 10m -- cat    extend a TTL
       kvctl update names -- bash -o pipefail -c 'sort | uniq'
     """
-    bytes_max = run.engine.config.limits.value_bytes_max
+    transform = partial(
+        run_update_command, words, bytes_max=run.engine.config.limits.value_bytes_max
+    )
     with run.connect(at, r=r, w=w) as client:
         read = partial(client.get, key, r=r, mode=mode, level=at.level, via=via)
         write = partial(client.put, key, w=w, mode=mode, level=at.level, via=via, ttl_s=ttl_s)
 
         def replace(current: GetResult) -> PutResult:
-            value = run_update_command(words, _input_value(current, default), bytes_max)
-            expires_ms = _expires_ms(current)
-            if expires_ms is not None:
-                _require_unexpired(expires_ms, read())
+            value = transform(_input_value(current, default))
+            expires_ms = _current_expiry(current, read)
             return write(value, context=current.context, expires_ms=None if ttl_s else expires_ms)
 
         result = _retry_conflicts(read, replace)
-    merge = kvctl_command("resolve", result.text, options=["--merge", "CMD"])
-    hint = (
-        f"run `{merge}` to merge them; to apply concurrent updates one at a time, use a "
-        "linearizable key (see `kvctl help data-types`)"
+    show_put(run, result, "updated", siblings_hint=_siblings_hint(result.text))
+
+
+def _siblings_hint(key: str) -> str:
+    merge = kvctl_command("resolve", key, options=["--merge", "CMD"])
+    return (
+        f"run `{merge}` to merge them, which removes any TTL; to apply concurrent updates one at a "
+        "time, use a linearizable key (see `kvctl help data-types`)"
     )
-    show_put(run, result, "updated", siblings_hint=hint)
 
 
 def _retry_conflicts(
@@ -132,6 +140,9 @@ def _retry_conflicts(
         attempts += 1
         try:
             return replace(current)
+        except IndeterminateError as error:
+            error.hint = "read the key first, because repeating the update can apply it twice"
+            raise
         except ConditionFailedError as error:
             if attempts == ATTEMPTS_MAX:
                 error.message = (
@@ -164,7 +175,23 @@ def _input_value(current: GetResult, default: bytes | None) -> bytes:
 
 
 def _expires_ms(result: GetResult) -> int | None:
-    return result.siblings[0].expires_ms if result.found else None
+    """Return when a key's last value expires, or None if the key is absent or permanent."""
+    times_ms = [version.expires_ms for version in result.siblings if not version.deleted]
+    return None if None in times_ms else max(filter(None, times_ms), default=None)
+
+
+def _current_expiry(earlier: GetResult, read: Callable[[], GetResult]) -> int | None:
+    """Return the expiry that the new value keeps. Raises `KeyExpiredError`.
+
+    If a concurrent write has extended the expiry, the new value must live as long. Otherwise, it
+    would expire first, and silently resolve the conflict in that write's favor.
+    """
+    expires_ms = _expires_ms(earlier)
+    if expires_ms is None:
+        return None
+    latest = read()
+    _require_unexpired(expires_ms, latest)
+    return _expires_ms(latest)
 
 
 def _require_unexpired(expires_ms: int, latest: GetResult) -> None:
@@ -178,7 +205,7 @@ def _require_unexpired(expires_ms: int, latest: GetResult) -> None:
         return
     if not latest.found or expires_ms <= time.time() * 1000:
         raise KeyExpiredError(
-            f"the value of key '{latest.text}' expired or was deleted during the update; nothing "
-            "was written",
+            f"the value that was read from key '{latest.text}' has since expired or been deleted; "
+            "nothing was written",
             hint=f"run `{kvctl_command('why', latest.text)}` to see the write history",
         )

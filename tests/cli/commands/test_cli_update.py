@@ -124,6 +124,7 @@ def test_an_unknown_outcome_is_not_retried(kvctl, simulated):
     with simulated.racing("put", lose_the_reply):
         result = kvctl("update", "lock", "--default", "", "--", "sh", "-c", "cat; printf x")
     assert (result.code, simulated.values("lock")) == (4, [b"x"])
+    assert "twice" in result.stderr
 
 
 @both_kinds_of_key
@@ -156,13 +157,14 @@ def test_a_value_that_expires_meanwhile_is_not_written(kvctl, simulated, key, tt
     assert simulated.values(key) == successors
 
 
-def test_a_concurrent_renewal_is_kept(kvctl, simulated):
-    simulated.client.put("lock", "old", ttl_s=10)
-    with simulated.racing("get", lambda: simulated.client.put("lock", "renewed", ttl_s=1000)):
-        assert kvctl("update", "lock", *UPPERCASE).code == 0
-    [version] = simulated.client.get("lock").siblings
-    assert version.value == b"RENEWED"
-    assert version.expires_ms / 1000 - simulated.wall() > 900
+@pytest.mark.parametrize(("key", "values"), [("doc", [b"OLD", b"renewed"]), ("lock", [b"RENEWED"])])
+def test_an_update_lives_as_long_as_a_concurrent_renewal(kvctl, simulated, key, values):
+    simulated.client.put(key, "old", ttl_s=10)
+    with simulated.racing("get", lambda: simulated.client.put(key, "renewed", ttl_s=1000)):
+        assert kvctl("update", key, *UPPERCASE).code == 0
+    assert simulated.values(key) == values
+    [expires_ms] = {version.expires_ms for version in simulated.client.get(key).siblings}
+    assert expires_ms / 1000 - simulated.wall() > 900
 
 
 def test_a_retry_does_not_recreate_an_expired_lease(kvctl, simulated, monkeypatch):
