@@ -13,7 +13,7 @@ Suggested reading order:
   view, `painter` draws the view, and `status_messages` shows messages.
 * `stall_watchdog`: marks the screen as out of date when drawing stops. `termination` turns SIGTERM,
   SIGHUP and a closed terminal into a normal quit. `terminal_encoding` handles terminals that do not
-  use UTF-8.
+  use UTF-8, and `terminal_size` follows the size of the window.
 * `guarded_app`: keeps the application running after a bug in a widget. `defects` describes the bug
   and saves its traceback.
 * `themes`: the dark and light themes, and their variants for 16 colors.

@@ -20,6 +20,7 @@ from textual.app import ComposeResult, SystemCommand
 from textual.binding import BindingType
 from textual.containers import Vertical
 from textual.dom import DOMNode
+from textual.driver import Driver
 from textual.events import Event
 from textual.filter import LineFilter
 from textual.screen import ModalScreen, Screen
@@ -260,6 +261,15 @@ class KvctlApp(GuardedApp):
             return
         with quit_on_termination(self.exit), use_terminal_encoding():
             await super().run_async(**options)
+
+    def get_driver_class(self) -> type[Driver]:
+        """Replace Textual's driver for terminals with one that follows every resize."""
+        driver = super().get_driver_class()
+        if IN_BROWSER or driver.__name__ != "LinuxDriver":
+            return driver
+        from kvctl.dashboard.terminal_size import TerminalSizeDriver  # noqa: PLC0415 - not in a browser
+
+        return TerminalSizeDriver
 
     def show_defect(self, defect: DefectError) -> None:
         """Show a bug in the status bar, or in a notification if a dialog may cover the bar."""

@@ -8,7 +8,7 @@ from textual.containers import Container
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.node_detail import NodeDetail
-from kvctl.dashboard.widgets.node_rows import DETAIL_COLUMNS, NODE_COLUMNS, node_rows
+from kvctl.dashboard.widgets.node_rows import DETAIL_COLUMNS, node_columns, node_rows
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 
 
@@ -33,7 +33,7 @@ class NodesPage(Page):
             yield panel("node details", NodeDetail(id="node-detail"))
 
     def paint(self, context: RenderContext) -> None:
-        columns = (*NODE_COLUMNS, *DETAIL_COLUMNS)
+        columns = (*node_columns(context.view), *DETAIL_COLUMNS)
         self.table.show(columns, node_rows(context), context.empty_message("no nodes yet"))
         only_storage = self.narrated_view == "storage"
         self.query_one(NodeDetail).paint(context, self.cursor_node, only_storage=only_storage)

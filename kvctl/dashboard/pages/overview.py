@@ -32,7 +32,7 @@ from kvctl.dashboard.widgets.fault_pane import FaultPane
 from kvctl.dashboard.widgets.fixed_table import Column, FixedTable, Row
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.node_detail import NodeDetail
-from kvctl.dashboard.widgets.node_rows import NODE_COLUMNS, gossip_table, node_rows
+from kvctl.dashboard.widgets.node_rows import gossip_table, node_columns, node_rows
 from kvctl.dashboard.widgets.placement_panes import MarkedKeyPane
 from kvctl.dashboard.widgets.request_rows import OPERATION_COLUMNS, operation_key, operation_rows
 from kvctl.dashboard.widgets.ring_pane import RING_TITLE, RingPane
@@ -220,7 +220,9 @@ class OverviewPage(Page):
         if context.view.conflicts <= PROMPT_RESCAN_KEYS_MAX:
             self.hasten_lookup(scan_fingerprint(context.view))
         nodes = self.query_one("#nodes", FixedTable)
-        nodes.show(NODE_COLUMNS, node_rows(context), context.empty_message("no nodes yet"))
+        nodes.show(
+            node_columns(context.view), node_rows(context), context.empty_message("no nodes yet")
+        )
         self.show_gossip(partial(gossip_table, context, show_counters=self.shows_counters))
         requests = self.query_one("#operations", FixedTable)
         no_requests = NO_REQUESTS_SINCE_RESET if context.view.resets else NO_REQUESTS

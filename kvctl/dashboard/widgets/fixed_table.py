@@ -2,7 +2,8 @@
 
 Textual's `DataTable` measures every cell and its `OptionList` every option, which takes a second
 per update for 2,000 log lines. Here a row is a tuple of cells, and only visible rows are drawn. A
-cell may contain any text, which is escaped and truncated when it is drawn.
+cell may contain any text, which is escaped and truncated when it is drawn. A cell that the edge of
+the table cuts is marked as truncated too, because part of a number reads as another number.
 
 The cursor follows its row by key when rows are reordered. If the row disappears, the cursor moves
 to the row that took its place. Only a move by the user calls `after_user_move`.
@@ -15,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import lru_cache
+from itertools import accumulate, pairwise
 from typing import Any, ClassVar, NamedTuple
 
 from rich.segment import Segment
@@ -35,6 +37,7 @@ from kvctl.text.width import MARKS_MAX, fit_to_width, stabilize_width
 
 SCROLLBAR_WIDTH = 2
 """The width of the scroll bar, in cells."""
+_CUT_MARK = "~"
 _DOUBLE_CLICK = 2
 _LEFT_BUTTON, _RIGHT_BUTTON = 1, 3
 _HEADER_STYLE = Style(bold=True)
@@ -337,7 +340,22 @@ class FixedTable(ScrollView, can_focus=True):
             may_quote_data = "'" in message  # Quoted data must not become a clickable command.
             text = Text(message) if may_quote_data else link_advice(message)
             strip = Strip(text.render(self.app.console)).apply_style(Style(dim=True))
+        strip = self._mark_cut_cells(strip, fill)
         return strip.crop_extend(offset_x, offset_x + self.size.width, fill).apply_style(base)
+
+    def _mark_cut_cells(self, line: Strip, style: Style) -> Strip:
+        """Put a mark at each edge of the table that hides part of a cell's text."""
+        left = self.scroll_offset.x
+        right = left + self.size.width - self.scrollbar_size_vertical
+        if left == 0 and line.cell_length <= right:
+            return line
+        starts = accumulate((width + 1 for width in self.widths if width), initial=0)
+        for start, end in pairwise(starts):
+            if start < left < end - 1 and line.crop(start, left).text.strip():
+                line = _with_cut_mark(line, left, style)
+            if start < right < end - 1 and line.crop(right, end - 1).text.strip():
+                line = _with_cut_mark(line, right - 1, style)
+        return line
 
     def _draw_row(self, cells: Sequence[Cell], overlay: Style) -> Strip:
         segments = []
@@ -357,6 +375,10 @@ class FixedTable(ScrollView, can_focus=True):
             prefix = cell.text[: (width + 1) * (1 + MARKS_MAX)]
             segments.append(Segment(_fit(prefix, width, column.right, cell.separator), style))
         return Strip(segments)
+
+
+def _with_cut_mark(line: Strip, x: int, style: Style) -> Strip:
+    return Strip.join((line.crop(0, x), Strip([Segment(_CUT_MARK, style)]), line.crop(x + 1)))
 
 
 @lru_cache(maxsize=4096)

@@ -28,6 +28,7 @@ from kvctl.text.plural import pluralize
 from kvctl.text.width import cell_width, stabilize_width, truncate_middle
 
 BREADCRUMB_WIDTH_MIN = 8
+NAME_WIDTH_MIN = 8
 KEYSPACE_WIDTH_MAX = 16
 _STYLES = {"ok": OK, "notice": f"bold {WARN}", "failure": ALARM}
 
@@ -43,13 +44,12 @@ def header_text(
     `breadcrumb` is the path from the cluster to the selected item, and gets the remaining space.
     `node` is the selected node, which ends the path and is never omitted.
     """
-    name = stabilize_width(context.view.cluster) or "?"
-    if "://" in name:  # a URL with several hosts would hide the cluster's health
-        name = truncate_middle(name, width // 3, ELLIPSIS)
-    cluster = Text(name, "bold")
-    start = [_freshness_text(context), cluster, *_mode_texts(context)]
     selection = f" {BREADCRUMB_SEPARATOR} {stabilize_width(node)}" if node else ""
     verdicts = _verdict_texts(context)
+    freshness, modes = _freshness_text(context), list(_mode_texts(context))
+    taken = sum(part.cell_len + 2 for part in (freshness, *modes)) + cell_width(selection)
+    cluster = Text(_fit_name(context.view.cluster, verdicts, width, taken), "bold")
+    start = [freshness, cluster, *modes]
     details = list(_detail_texts(context))
     endings = [[verdicts[0], *details]]
     for shorter in verdicts[1:] or verdicts:
@@ -70,6 +70,17 @@ def header_text(
     line = Text(separator, style=DIM).join(parts)
     line.truncate(width, overflow="ellipsis")
     return line
+
+
+def _fit_name(cluster: str, verdicts: Sequence[Text], width: int, taken: int) -> str:
+    """Shorten the cluster's name or URL so that a verdict fits. Other parts use `taken` cells."""
+    name = stabilize_width(cluster) or "?"
+    rooms = [width - taken - verdict.cell_len - 2 for verdict in verdicts[1:] or verdicts]
+    if "://" in name:  # A URL also gives way to a more detailed verdict.
+        room = min(width // 3, next((room for room in rooms if room >= NAME_WIDTH_MIN), 0))
+    else:
+        room = rooms[-1]
+    return truncate_middle(name, max(NAME_WIDTH_MIN, room), ELLIPSIS)
 
 
 def _freshness_text(context: RenderContext) -> Text:

@@ -38,16 +38,7 @@ PHI_WARN = 3.0
 """The phi at which a healthy node would be this late only once in a thousand heartbeats."""
 PHI_BAD = 8.0
 
-NODE_COLUMNS = (
-    Column("", 1),
-    Column("NODE", 7),
-    Column("STATE", STATE_WIDTH),
-    Column("OWNS", 6, right=True),
-    Column("HEARTBEAT", HEARTBEAT_WIDTH),
-    Column("KEYS", 6, right=True),
-    Column("HINTS", 6, right=True),
-)
-"""The overview's columns. The nodes page adds `DETAIL_COLUMNS`."""
+NAME_WIDTH_MIN, NAME_WIDTH_USUAL, NAME_WIDTH_MAX = 5, 7, 16
 OBSERVER_WIDTH = 8
 NAMED_COLUMNS_MAX = 12
 STATE_AND_AGE_WIDTH, GLYPH_AND_AGE_WIDTH = 12, 7
@@ -65,8 +56,26 @@ DETAIL_COLUMNS = (
 )
 
 
+def node_columns(view: ClusterView) -> tuple[Column, ...]:
+    """Return the overview's columns. The nodes page adds `DETAIL_COLUMNS`.
+
+    All of them fit beside the ring, unless long names take the place of the heartbeats.
+    """
+    longest = max((len(full_name(view, name)) for name in view.nodes), default=0)
+    name_width = min(max(NAME_WIDTH_MIN, longest), NAME_WIDTH_MAX)
+    return (
+        Column("", 1),
+        Column("NODE", name_width, max_width=max(NAME_WIDTH_USUAL, longest)),
+        Column("STATE", STATE_WIDTH),
+        Column("OWNS", 6, right=True),
+        Column("HEARTBEAT", HEARTBEAT_WIDTH, optional=True),
+        Column("KEYS", 5, right=True, max_width=6),
+        Column("HINTS", 5, right=True, max_width=6),
+    )
+
+
 def node_rows(context: RenderContext) -> list[Row]:
-    """Return a row of `NODE_COLUMNS` and `DETAIL_COLUMNS` for each node that matches the filter."""
+    """Return a row of `node_columns` and `DETAIL_COLUMNS` for each node that matches the filter."""
     return [
         Row(name, _node_cells(context, name, index) + _detail_cells(context, name))
         for name, index in context.node_indexes.items()

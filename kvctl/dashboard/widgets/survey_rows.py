@@ -40,8 +40,8 @@ _Number = TypeVar("_Number", int, float)
 NODE_COLUMNS = (
     Column("STATE", STATE_WIDTH),
     Column("OWNS", 6, right=True),
-    Column("HEARTBEAT", 9, right=True),
-    Column("PULSE", PULSE_WIDTH),
+    Column("HEARTBEAT", 9, right=True, optional=True),
+    Column("PULSE", PULSE_WIDTH, optional=True),
     Column("HINT FILES", 10, right=True),
     Column("REQ/S", 6, right=True),
 )

@@ -135,6 +135,12 @@ class Terminal:
         position = f"\x1b[<{button};{lines[y].index(text) + len(text) // 2 + 1};{y + 1}"
         self.press(f"{position}M{position}m")
 
+    def resize(self, columns: int, rows: int) -> None:
+        """Change the size of the window, which starts out blank."""
+        self._screen = Screen(columns, rows)
+        fcntl.ioctl(self._slave, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
+        self.process.send_signal(signal.SIGWINCH)
+
     def close_silently(self) -> None:
         """Close the terminal without a signal, as under a script that traps SIGHUP."""
         with Path(os.devnull).open("rb") as null:

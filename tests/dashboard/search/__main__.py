@@ -1,7 +1,8 @@
-"""Search the dashboard and the lab for crashes.
+"""Search the dashboard and the lab for crashes and cut numbers.
 
     python -m tests.dashboard.search --start 5000 --seeds 20 --steps 200
     python -m tests.dashboard.search --target live --sweep markup absent
+    python -m tests.dashboard.search --widths dead-nodes long-names
 
 Each distinct crash is shrunk and printed once. The exit code is 1 if there was any.
 """
@@ -13,11 +14,12 @@ import sys
 from collections.abc import Iterator
 from functools import partial
 
+from tests.dashboard.search.cut_numbers import every_width
 from tests.dashboard.search.explorer import choose_case, explore
 from tests.dashboard.search.sample_keys import SAMPLES_BY_NAME
 from tests.dashboard.search.session import Case, Crash, run_steps, shrink
 from tests.dashboard.search.sweep import START, sweep
-from tests.dashboard.search.targets import TARGETS
+from tests.dashboard.search.targets import STARTS, TARGETS
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -29,12 +31,19 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--sweep", nargs="*", metavar="SAMPLE", help="sweep these kinds of key, or all of them"
     )
+    parser.add_argument(
+        "--widths", nargs="+", choices=STARTS, help="show each page at every width, in these states"
+    )
     parser.add_argument("--no-shrink", action="store_true", help="print every step of a crash")
     return parser.parse_args()
 
 
 def search(arguments: argparse.Namespace) -> Iterator[tuple[str, Crash | None]]:
     """Yield the name and the result of each run."""
+    if arguments.widths:
+        for start in arguments.widths:
+            yield start, run_steps(Case(arguments.target, start), every_width)
+        return
     if arguments.sweep is not None:
         for name in arguments.sweep or SAMPLES_BY_NAME:
             steps = partial(sweep, sample=SAMPLES_BY_NAME[name], every_key=True)

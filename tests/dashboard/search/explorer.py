@@ -10,6 +10,7 @@ from kvctl.dashboard.screens import is_typing
 from kvctl.lab.steps.in_flight import quote_arg
 from kvctl.lab.tui.app import LabApp
 from kvctl.text.escaping import shell_quote
+from tests.dashboard.search.cut_numbers import WIDTHS
 from tests.dashboard.search.sample_keys import SAMPLES_BY_NAME
 from tests.dashboard.search.session import Case, Crash, Step, run_steps
 from tests.dashboard.search.sweep import bound_keys
@@ -153,4 +154,7 @@ class Explorer:
         return choose([*clicks, ("drag", x, y, choose((-2, 3))), ("scroll", x, y, choose((-1, 1)))])
 
     def _resize(self) -> Step:
-        return "resize", *self._random.choice(SIZES)
+        width, height = self._random.choice(SIZES)
+        if width in WIDTHS:
+            width = self._random.choice((width, self._random.choice(WIDTHS)))
+        return "resize", width, height

@@ -20,6 +20,7 @@ from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.screens import is_typing
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 from tests.dashboard.pages.hostile_text import misrendered_lines
+from tests.dashboard.search.cut_numbers import cut_numbers
 from tests.dashboard.search.sample_keys import SAMPLES_BY_NAME
 from tests.dashboard.search.targets import SIMULATED_TARGETS, STARTS, TARGETS
 
@@ -142,6 +143,8 @@ class Session:
         await dashboard.pilot.pause()
         misrendered = misrendered_lines(dashboard.lines, dashboard.app.size.width)
         assert not misrendered, misrendered
+        cut = cut_numbers(dashboard.app.screen)
+        assert not cut, f"numbers are cut: {cut}\n{dashboard.text}"
 
     async def _look_up(self) -> None:
         """Run the page's lookup, and give it and any action some time to finish."""

@@ -37,6 +37,8 @@ class Start(NamedTuple):
     dead: tuple[str, ...] = ()
     sides: tuple[str, ...] = ()
     """The sides of a network partition."""
+    added: tuple[str, ...] = ()
+    """The names of further nodes, which join before any key is written."""
 
     @property
     def has_fault(self) -> bool:
@@ -51,6 +53,7 @@ STARTS = {
     "no-quorum": Start(dead=("n1", "n3")),
     "partition": Start(nodes=5, sides=("n1,n2", "n3,n4,n5")),
     "two-dcs": Start(nodes=4, dcs="aabb"),
+    "long-names": Start(dead=("n3",), added=("storage-node-in-frankfurt-123456",)),
 }
 Target = Callable[[Start, Sequence[SampleKey]], AbstractContextManager[KvctlApp]]
 """A function that creates a cluster with the given keys, and an application that shows it."""
@@ -64,6 +67,8 @@ def _lab_run(start: Start) -> Run:
 def _setup_steps(start: Start, samples: Sequence[SampleKey]) -> Iterator[str]:
     """Yield steps that write half of the samples before the fault, and half during it."""
     samples = [sample for sample in samples if sample.is_text and start.has_keys]
+    for name in start.added:
+        yield from (f"add {name}", "time 10s")
     for sample in samples[1::2]:
         yield from lab_steps(sample)
     yield from (f"crash {node}" for node in start.dead)
@@ -94,7 +99,7 @@ def replay(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
     for line in (*_setup_steps(start, samples), "time 1s"):
         run.take(line)
         if line.startswith("time"):
-            observations += node_observations(run.cluster)
+            observations += (cluster_observation(run.cluster), *node_observations(run.cluster))
     observations += (*run.cluster.node_events, *build_view(run).operations)
     observations.append(LabLookups(run).conflicts())
     recording = Recording(header, sorted(observations, key=lambda item: item.at_ms))
@@ -126,6 +131,8 @@ def _running(start: Start, **options: object) -> Iterator[Cluster]:
 
 
 def _prepare(cluster: Cluster, start: Start, samples: Sequence[SampleKey]) -> KvctlApp:
+    for name in start.added:
+        cluster.add_node(name)
     with cluster.client() as client:
         for sample in samples if start.has_keys else ():
             with suppress(InvalidRequestError):  # Cassandra lacks some kinds.

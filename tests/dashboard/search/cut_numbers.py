@@ -1,0 +1,84 @@
+"""The check that each number on the screen is whole, visibly shortened, or absent.
+
+It compares the finished screen with the text that each widget was given, so it also sees what a
+border, a scroll bar or a neighboring pane covers.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from textual.geometry import Region
+from textual.screen import Screen
+from textual.widget import Widget
+
+from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.widgets.fixed_table import FixedTable
+from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.text.width import stabilize_width
+
+WIDTHS = range(80, 161)
+HEIGHT = 30
+_MARKS = frozenset("~…")
+_NUMBER = re.compile(r"\d(?:[\d.,]*\d)?")
+
+
+def every_width(app: KvctlApp) -> Iterator[tuple]:
+    """Yield the steps that show each page at each width."""
+    yield "prompt", "w", "color"
+    for page in app.navigator.names:
+        yield "prompt", "colon", "inspect color" if page == "key" else page
+        yield from (("resize", width, HEIGHT) for width in WIDTHS)
+
+
+def cut_numbers(screen: Screen) -> list[tuple[str, str]]:
+    """Return (intended text, visible text) for each number that is cut without a mark."""
+    reader, cut = _ScreenReader(screen), []
+    for widget in screen._compositor.visible_widgets:
+        if isinstance(widget, FixedTable):
+            cut += _cut_cells(widget, reader)
+        elif isinstance(widget, WrappedText) and widget.styles.text_wrap == "nowrap":
+            cut += _cut_lines(widget, reader)
+    return cut
+
+
+class _ScreenReader:
+    def __init__(self, screen: Screen) -> None:
+        self._screen = screen
+        self._lines = screen._compositor.render_strips()
+        self._toasts = [toast.region for toast in screen.query("Toast")]
+
+    def visible_region(self, widget: Widget) -> Region:
+        return widget.scrollable_content_region.intersection(self._screen.find_widget(widget).clip)
+
+    def read(self, part: Region) -> str | None:
+        """Return the text in part of a line, or None if it is empty or under a notification."""
+        if not part.area or any(toast.overlaps(part) for toast in self._toasts):
+            return None
+        return self._lines[part.y].crop(part.x, part.right).text.strip()
+
+
+def _cut_cells(table: FixedTable, reader: _ScreenReader) -> Iterator[tuple[str, str]]:
+    content, visible = table.content_region, reader.visible_region(table)
+    rows = table.rows[table.scroll_offset.y :][: content.height]
+    for y, row in enumerate(rows, content.y + 1):
+        x = content.x - table.scroll_offset.x
+        for width, cell in zip(table.widths, row.cells, strict=False):
+            shown = reader.read(Region(x, y, width, 1).intersection(visible))
+            x += width + 1 if width else 0
+            if shown is not None and _MARKS.isdisjoint(shown):
+                intended = stabilize_width(cell.text).strip()
+                if shown != intended and _NUMBER.search(intended):
+                    yield intended, shown
+
+
+def _cut_lines(pane: WrappedText, reader: _ScreenReader) -> Iterator[tuple[str, str]]:
+    content, visible = pane.content_region, reader.visible_region(pane)
+    for y, line in enumerate(pane.plain.split("\n"), content.y):
+        shown = reader.read(Region(content.x, y, content.width, 1).intersection(visible))
+        intended = line.strip()
+        if shown and intended.startswith(shown):
+            numbers = _NUMBER.finditer(intended)
+            if any(number.start() < len(shown) < number.end() for number in numbers):
+                yield intended, shown
