@@ -11,7 +11,8 @@
 * `repair`: actions that compare and repair replicas.
 * `doctor`: the action that lists the cluster's problems.
 * `key_commands`: actions that read, write and delete a key.
-* `controller`: confirms, runs and undoes actions. `tasks` runs their long parts concurrently.
+* `controller`: confirms and runs actions. `tasks` runs their long parts concurrently.
+* `undo`: the stack of changes to undo.
 * `shortcuts`: the keys that build a command from the selection.
 * `context_menu`: context menus for nodes, requests and keys.
 """

@@ -22,6 +22,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.schemas.faults import ClusterOutlook
 from kvctl.text.width import stabilize_width, truncate_middle
 from kvctl_node.config import QuorumConfig
+from kvctl_node.errors import StoreError
 from kvctl_node.protocol.link_fault import LinkFault
 
 if TYPE_CHECKING:
@@ -74,6 +75,8 @@ class ActionResult(NamedTuple):
     """What the user may want to do next."""
     report: Sequence[Text] = ()
     """Lines to show in a dialog, because they are too long for the status bar."""
+    error: StoreError | None = None
+    """The error that stopped the action after the changes that `message` and `undo` cover."""
 
 
 class Action(NamedTuple):

@@ -29,13 +29,14 @@ from kvctl.dashboard.actions.action import (
 from kvctl.dashboard.actions.context_menu import Menu
 from kvctl.dashboard.actions.syntax import check_capabilities
 from kvctl.dashboard.actions.tasks import TaskRunner, run_in_thread
+from kvctl.dashboard.actions.undo import Change, UndoStack
 from kvctl.dashboard.defects import as_store_error
 from kvctl.dashboard.dialogs.common import ConfirmDialog, MenuDialog
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.screens import Dialog, DialogResult, is_typing
 from kvctl.dashboard.status_messages import StatusReporter
-from kvctl.dashboard.widgets.glyphs import DIM, OK
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import StoreError
 
@@ -44,7 +45,6 @@ if TYPE_CHECKING:
 
 CONFIRM_RETRY_S = 0.1
 """How long to postpone a confirmation dialog while the user is typing."""
-UNDO_MAX = 50
 FIRST_USE_TIP = "press K to kill a node, X to partition, C to create a conflict, ? for help"
 _TIP_WITHOUT_SIBLINGS = "press K to kill a node, X to partition, ? for help"
 _DELETE_PREVIEW = ("The key will be deleted. This cannot be undone.",)
@@ -133,8 +133,7 @@ class EngineActionRunner:
         self.is_read_only = read_only
         # The tip is about killing nodes.
         self._usage_marker = usage_marker if self._supports(Capability.NODE_CONTROL) else None
-        self._undo_stack: list[tuple[Action, ActionResult]] = []
-        """The changes that have not been undone, newest last."""
+        self._undo_stack = UndoStack(status, self.submit)
         self._in_flight = 0
         """Number of unfinished actions."""
         self._action_lock = asyncio.Lock()
@@ -177,17 +176,7 @@ class EngineActionRunner:
         if self.is_read_only:
             notify_read_only(self._status, self._monitor)
         elif not self.reject_if_busy():
-            if not self._undo_stack:
-                self._status.show("nothing to undo", DIM)
-                return
-            action, result = self._undo_stack[-1]
-            if result.undo is not None:
-                self.submit(result.undo, undoes=True)
-                return
-            self._undo_stack.pop()
-            hint = "press U again to undo the previous change" if self._undo_stack else ""
-            message = f"cannot undo the last change: {result.irreversible_reason}"
-            self._status.show(message, DIM, hint, action.words)
+            self._undo_stack.undo_last()
 
     def reject_if_busy(self) -> bool:
         """Return True and notify the user if an action is still in flight.
@@ -198,10 +187,10 @@ class EngineActionRunner:
             self._status.show("the previous action is still in progress", DIM)
         return self._in_flight > 0
 
-    def submit(self, action: Action, *, undoes: bool = False) -> None:
+    def submit(self, action: Action, undoes: Change | None = None) -> None:
         """Run an action, asking for confirmation first if needed.
 
-        Set `undoes` if the action reverses the last change.
+        `undoes` is the change that the action reverses, if any.
         """
         if action.words and self.refuse(action.words):
             action.on_done(False)
@@ -222,11 +211,9 @@ class EngineActionRunner:
                 self._status.show(f"canceled{reason}", DIM, command=action.words)
                 action.on_done(False)
                 return
-            if undoes:
-                self._undo_stack.pop()
             self._status.show("in progress...", DIM, command=action.words, sticky=True)
             self._in_flight += 1
-            self._app.run_worker(self._execute(action, is_undo=undoes))
+            self._app.run_worker(self._execute(action, undoes))
 
         if after is None and not action.preview:
             on_confirmation(True)
@@ -250,7 +237,7 @@ class EngineActionRunner:
         else:
             self._app.push_screen(dialog, callback)
 
-    async def _execute(self, action: Action, *, is_undo: bool) -> None:
+    async def _execute(self, action: Action, undoes: Change | None) -> None:
         """Run an action after all earlier ones have finished, and report its result."""
         try:
             async with self._action_lock:
@@ -258,14 +245,18 @@ class EngineActionRunner:
         except Exception as error:  # noqa: BLE001 - reported to the user
             for page in self._app.query(Page):
                 page.on_refused(action)
-            self._status.show_error(as_store_error(error))
+            if undoes is None:
+                self._status.show_error(as_store_error(error))
+            else:
+                self._undo_stack.on_failure(undoes, as_store_error(error))
             action.on_done(False)
             return
         finally:
             self._in_flight -= 1
-        if (result.undo is not None or result.irreversible_reason) and not is_undo:
-            self._undo_stack.append((action, result))
-            del self._undo_stack[:-UNDO_MAX]
+        if undoes is None:
+            self._undo_stack.record(action, result)
+        else:
+            self._undo_stack.discard(undoes)
         if self._usage_marker is not None and not action.is_read_only:
             with suppress(OSError):  # at worst, the tip is shown again
                 self._usage_marker.touch()
@@ -273,7 +264,15 @@ class EngineActionRunner:
             # Update the view now, or the next key press would act on the node's old state.
             if process is not ProcessStatus.RUNNING or node in self._monitor.view.silent:
                 self._monitor.observe(NodeSilent(self._monitor.now_ms, node, process))
-        if result.follow_up is not None:
+        self._report(action, result, is_undo=undoes is not None)
+
+    def _report(self, action: Action, result: ActionResult, *, is_undo: bool) -> None:
+        """Show an action's result, and start its follow-up or its task."""
+        if result.error is not None:
+            message = f"{result.message}, then failed: {result.error.message}"
+            self._status.show(message, BAD, "press U to undo", action.words)
+            action.on_done(False)
+        elif result.follow_up is not None:
             self._status.show(result.message, DIM, command=action.words)
             self.submit(result.follow_up._replace(on_done=action.on_done))
         else:
