@@ -31,6 +31,7 @@ from kvctl.dashboard import keymap
 from kvctl.dashboard.actions.action import Action
 from kvctl.dashboard.actions.controller import ActionRunner, EngineActionRunner, ReplayActionRunner
 from kvctl.dashboard.actions.example_conflict import create_conflict
+from kvctl.dashboard.actions.members import capacity_prompt
 from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
 from kvctl.dashboard.defects import DefectError
@@ -590,8 +591,11 @@ class KvctlApp(GuardedApp):
         quorum = self.view.quorum
         self.open_command_prompt(f"config set r={quorum.r} w={quorum.w} mode={quorum.mode}")
 
-    def action_command(self) -> None:
-        self.open_command_prompt()
+    def action_set_capacity(self, node: str) -> None:
+        self.open_command_prompt(capacity_prompt(node))
+
+    def action_command(self, value: str = "") -> None:
+        self.open_command_prompt(value)
 
     def open_command_prompt(self, value: str = "") -> None:
         """Open the `:` prompt with `value` filled in."""

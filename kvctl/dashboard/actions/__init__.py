@@ -4,7 +4,7 @@
 * `commands`: the commands behind key bindings, menu items and typed input.
 * `syntax`: parses those commands with the CLI's definitions.
 * `faults`: actions that inject and heal network faults.
-* `members`: actions that add, decommission and wipe nodes.
+* `members`: actions that add, reweight, decommission and wipe nodes.
 * `resolve`: actions that resolve siblings, using the client requests in `key_requests`.
 * `example_conflict`: the action that creates siblings on a new key.
 * `sample_keys`: the action that adds keys for the Merkle page.

@@ -98,6 +98,8 @@ class Action(NamedTuple):
     """Whether the action is allowed in a read-only dashboard."""
     on_done: OnDone = ignore_outcome
     """Called once, when the action and its follow-up or task have ended or been canceled."""
+    capacity_prompt: str = ""
+    """The start of a command that plans the same change with another capacity, or ""."""
 
 
 def nodes_report_progress(engine: Engine) -> bool:

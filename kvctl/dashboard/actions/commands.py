@@ -28,7 +28,7 @@ from kvctl.dashboard.actions.key_commands import (
     update_set,
     write_key,
 )
-from kvctl.dashboard.actions.members import change_members, wipe
+from kvctl.dashboard.actions.members import add_node, decommission, set_capacity, wipe
 from kvctl.dashboard.actions.repair import compare, repair
 from kvctl.dashboard.actions.syntax import CommandLine, Syntax, parse_line, shell_only_error
 from kvctl.dashboard.model.hint_queues import hint_queues
@@ -204,10 +204,12 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
 
 
 def _node(view: ClusterView, line: CommandLine) -> Action:
-    """Build the action for `node add` or `node rm`, which always shows the plan first."""
+    """Build the action for a `node` command, which always shows the plan first."""
     if line.path == "node add":
-        return change_members(dc=line.values["dc"])
-    return change_members(_one(_expand_nodes(view, line.values["nodes"]), line, "node"))
+        return add_node(dc=line.values["dc"], capacity=line.values["capacity"])
+    if line.path == "node set":
+        return set_capacity(line.values["node"], line.values["capacity"])
+    return decommission(_one(_expand_nodes(view, line.values["nodes"]), line, "node"))
 
 
 def _wipe(view: ClusterView, line: CommandLine) -> Action:
@@ -374,9 +376,13 @@ COMMANDS: dict[str, DashboardCommand] = {
         for name in _PROCESS_COMMANDS
     },
     "node": ClusterCommand(
-        (Syntax("node add", ("dc", "plan")), Syntax("node rm", ("nodes", "plan"))),
+        (
+            Syntax("node add", ("dc", "capacity", "plan")),
+            Syntax("node rm", ("nodes", "plan")),
+            Syntax("node set", ("node", "capacity", "plan")),
+        ),
         _node,
-        lambda view: ("add", "rm", *view.nodes),
+        lambda view: ("add", "rm", "set", *view.nodes),
     ),
     "wipe": _runs("wipe", "nodes no_wait", _wipe, _node_names),
     "partition": _runs("partition", "groups for_", faults.partition, _node_names),

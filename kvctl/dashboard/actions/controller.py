@@ -223,6 +223,7 @@ class EngineActionRunner:
             recheck_confirmation(action, view, view) or (),
             is_harmless=after is None,
             confirmation_text=action.confirmation_text,
+            capacity_prompt=action.capacity_prompt,
             cluster=self._status.cluster_option,
             recheck=lambda: recheck_confirmation(action, view, self._monitor.view),
         )

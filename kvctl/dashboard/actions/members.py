@@ -1,15 +1,19 @@
-"""Actions that add a node, decommission a node, or wipe a node's disk.
+"""Actions that add a node, change its capacity, decommission it, or wipe its disk.
 
-Adding and decommissioning move data, so they take two steps: the cluster computes a plan, and the
-plan is committed once the user confirms it. To decommission or wipe a node, the user must type its
-name.
+The first three move data, so they take two steps: the cluster computes a plan, and the plan is
+committed once the user confirms it. To decommission or wipe a node, the user must type its name.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from msgspec.structs import replace
 
 from kvctl.cli.context import WAIT_TIMEOUT_S
+from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.dashboard.actions.action import (
     Action,
     ActionResult,
@@ -18,6 +22,7 @@ from kvctl.dashboard.actions.action import (
     nodes_report_progress,
 )
 from kvctl.engine import change_request as wanted
+from kvctl.engine.capabilities import Capability
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
@@ -26,52 +31,112 @@ from kvctl_node.protocol.admin_messages import PlanAnswer
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine
     from kvctl.engine.change_request import MembershipChange
-    from kvctl.engine.protocols import Membership
+    from kvctl_node.config import ClusterConfig
 
 _FOLLOW_TIMEOUT_S = 24 * 3600.0
 
 
-def change_members(leaving: str = "", *, dc: str = "") -> Action:
-    """Build an action that plans a membership change.
+class _Rebalance(NamedTuple):
+    """A command that moves data, and the texts that describe it."""
 
-    The change decommissions the node `leaving`. If `leaving` is "", it adds a node instead, and
-    `dc` is the new node's data center if the cluster has several.
-    """
-    command, names = ("node rm", [leaving]) if leaving else ("node add", [])
-    options = ["--dc", dc] if dc else []
+    command: str
+    nodes: list[str]
+    options: list[str]
+    request: Callable[[ClusterConfig], MembershipChange]
+    summary: str
+    alternative: str
+    """What the user can do in place of an undo."""
+    capacity_prompt: str = ""
 
-    alternative = (
-        "press A to add a node instead" if leaving else "press D to decommission the node instead"
+
+def add_node(*, dc: str = "", capacity: float = 1.0) -> Action:
+    """Build an action that plans to add a node. `dc` is needed if there are data centers."""
+    place = ["--dc", dc] if dc else []
+    return _plan(
+        _Rebalance(
+            "node add",
+            [],
+            place if capacity == 1 else [*place, *_capacity_option(capacity)],
+            partial(wanted.bootstrap_request, dc=dc, capacity=capacity),
+            "adding a node",
+            "press D to decommission the node instead",
+            " ".join(("node add", *place, "--capacity ")),
+        )
     )
 
-    def change(members: Membership) -> MembershipChange:
-        return (
-            wanted.decommission_request(members.config, names)
-            if leaving
-            else wanted.bootstrap_request(members.config, dc=dc)
+
+def decommission(node: str) -> Action:
+    """Build an action that plans to decommission a node."""
+    return _plan(
+        _Rebalance(
+            "node rm",
+            [node],
+            [],
+            partial(wanted.decommission_request, names=[node]),
+            f"decommissioning {node}",
+            "press A to add a node instead",
+        )
+    )
+
+
+def set_capacity(node: str, capacity: float) -> Action:
+    """Build an action that plans to change a node's capacity."""
+    return _plan(
+        _Rebalance(
+            "node set",
+            [node],
+            _capacity_option(capacity),
+            partial(wanted.reweight_request, capacities={node: capacity}),
+            f"changing the capacity of {node} to {capacity:g}",
+            f"set the capacity of {node} again instead",
+            capacity_prompt(node),
+        )
+    )
+
+
+def capacity_prompt(node: str) -> str:
+    """Return the command that changes a node's capacity, without the number."""
+    return f"node set {node} --capacity "
+
+
+def _capacity_option(capacity: float) -> list[str]:
+    return ["--capacity", str(capacity).removesuffix(".0")]
+
+
+def _plan(rebalance: _Rebalance) -> Action:
+    """Build the action that computes a plan. Its follow-up commits that plan."""
+
+    def words(*step: str) -> tuple[str, ...]:
+        return command_arguments(rebalance.command, rebalance.nodes, [*rebalance.options, *step])
+
+    def commit(version: str, engine: Engine) -> ActionResult:
+        members = engine.members()
+        request = rebalance.request(members.config)
+        begun = members.begin(request, version=version, timeout_s=WAIT_TIMEOUT_S)
+        members.detach(request)
+        return ActionResult(
+            f"started {rebalance.summary}",
+            irreversible_reason=rebalance.alternative,
+            task=None if nodes_report_progress(engine) else _follow(request, begun),
         )
 
-    def plan(engine: Engine) -> ActionResult:
+    def perform(engine: Engine) -> ActionResult:
         members = engine.members()
-        plan = members.plan(change(members))
-
-        def commit(engine: Engine) -> ActionResult:
-            members = engine.members()
-            request = change(members)
-            begun = members.begin(request, version=plan.version, timeout_s=WAIT_TIMEOUT_S)
-            members.detach(request)
-            summary = f"decommissioning {leaving}" if leaving else "adding a node"
-            return ActionResult(
-                f"started {summary}",
-                irreversible_reason=alternative,
-                task=None if nodes_report_progress(engine) else _follow(request, begun),
-            )
-
-        words = command_arguments(command, names, [*options, "--commit", plan.version])
-        follow_up = Action(words, commit, preview=_describe_plan(plan), confirmation_text=leaving)
+        request = rebalance.request(members.config)
+        plan = members.plan(request)
+        if request.capacities and not plan.alters:
+            return ActionResult(f"{rebalance.nodes[0]} already has that capacity")
+        has_capacities = Capability.CAPACITIES in engine.capabilities
+        follow_up = Action(
+            words("--commit", plan.version),
+            partial(commit, plan.version),
+            preview=(*_describe_plan(plan), *_describe_limits(members.config, request)),
+            confirmation_text=",".join(request.leaving),
+            capacity_prompt=rebalance.capacity_prompt if has_capacities else "",
+        )
         return ActionResult("the rebalance plan is ready", follow_up=follow_up)
 
-    return Action(command_arguments(command, names, [*options, "--plan"]), plan)
+    return Action(words("--plan"), perform)
 
 
 def _follow(change: MembershipChange, begun: PlanAnswer) -> Task:
@@ -143,3 +208,11 @@ def _describe_plan(plan: PlanAnswer) -> tuple[str, ...]:
         f"{pluralize(plan.moves, 'range replica')} will move (about {pluralize(plan.keys, 'key')})."
     )
     return (moves, "Ring ownership before and after:", *shares)
+
+
+def _describe_limits(config: ClusterConfig, change: MembershipChange) -> list[str]:
+    """Explain each share that will not be proportional to a capacity that the user has chosen."""
+    if not change.capacities and all(spec.capacity == 1 for spec in change.joining):
+        return []
+    after = replace(config, nodes=config.nodes + change.joining)
+    return [f"{limit}." for limit in describe_capacity_limits(after, change.capacities)]

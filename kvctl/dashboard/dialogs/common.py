@@ -52,6 +52,7 @@ class ConfirmDialog(Dialog[bool]):
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("escape,n", "dismiss(False)", "cancel"),
         Binding("y", "agree", "confirm"),
+        Binding("c", "change_capacity", "capacity"),
         Binding("left,right", "app.focus_next", "other button", show=False),
     ]
 
@@ -62,19 +63,22 @@ class ConfirmDialog(Dialog[bool]):
         *,
         is_harmless: bool = False,
         confirmation_text: str = "",
+        capacity_prompt: str = "",
         cluster: str = "",
         recheck: Callable[[], Sequence[str] | None] | None = None,
     ) -> None:
         """Create the dialog for `command`, given as `kvctl` arguments.
 
         If `confirmation_text` is set, the user must type it to confirm. `recheck` returns the
-        current `lines`, or None to cancel the dialog because it no longer applies.
+        current `lines`, or None to cancel the dialog because it no longer applies. If
+        `capacity_prompt` is set, the user can complete that command instead of confirming.
         """
         super().__init__()
         self._command = wrap_command(command, cluster, width=COMMAND_WIDTH)
         self._lines = lines
         self._is_harmless = is_harmless
         self._confirmation_text = confirmation_text
+        self._capacity_prompt = capacity_prompt
         self._recheck = recheck
 
     @property
@@ -91,8 +95,10 @@ class ConfirmDialog(Dialog[bool]):
                 yield WrappedText(self._instruction, id="instruction")
                 yield TextField(id="typed")
             else:
-                keys = key_hints(("y", "confirm"), ("n", "cancel"))
-                yield WrappedText(keys, id="question-keys")
+                keys = [("y", "confirm"), ("n", "cancel")]
+                if self._capacity_prompt:
+                    keys.append(("c", "choose the capacity"))
+                yield WrappedText(key_hints(*keys), id="question-keys")
             with Horizontal():
                 yield Button("Cancel", id="cancel")
                 yield Button(
@@ -136,6 +142,10 @@ class ConfirmDialog(Dialog[bool]):
         """Confirm on `y`, unless the user is required to type a name."""
         if not self._confirmation_text:
             self.dismiss(True)
+
+    async def action_change_capacity(self) -> None:
+        if self._capacity_prompt:
+            await self.app.run_action(f"command({self._capacity_prompt!r})")
 
     def on_button_pressed(self, event: Button.Pressed) -> None:
         self.dismiss(event.button.id == "yes")

@@ -152,6 +152,9 @@ class LabApp(KvctlApp):
         """Open the command prompt with the beginning of a step filled in."""
         self.open_command_prompt(prefix)
 
+    def action_set_capacity(self, node: str) -> None:
+        self.open_command_prompt(f"capacity {node}=")
+
     async def action_link(self) -> None:
         hint = "select a message on page 9, then press l to delay it or x to drop it"
         self.status.show("the link fault dialog is not available in the lab", DIM, hint)

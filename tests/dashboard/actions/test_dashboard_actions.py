@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from textual.widgets import Button
 
 from kvctl.analysis.cluster_view.observation import Observation
-from kvctl.dashboard.actions.members import change_members
+from kvctl.dashboard.actions.members import add_node
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.engine.change_request import MembershipChange
 from kvctl_node.config import ClusterConfig, NodeSpec
@@ -218,7 +218,7 @@ def test_plan_groups_nodes_with_equal_shares() -> None:
             shares["n31"] = ShareChange(before=0.0, after=1 / 31)
             return replace(super().plan(change), shares=shares)
 
-    planned = change_members().perform(ManyNodes()).follow_up
+    planned = add_node().perform(ManyNodes()).follow_up
     assert planned is not None
     assert planned.preview[2:] == ("n1..n30   3.3% ->   3.2%", "n31       0.0% ->   3.2%")
 
