@@ -14,6 +14,10 @@ from kvctl_node.ring.partition_map import PartitionMap
 CHANGE_SHOWN_MS = 300_000
 """How long the ranges that a rebalance has moved stay marked."""
 GRID_COLUMNS = 32
+COLUMN_STEP = 4
+"""The number of columns is a multiple of this, so that the rows start at round numbers."""
+CELL_SIZES = ((8, 4), (6, 3), (4, 2), (3, 2), (3, 1), (2, 1), (1, 1))
+"""The (width, height) that a range's cell can have, including its gaps, from the largest down."""
 
 
 class RangeRole(Enum):
@@ -68,24 +72,24 @@ class Grid(NamedTuple):
     """2 if each character holds two rows as half blocks, and otherwise 1."""
     page_size: int
     """The number of ranges that are shown at a time."""
+    cell_height: int = 1
 
 
 def fit_grid(ranges: int, width: int, height: int, *, has_colors: bool) -> Grid:
     """Return the grid with the largest cells that shows all ranges, or else the densest one.
 
     No range is ever left out or merged with another. A ring that does not fit is split into pages.
-    `ranges` is a power of two, so every line is full.
+    `ranges` is a power of two, so every line of the densest grid is full.
     """
     height = max(1, height)
+    for cell_width, cell_height in CELL_SIZES:
+        columns = min(ranges, width // cell_width // COLUMN_STEP * COLUMN_STEP)
+        if ranges <= columns * (height // cell_height):
+            return Grid(columns, cell_width, 1, ranges, cell_height)
     columns = min(GRID_COLUMNS, ranges)
     while columns > max(1, width):
         columns //= 2
-    is_small = ranges <= columns * height
-    if is_small and 2 * columns <= width:
-        return Grid(columns, 2, 1, ranges)
-    if columns <= width and ranges <= columns // 2 * height:
-        return Grid(columns // 2, 2, 1, ranges)
-    rows_per_line = 1 if is_small or not has_colors else 2
+    rows_per_line = 2 if has_colors and ranges > columns * height else 1
     while ranges > columns * rows_per_line * height and 2 * columns <= width:
         columns *= 2
     return Grid(columns, 1, rows_per_line, min(ranges, columns * rows_per_line * height))

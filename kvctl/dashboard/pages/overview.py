@@ -35,7 +35,7 @@ from kvctl.dashboard.widgets.node_detail import NodeDetail
 from kvctl.dashboard.widgets.node_rows import gossip_table, node_columns, node_rows
 from kvctl.dashboard.widgets.placement_panes import MarkedKeyPane
 from kvctl.dashboard.widgets.request_rows import OPERATION_COLUMNS, operation_key, operation_rows
-from kvctl.dashboard.widgets.ring_pane import RING_TITLE, RingPane
+from kvctl.dashboard.widgets.ring_pane import RING_CAPTION, RING_TITLE, RingPane
 from kvctl.dashboard.widgets.ring_picture import ring_picture
 from kvctl.dashboard.widgets.sorted_table import HeadTable, SortedTable
 from kvctl.dashboard.widgets.summary_panes import (
@@ -110,7 +110,7 @@ class OverviewPage(Page):
         yield MarkedKeyPane()
         with Container(id="overview-top"):
             ring = panel(RING_TITLE, RingPane(id="ring"))
-            ring.border_subtitle = "v: the ring in token order"
+            ring.border_subtitle = f"{RING_CAPTION} (v: vnodes)"
             yield ring
             with Container(id="overview-tables"):
                 yield panel("nodes", SortedTable(id="nodes"))

@@ -27,7 +27,13 @@ from kvctl.dashboard.widgets.fixed_table import Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import BAD
 from kvctl.dashboard.widgets.key_hints import cluster_key
 from kvctl.dashboard.widgets.placement_panes import MarkedKeyPane
-from kvctl.dashboard.widgets.ring_pane import RING_TITLE, RingOverlay, RingPane, RingPicture
+from kvctl.dashboard.widgets.ring_pane import (
+    RING_CAPTION,
+    RING_TITLE,
+    RingOverlay,
+    RingPane,
+    RingPicture,
+)
 from kvctl.dashboard.widgets.ring_picture import ring_labels
 from kvctl.dashboard.widgets.sorted_table import HeadTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
@@ -60,7 +66,9 @@ class SurveyOverviewPage(_ManualHelp, OverviewPage):
     def compose(self) -> ComposeResult:
         yield MarkedKeyPane()
         with Container(id="overview-top"):
-            yield panel(RING_TITLE, RingPane(id="ring"))
+            ring = panel(RING_TITLE, RingPane(id="ring"))
+            ring.border_subtitle = RING_CAPTION
+            yield ring
             with Container(id="overview-tables"):
                 yield panel("nodes", FixedTable(id="nodes"))
                 yield panel("gossip state", FixedTable(id="gossip"))

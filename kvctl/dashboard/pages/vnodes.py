@@ -37,14 +37,11 @@ COLUMNS = (
     Column("CHANGE", 6, right=True),
     Column("", 8, max_width=32, optional=True),
 )
-STRIP_HEIGHT_MIN, STRIP_BELOW_HEIGHT_MIN = 20, 30
-"""The screen heights from which the strip is shown, and from which the grid can spare its lines."""
-_DEFINITIONS = (
-    "Each cell is a range of key hashes, stored on {}. "
-    "One node's replica of one range is a virtual node (vnode).",
-    "vnode: a node's replica of one range",
-)
-"""The text below the legend, and a shorter one for a small screen."""
+STRIP_BELOW_HEIGHT_MIN = 30
+"""The screen height from which the grid can spare the lines for the strip."""
+NODES_BEFORE_STRIP = 8
+"""The number of rows in the list of nodes that take precedence over a strip beside the grid."""
+DEFINITION = "vnode: a node's replica of one range"
 
 
 def vnode_rows(context: RenderContext, ring: PartitionMap, bar_width: int) -> list[Row]:
@@ -108,8 +105,6 @@ class VnodesPage(Page):
     VnodesPage #vnode-notes { width: 40; }
     .-wide VnodesPage #vnode-notes, .-vast VnodesPage #vnode-notes { width: 44; }
     .-tiny VnodesPage #vnode-notes { width: 31; }
-    VnodesPage #vnode-counts { max-height: 70%; }
-    VnodesPage.-side-strip #vnode-counts { max-height: 40%; }
     VnodesPage #range-legend { height: 1fr; }
     .-wide VnodesPage #range-legend, .-vast VnodesPage #range-legend { padding: 0 1; }
     """
@@ -167,6 +162,7 @@ class VnodesPage(Page):
         roles = range_roles(context.view, node, context.now_ms)
         marks = [MARKS[role] for role in roles]
         legend = role_legend(context, node, Counter(roles))
+        role_count = len(legend)
         grid, key = self.query_one(RangeGrid), self._located_key
         located = ring.partition_of(key.encode("utf-8")) if key else None
         if located is not None and key != self._shown_key:
@@ -184,28 +180,22 @@ class VnodesPage(Page):
         grid.paint(marks, use_symbols=use_symbols)
         if grid.pages > 1:
             legend.append(Text("For more ranges: Tab, then Page Down"))
-        self._paint_legend(legend, ring.n)
-        self._paint_strip(context, grid.cursor)
+        self.query_one("#range-legend", WrappedText).show(*legend, Text(DEFINITION, DIM))
+        self._paint_strip(context, grid.cursor, role_count)
 
-    def _paint_strip(self, context: RenderContext, index: int) -> None:
-        """Show the range under the cursor: below the grid, or beside it on a shorter screen."""
-        height, strip = self.app.size.height, strip_around(context.view, index)
+    def _paint_strip(self, context: RenderContext, index: int, legend_height: int) -> None:
+        """Show the range under the cursor: below the grid, or beside it on a shorter screen.
+
+        The list of nodes gets the lines that the strip and the start of the legend leave.
+        """
+        height, table = self.app.size.height, self.table
         below, beside = (self.query_one(name, StripPane) for name in ("#strip", "#side-strip"))
         below.display = height >= STRIP_BELOW_HEIGHT_MIN
-        beside.display = not below.display and height >= STRIP_HEIGHT_MIN
-        self.set_class(beside.display, "-side-strip")
         pane = below if below.display else beside
-        pane.paint(context, strip, lines_max=height // 4)
-
-    def _paint_legend(self, legend: list[Text], replicas: int) -> None:
-        """Show the legend, followed by the longest definition that fits."""
-        notes = self.query_one("#range-legend", WrappedText)
-        width, height = last_size(notes)
-        for definition in _DEFINITIONS:
-            lines = Text(definition.format(pluralize(replicas, "node")), DIM).wrap(
-                self.app.console, max(1, width)
-            )
-            if len(legend) + len(lines) <= height:
-                legend += lines
-                break
-        notes.show(*legend)
+        pane.paint(context, strip_around(context.view, index), lines_max=height // 4)
+        strip_height = len(pane.plain.splitlines()) + pane.styles.gutter.height
+        room = last_size(self.query_one("#vnode-notes")).height - legend_height
+        frame = table.styles.gutter.height + 1
+        needed = frame + min(len(table.rows), NODES_BEFORE_STRIP)
+        beside.display = not below.display and needed + strip_height <= room
+        table.styles.max_height = max(frame + 1, room - strip_height if beside.display else room)

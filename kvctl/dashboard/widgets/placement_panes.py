@@ -22,7 +22,7 @@ GAP = 3
 """The space between the steps and the table."""
 TABLE_WIDTH_MIN = 24
 """The least width for which the table goes beside the steps, and not below them."""
-NOTE_SCREEN_HEIGHT_MIN = 20
+WRAP_SCREEN_HEIGHT_MIN = 20
 """The screen height below which a marked key gets only one line."""
 
 
@@ -108,9 +108,7 @@ class MarkedKeyPane(TextPane):
         if key:
             place = place_key(context.view, key)
             lines = list(_one_line_steps(context, key, place).wrap(self.app.console, max(1, width)))
-            if isinstance(place, KeyPlace) and not context.view.is_last_write_wins:
-                lines += Text(DYNAMO_NOTE, DIM).wrap(self.app.console, max(1, width))
-        if height < NOTE_SCREEN_HEIGHT_MIN:
+        if height < WRAP_SCREEN_HEIGHT_MIN:
             del lines[1:]
         self.display = bool(lines)
         self.show(*lines, layout=len(lines) != self.line_count)

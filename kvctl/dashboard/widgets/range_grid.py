@@ -15,6 +15,7 @@ from textual.message import Message
 from kvctl.dashboard.model.range_map import Grid, RangeRole, fit_grid
 from kvctl.dashboard.widgets.glyphs import (
     DIM,
+    FULL,
     MARK,
     OK,
     PARTITIONED,
@@ -95,7 +96,7 @@ class RangeGrid(TextPane, can_focus=True):
         grid = self._grid
         x, y = event.get_content_offset_capture(self)
         column = (x - LABEL_WIDTH) // grid.cell_width
-        offset = y * grid.columns * grid.rows_per_line + column
+        offset = y // grid.cell_height * grid.columns * grid.rows_per_line + column
         if 0 <= column < grid.columns and 0 <= offset < grid.page_size:
             self.move(offset - self.cursor % grid.page_size)
             self.post_message(self.Clicked())
@@ -115,31 +116,45 @@ class RangeGrid(TextPane, can_focus=True):
 
 
 def grid_lines(marks: Sequence[Mark], grid: Grid, page: int, *, use_symbols: bool) -> list[Text]:
-    """Draw one page of the ranges. Each line starts with the number of its first range."""
+    """Draw one page of the ranges. Each row starts with the number of its first range."""
     first = page * grid.page_size
     end = min(first + grid.page_size, len(marks))
     lines = []
     for start in range(first, end, grid.columns * grid.rows_per_line):
-        middle = start + grid.columns
-        upper = marks[start:middle]
-        if use_symbols or grid.cell_width > 1:
-            cells = [
-                (mark.glyph(use_symbols=use_symbols).ljust(grid.cell_width), mark.color)
-                for mark in upper
-            ]
-        elif grid.rows_per_line == 1:
-            cells = [(SQUARE, _pixel_color(mark, x)) for x, mark in enumerate(upper)]
-        else:
-            lower = marks[middle : middle + grid.columns]
-            cells = [
-                ("▀", f"{_pixel_color(top, x)} on {_pixel_color(bottom, x + 1)}")
-                for x, (top, bottom) in enumerate(zip(upper, lower, strict=True))
-            ]
-        line = Text.assemble((f"{start} ".rjust(LABEL_WIDTH), DIM))
-        for (text, style), run in groupby(cells):
-            line.append(text * len(list(run)), style)
-        lines.append(line)
+        row = marks[start : start + grid.columns * grid.rows_per_line]
+        for y in range(grid.cell_height):
+            label = "" if y else f"{start} "
+            line = Text.assemble((label.rjust(LABEL_WIDTH), DIM))
+            for (text, style), run in groupby(_cells(row, grid, y, use_symbols=use_symbols)):
+                line.append(text * len(list(run)), style)
+            lines.append(line)
     return lines
+
+
+def _cells(row: Sequence[Mark], grid: Grid, y: int, *, use_symbols: bool) -> list[tuple[str, str]]:
+    """Return the (text, style) of line `y` of each cell in a row."""
+    if use_symbols or grid.cell_width > 1:
+        return [(_cell_line(mark, grid, y, use_symbols=use_symbols), mark.color) for mark in row]
+    if grid.rows_per_line == 1:
+        return [(SQUARE, _pixel_color(mark, x)) for x, mark in enumerate(row)]
+    upper, lower = row[: grid.columns], row[grid.columns :]
+    return [
+        ("▀", f"{_pixel_color(top, x)} on {_pixel_color(bottom, x + 1)}")
+        for x, (top, bottom) in enumerate(zip(upper, lower, strict=True))
+    ]
+
+
+def _cell_line(mark: Mark, grid: Grid, y: int, *, use_symbols: bool) -> str:
+    """Return line `y` of a cell, which leaves a gap to its right and below it if it has room."""
+    if grid.cell_width <= 2:
+        return mark.glyph(use_symbols=use_symbols).ljust(grid.cell_width)
+    if grid.cell_height == 1:
+        fill = mark.symbol if use_symbols else "▆"
+    elif y < grid.cell_height - 1:
+        fill = mark.symbol if use_symbols else FULL
+    else:
+        fill = " " if use_symbols else "▀"
+    return fill * (grid.cell_width - 1) + " "
 
 
 def _pixel_color(mark: Mark, position: int) -> str:

@@ -60,7 +60,7 @@ from kvctl.text.width import cell_width, stabilize_width, truncate, truncate_mid
 
 STRIP_HEIGHT_MAX = 3
 """The height below which the ring is drawn as a horizontal strip."""
-RING_TITLE = "node shares, not ring positions"
+RING_TITLE, RING_CAPTION = "ring ownership", "grouped by node"
 GAP_PIXELS, GAP_SHARE_MAX = 2.5, 0.2
 """The width of the gap at the end of an arc, and the largest part of the arc that it may take."""
 
@@ -176,7 +176,8 @@ class RingPane(Widget):
         # In a network partition, the rim cannot be read without knowing which side it describes.
         reserved = legend.cell_len if title and 2 * legend.cell_len <= width else 0
         segments, remaining = list[Segment](), width - reserved
-        name, *others = picture.overlay.caption or ((RING_TITLE, DIM), (picture.key_hint, DIM))
+        heading = f"{RING_TITLE}, {RING_CAPTION}"
+        name, *others = picture.overlay.caption or ((heading, DIM), (picture.key_hint, DIM))
         for text, style in filter(itemgetter(0), (name, (picture.route, ""), *others)):
             visible = truncate(stabilize_width(text), remaining - 2)
             if segments and visible != stabilize_width(text) and reserved:

@@ -79,7 +79,7 @@ def ring_picture(context: RenderContext, selected: str, located_key: str) -> Rin
         context.offline,
         context.side_names,
         context.side_name(selected),
-        "(v: the ring)",
+        "(v: vnodes)",
     )
 
 

@@ -16,7 +16,7 @@ from kvctl.dashboard.widgets.glyphs import MARK, RANGE_SHADES, node_color
 from kvctl.dashboard.widgets.range_grid import CURSOR_MARK, RangeGrid
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.ring.partition_map import PartitionMap
-from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_dashboard
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_dashboard, shown_in
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     NAMES,
@@ -128,14 +128,41 @@ def test_the_strip_follows_the_cursor_around_the_ring() -> None:
 
 
 @pytest.mark.parametrize("has_colors", [True, False])
-def test_every_grid_fits_its_pane_and_has_only_full_lines(has_colors: bool) -> None:
+def test_every_grid_fits_its_pane(has_colors: bool) -> None:
     for ranges in (2**bits for bits in range(17)):
         for width, height in ((1, 1), (13, 5), (34, 10), (34, 19), (88, 34), (148, 54)):
             grid = fit_grid(ranges, width, height, has_colors=has_colors)
             per_line = grid.columns * grid.rows_per_line
             assert grid.columns * grid.cell_width <= width
-            assert 0 < grid.page_size <= per_line * height
-            assert ranges % per_line == grid.page_size % per_line == 0
+            assert 0 < grid.page_size <= per_line * (height // grid.cell_height)
+            if grid.page_size < ranges or grid.rows_per_line == 2:
+                assert ranges % per_line == grid.page_size % per_line == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", [(140, 40), (200, 60)], ids=str)
+def test_the_grid_fills_most_of_its_pane_and_still_takes_clicks(size: tuple[int, int]) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("v")
+        grid = dashboard.app.query_one(RangeGrid)
+        assert len(grid.plain) > 0.7 * grid.size.area
+        first_range = int(grid.plain.splitlines()[4].split()[0])
+        await dashboard.pilot.click(RangeGrid, offset=(7, 5))  # The border takes one cell.
+        assert grid.cursor == first_range
+
+    run_dashboard(scenario, *observed(RING), size=size)
+
+
+@pytest.mark.slow
+def test_a_located_key_and_a_long_message_leave_room_for_a_sixth_node() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("v")
+        dashboard.app.navigator.mark_key("cart")
+        dashboard.app.status.show("word " * 20)
+        await dashboard.settle()
+        assert re.findall(r"n\d", shown_in(dashboard, dashboard.app.page.table)) == [*NAMES, "n6"]
+
+    run_dashboard(scenario, cluster_observation((*NAMES, "n6")), size=(80, 24))
 
 
 def test_the_marks_cover_every_step_of_the_latest_rebalance_and_no_earlier_one() -> None:
