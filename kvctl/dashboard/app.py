@@ -186,6 +186,7 @@ class KvctlApp(GuardedApp):
             self.status,
             self.interpreter,
             self.shortcuts,
+            engine=self._engine,
             read_only=not self.can_control_nodes,
         )
         self.painter = self._create_painter(use_symbols=ascii or self.no_color)
@@ -247,7 +248,9 @@ class KvctlApp(GuardedApp):
 
     def create_interpreter(self) -> CommandInterpreter:
         """Return the collaborator that runs typed commands."""
-        return DashboardInterpreter(self, self.monitor, self.navigator, self.status, self.actions)
+        return DashboardInterpreter(
+            self, self.monitor, self.navigator, self.status, self.actions, engine=self._engine
+        )
 
     def page_class(self, name: str) -> type[Page]:
         """Return the class of the page called `name`."""

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from textual.app import App
 
 from kvctl.dashboard.actions.action import OnDone, ignore_outcome
-from kvctl.dashboard.actions.commands import USAGES
+from kvctl.dashboard.actions.commands import usages
 from kvctl.dashboard.actions.controller import ActionRunner
 from kvctl.dashboard.command_line import complete_line, parse_command
 from kvctl.dashboard.feed_consumer import FeedMonitor
@@ -16,6 +16,9 @@ from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl_node.errors import StoreError
+
+if TYPE_CHECKING:
+    from kvctl.engine.base import Engine
 
 
 class CommandInterpreter(Protocol):
@@ -41,7 +44,10 @@ class DashboardInterpreter:
         navigator: Navigator,
         status: StatusReporter,
         actions: ActionRunner,
+        *,
+        engine: Engine | None,
     ) -> None:
+        self._engine = engine
         self._app = app
         self._monitor = monitor
         self._navigator = navigator
@@ -50,7 +56,7 @@ class DashboardInterpreter:
 
     def usages(self) -> Sequence[tuple[str, str]]:
         """Return the usage line and summary of each command that can be typed."""
-        return tuple(USAGES)
+        return usages(self._engine)
 
     def complete(self, text: str) -> str:
         """Return `text` with its last word completed, or "" if there is no completion."""

@@ -6,12 +6,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from textual.binding import Binding, BindingType
 
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.widgets.key_hints import Key, cluster_key, to_bindings
+from kvctl.engine.capabilities import Capability
+
+if TYPE_CHECKING:
+    from kvctl.engine.base import Engine
 
 GLOBAL_KEYS = (
     Key("?", "help", "help", about="Show help and key bindings for the current page."),
@@ -70,6 +75,17 @@ REPLAY_KEYS = (
     Key("< >", "speed", "speed({})", about="Slow down or speed up a replay."),
     Key("space", "pause", about="Pause or resume a replay."),
 )
+_NEEDS = {
+    "browse": Capability.KEY_VALUE,
+    "show_selected_node('logs')": Capability.LOGS,
+    "partition": Capability.NETWORK_FAULTS,
+    "link": Capability.LINK_DELAY,
+    "create_conflict": Capability.SIBLINGS,
+    "slow_motion": Capability.SLOW_MOTION,
+}
+"""The capability behind each key's action that some engine may lack."""
+_NEEDS_ENGINE = ("browse", "link", "traffic", "slow_motion", "add_samples")
+"""The actions that the lab and a replay lack."""
 _LIKELY_GUESSES = (
     ("x", "X (uppercase)", "partition the network"),
     ("u", "U (uppercase)", "undo the last change"),
@@ -96,6 +112,13 @@ BINDINGS: list[BindingType] = [
     *(Binding(guess[0], f"suggest_key{guess[1:]}", show=False) for guess in _LIKELY_GUESSES),
     Binding("k", "tell_of_k", show=False, priority=True),
 ]
+
+
+def is_supported(key: Key, engine: Engine | None) -> bool:
+    """Return False if `engine` lacks the key's feature. The lab and a replay have no engine."""
+    if engine is None:
+        return key.action not in _NEEDS_ENGINE
+    return key.action not in _NEEDS or _NEEDS[key.action] in engine.capabilities
 
 
 def global_footer_keys(*, can_act: bool, names: Sequence[str] = FOOTER_KEYS) -> tuple[Key, ...]:

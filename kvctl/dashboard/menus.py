@@ -13,7 +13,10 @@ from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.dialogs.common import HelpDialog, MenuDialog
 from kvctl.dashboard.dialogs.help_text import collect_explanations, help_text
 from kvctl.dashboard.dialogs.symbols import symbol_lines
+from kvctl.dashboard.feeds.base import FeedKind
+from kvctl.dashboard.keymap import is_supported
 from kvctl.dashboard.navigator import Navigator
+from kvctl.dashboard.pages import is_available
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM
@@ -21,6 +24,7 @@ from kvctl.dashboard.widgets.key_hints import Key
 
 if TYPE_CHECKING:
     from kvctl.dashboard.actions.context_menu import MenuItem
+    from kvctl.engine.base import Engine
 
 
 class Menus:
@@ -34,6 +38,7 @@ class Menus:
         interpreter: CommandInterpreter,
         shortcuts: Shortcuts,
         *,
+        engine: Engine | None,
         read_only: bool,
     ) -> None:
         self._app = app
@@ -41,6 +46,7 @@ class Menus:
         self._status = status
         self._interpreter = interpreter
         self._shortcuts = shortcuts
+        self._engine = engine
         self._read_only = read_only
 
     def open_context_menu(self, context: RenderContext | None) -> None:
@@ -71,10 +77,10 @@ class Menus:
         explanations = (
             [] if context is None else collect_explanations(self._navigator.page, context)
         )
-        can_act = not self._read_only
         pages = [
             Key(key, name, about=f"{name}: {self._navigator.page_class(name).SUMMARY}")
             for key, name in self._navigator.pages.items()
+            if is_available(name, self._engine)
         ]
         text = help_text(
             self._navigator.page,
@@ -84,11 +90,15 @@ class Menus:
                 is_survey=context is not None and context.view.is_last_write_wins,
                 use_symbols=context is not None and context.use_symbols,
             ),
-            can_act=can_act,
+            is_offered=self._is_offered,
+            is_replay=context is not None and context.kind is FeedKind.REPLAY,
             pages=pages,
             commands=self._interpreter.usages(),
         )
         self._app.push_screen(HelpDialog(text), follow)
+
+    def _is_offered(self, key: Key) -> bool:
+        return is_supported(key, self._engine) and not (key.modifies_cluster and self._read_only)
 
     def palette_entries(self, open_prompt: Callable[[str], None]) -> Iterable[SystemCommand]:
         """Yield a command palette entry for every page and command."""

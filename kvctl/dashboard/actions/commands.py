@@ -8,7 +8,7 @@ Textual action string.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from os import fsdecode
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -32,6 +32,7 @@ from kvctl.dashboard.actions.members import add_node, decommission, set_capacity
 from kvctl.dashboard.actions.repair import compare, repair
 from kvctl.dashboard.actions.syntax import CommandLine, Syntax, parse_line, shell_only_error
 from kvctl.dashboard.model.hint_queues import hint_queues
+from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import check_names, expand_selectors
 from kvctl.engine.startup import wait_for_response
 from kvctl.text.command_hints import command_arguments
@@ -67,8 +68,12 @@ class ClusterCommand(NamedTuple):
     def usage(self) -> str:
         return self.syntaxes[0].usage
 
-    def help_rows(self) -> list[tuple[str, str]]:
-        return [(syntax.usage, syntax.summary) for syntax in self.syntaxes]
+    def help_rows(self, engine: Engine | None) -> list[tuple[str, str]]:
+        return [
+            (syntax.usage, syntax.summary)
+            for syntax in self.syntaxes
+            if syntax.is_supported(engine)
+        ]
 
     def completions(self, view: ClusterView) -> Iterable[str]:
         return [*self.arguments(view), *(flag for syntax in self.syntaxes for flag in syntax.flags)]
@@ -85,9 +90,12 @@ class ViewCommand(NamedTuple):
     build: Callable[[ClusterView, Sequence[str]], str]
     """Called with the command's arguments. May raise `InvalidRequestError`."""
     completions: Completions = lambda view: ()
+    needs: Capability | None = None
+    """The capability without which the display lacks what `summary` promises."""
 
-    def help_rows(self) -> list[tuple[str, str]]:
-        return [(self.usage, self.summary)]
+    def help_rows(self, engine: Engine | None) -> list[tuple[str, str]]:
+        is_supported = engine is None or self.needs is None or self.needs in engine.capabilities
+        return [(self.usage, self.summary)] if is_supported else []
 
     def resolve(self, view: ClusterView, words: Sequence[str]) -> ResolvedCommand:
         return self.build(view, words[1:])
@@ -339,16 +347,18 @@ def _runs_operation(
     return _runs(path, " ".join((arguments, *prompt_options(operation))), build)
 
 
-def _page_command(name: str, page: str) -> ViewCommand:
+def _page_command(name: str, page: str, needs: Capability | None = None) -> ViewCommand:
     """Return a command that opens `page` in place of a `kvctl` command that only prints."""
-    return ViewCommand(name, f"open the {page} page", lambda *_: f"app.show_page('{page}')")
+    return ViewCommand(
+        name, f"open the {page} page", lambda *_: f"app.show_page('{page}')", needs=needs
+    )
 
 
 def _where(_: ClusterView, line: CommandLine) -> str:
     return f"app.walk_key({fsdecode(_one(line.values['keys'], line, 'key'))!r})"
 
 
-def _key_command(name: str, summary: str, shell_option: str) -> ViewCommand:
+def _key_command(name: str, summary: str, shell_option: str, needs: Capability) -> ViewCommand:
     """Return a command that opens a key's page in place of the `kvctl` command `name`."""
 
     def build(_: ClusterView, words: Sequence[str]) -> str:
@@ -360,7 +370,7 @@ def _key_command(name: str, summary: str, shell_option: str) -> ViewCommand:
             hint=f"for {shell_option}, run `kvctl {name}` in a shell",
         )
 
-    return ViewCommand(f"{name} KEY", summary, build)
+    return ViewCommand(f"{name} KEY", summary, build, needs=needs)
 
 
 def _logs(view: ClusterView, nodes: Sequence[str]) -> str:
@@ -426,25 +436,25 @@ COMMANDS: dict[str, DashboardCommand] = {
     ),
     "doctor": _runs("doctor", "", lambda *_: doctor()),
     "where": _runs("where", "keys", _where),
-    "inspect": _key_command("inspect", "watch each node's copy of a key", "--node"),
-    "why": _key_command("why", "watch the history of a key", "--diagram"),
+    "inspect": _key_command(
+        "inspect", "watch each node's copy of a key", "--node", Capability.COPIES
+    ),
+    "why": _key_command("why", "watch the history of a key", "--diagram", Capability.KEY_HISTORY),
     "status": _page_command("status", "nodes"),
     "ring": _page_command("ring", "overview"),
     "gossip": _page_command("gossip", "overview"),
     "watch": _page_command("watch", "overview"),
-    "events": _page_command("events", "timeline"),
-    "faults": _page_command("faults", "timeline"),
+    "events": _page_command("events", "timeline", Capability.EVENTS),
+    "faults": _page_command("faults", "timeline", Capability.EVENTS),
     "metrics": _page_command("metrics", "load"),
-    "logs": ViewCommand("logs [NODE]", "show logs for one node or all nodes", _logs, _node_names),
+    "logs": ViewCommand(
+        "logs [NODE]", "show logs for one node or all nodes", _logs, _node_names, Capability.LOGS
+    ),
     "help": ViewCommand("help", "list key bindings and commands", lambda *_: "app.help"),
     "quit": ViewCommand("quit", "quit and leave the cluster running", lambda *_: "app.quit"),
 }
 
 
-class _Usages:
-    def __iter__(self) -> Iterator[tuple[str, str]]:
-        return (row for command in COMMANDS.values() for row in command.help_rows())
-
-
-USAGES: Iterable[tuple[str, str]] = _Usages()
-"""The usage line and summary of each command. Iterating loads the commands' definitions."""
+def usages(engine: Engine | None = None) -> list[tuple[str, str]]:
+    """Return the usage line and summary of each command that `engine` supports, or of all."""
+    return [row for command in COMMANDS.values() for row in command.help_rows(engine)]

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from kvctl.cli.app import find_command
 from kvctl.cli.parameters import Parameter, RawValues
 from kvctl.cli.parsing import Command
+from kvctl.engine.capabilities import Capability
 from kvctl.text.command_hints import command_arguments, command_line
 from kvctl_node.errors import InvalidRequestError
 
@@ -52,6 +53,13 @@ class Syntax(NamedTuple):
         command, _ = find_command(self.path.split(), {})
         assert isinstance(command, Command)
         return command
+
+    def is_supported(self, engine: Engine | None) -> bool:
+        """Return False if `engine` lacks the capability that the dashboard needs for this."""
+        needs = self.definition.needs
+        if needs is Capability.SETTINGS:  # The dashboard changes only the quorums.
+            needs = Capability.QUORUM_SETTINGS
+        return engine is None or needs is None or needs in engine.capabilities
 
     @property
     def usage(self) -> str:

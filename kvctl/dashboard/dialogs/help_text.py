@@ -1,14 +1,13 @@
-"""The contents of the help dialog: the symbols, the keys, explanations and the commands."""
+"""The contents of the help dialog: what the page shows, its keys, and the commands."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 
 from rich.text import Text
 
-from kvctl.dashboard.actions.commands import USAGES
 from kvctl.dashboard.keymap import GLOBAL_KEYS, REPLAY_KEYS
 from kvctl.dashboard.model.explanations import Explanation
 from kvctl.dashboard.pages.base import Page
@@ -19,11 +18,13 @@ from kvctl.dashboard.widgets.key_hints import Key, key_hints, link_advice
 OTHER_KEYS = (
     Key("O", "", about="Reverse the sort order (or click a column heading)."),
     Key("tab", "", about="Move the focus to the next panel."),
+    Key("ctrl+c", "", about="Copy the text or rows that you have dragged over, or quit."),
     Key("ctrl+p", "", about="Search all pages and commands."),
     Key("ctrl+z", "", about="Suspend the dashboard. Run `fg` to resume it."),
 )
 KEY_WIDTH = 10
-GRID_COLUMNS, GRID_CELL_WIDTH = 4, 17
+INTRODUCTION_SENTENCES = 2
+"""How much of a page's description comes before its symbols and keys."""
 _HEADING_STYLE = f"bold {OK}"
 _CLOSE_WITH = "screen.dismiss"
 EXPLAINED_MAX = 3
@@ -42,45 +43,33 @@ def help_text(
     explanations: Sequence[Explanation] = (),
     *,
     symbols: Sequence[Text] = (),
-    can_act: bool = True,
+    is_offered: Callable[[Key], bool] = lambda key: True,
+    is_replay: bool = False,
     pages: Iterable[Key] = (),
-    commands: Iterable[tuple[str, str]] = USAGES,
+    commands: Iterable[tuple[str, str]] = (),
 ) -> Text:
     """Build the help for `page`, followed by the help common to all pages.
 
-    Clicking a key or a command in the text runs it. Keys that change the cluster are listed only if
-    `can_act` is true. `pages` lists the keys that switch pages, and `commands` the (usage, summary)
-    pairs. The text starts with `symbols`, and with the explanations that say how to end an outage.
+    Clicking a key or a command in the text runs it. `pages` lists the keys that switch pages, and
+    `commands` the (usage, summary) pairs. Advice on how to end an outage comes before the keys.
     """
-    page_keys = [key for key in page.KEYS if can_act or not key.modifies_cluster]
-    overridden = {key.name for key in page.KEYS}
-    global_keys = [
-        key
-        for key in GLOBAL_KEYS
-        if key.name not in overridden and (can_act or not key.modifies_cluster)
-    ]
-    cluster_keys = [key for key in global_keys if key.modifies_cluster]
-    view_keys = [key for key in global_keys if not key.modifies_cluster]
-    text = Text.assemble(("Symbols\n", _HEADING_STYLE))
+    sentences = _SENTENCES.split(page.HELP)
+    text = Text.assemble(("About this page\n", _HEADING_STYLE))
+    text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n")
+    _add_sentences(text, sentences[:INTRODUCTION_SENTENCES])
+    _add_heading(text, "Symbols")
     for line in symbols:
         text.append_text(line).append("\n")
+    if is_replay:
+        text.append("replay bar ", "bold")
+        text.append("╳ fault  ○ outage  ● recovery  + topology change  ! new conflict\n")
     _add_explanations(text, [item for item in explanations if item.has_advice])
-    _add_heading(text, "Keys")
-    text.append_text(_key_grid([*page_keys, *cluster_keys, *view_keys]))
+    for heading, keys in _key_sections(page, pages, is_replay=is_replay):
+        _add_keys(text, heading, list(filter(is_offered, keys)))
     _add_explanations(text, [item for item in explanations if not item.has_advice])
-    _add_keys(text, "Keys on this page", page_keys)
-    _add_keys(text, "Change the cluster", cluster_keys)
-    _add_keys(text, "Navigate", [*view_keys, *OTHER_KEYS])
-    text.append("  To copy text or table rows, drag over them and press Ctrl-C.\n")
-    _add_keys(text, "Pages", list(pages))
-    _add_heading(text, "About this page")
-    text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n")
-    page_help = Text("\n".join(_SENTENCES.split(page.HELP)) + "\n")
-    page_help.highlight_regex(r"\b[A-Z]{3,}\b", "bold")
-    text.append_text(page_help)
-    _add_keys(text, "Replay", REPLAY_KEYS)
-    text.append("  The marks on the replay bar, which you can click to seek:\n")
-    text.append("  ╳ fault  ○ outage  ● recovery  + topology change  ! new conflict\n")
+    if details := sentences[INTRODUCTION_SENTENCES:]:
+        _add_heading(text, "Details")
+        _add_sentences(text, details)
     _add_heading(text, "Commands (press : to enter one)")
     for usage, summary in commands:
         text.append(f"  {usage:<34} ").append(f"{summary}\n", DIM)
@@ -95,16 +84,27 @@ def _add_explanations(text: Text, explanations: Iterable[Explanation]) -> None:
         text.append_text(link_advice(answer, action=_CLOSE_WITH) if has_advice else Text(answer))
 
 
-def _key_grid(keys: Sequence[Key]) -> Text:
-    """List the keys by their short labels, so that they take only a few lines."""
-    text, row = Text(), Text()
-    for key in keys:
-        hint = key_hints((key.name, key.label), action=_CLOSE_WITH)
-        if row.cell_len + hint.cell_len > GRID_COLUMNS * GRID_CELL_WIDTH:
-            text.append_text(row).append("\n")
-            row = Text()
-        row.append_text(hint).pad_right(GRID_CELL_WIDTH - hint.cell_len % GRID_CELL_WIDTH)
-    return text.append_text(row).append("\n")
+def _add_sentences(text: Text, sentences: Sequence[str]) -> None:
+    lines = Text("\n".join(sentences) + "\n")
+    lines.highlight_regex(r"\b[A-Z]{3,}\b", "bold")
+    text.append_text(lines)
+
+
+def _key_sections(
+    page: Page, pages: Iterable[Key], *, is_replay: bool
+) -> Iterator[tuple[str, list[Key]]]:
+    """Yield each heading with its keys. A key appears only with the meaning that has priority."""
+    sections = {
+        "Replay": REPLAY_KEYS if is_replay else (),
+        "Keys on this page": page.KEYS,
+        "Change the cluster": [key for key in GLOBAL_KEYS if key.modifies_cluster],
+        "Navigate": (*GLOBAL_KEYS, *OTHER_KEYS),
+        "Pages": tuple(pages),
+    }
+    listed = set[str]()
+    for heading, keys in sections.items():
+        yield heading, [key for key in keys if key.name not in listed]
+        listed.update(key.name for key in keys)
 
 
 def _add_keys(text: Text, heading: str, keys: Sequence[Key]) -> None:

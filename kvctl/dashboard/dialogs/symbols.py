@@ -1,4 +1,4 @@
-"""The symbols on each page, with which the help begins. A meaning must fit on one line."""
+"""The symbols on each page, which the help explains. A meaning must fit on one line."""
 
 from __future__ import annotations
 

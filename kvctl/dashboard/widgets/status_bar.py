@@ -66,9 +66,9 @@ class StatusBar(WrappedText):
         self.on_resize()
 
     def show_tip(self, tip: str) -> None:
-        """Show a tip on a line of its own, without hiding the outcome of the last action."""
+        """Show a tip on a line of its own. It replaces any other tip, but not an outcome."""
         is_expiring = self._age_s >= MESSAGE_TIMEOUT_S / 2
-        if self.message and not is_expiring:
+        if self.message not in ("", _TIP) and not is_expiring:
             self._tip = tip
             self.on_resize()
         else:
