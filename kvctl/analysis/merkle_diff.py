@@ -99,6 +99,8 @@ class SubtreeDiff(NamedTuple):
 
     number: int
     hashes: tuple[str, str]
+    are_children_empty: bool = False
+    """Whether this is a group or a root without keys, whose hash does not reveal that."""
 
     @property
     def is_equal(self) -> bool:
@@ -107,8 +109,8 @@ class SubtreeDiff(NamedTuple):
 
     @property
     def is_empty(self) -> bool:
-        """Whether this is a range or leaf that has no keys on either node."""
-        return self.hashes == (EMPTY_HASH, EMPTY_HASH)
+        """Whether the subtree has no keys on either node."""
+        return self.are_children_empty or self.hashes == (EMPTY_HASH, EMPTY_HASH)
 
 
 class KeyDiff(NamedTuple):
@@ -117,6 +119,8 @@ class KeyDiff(NamedTuple):
     key: str
     digests: tuple[str | None, str | None]
     clocks: tuple[str | None, str | None]
+    deleted: tuple[bool, bool] = (False, False)
+    """Whether each node has reported that it holds a tombstone."""
 
     @property
     def is_equal(self) -> bool:
@@ -218,7 +222,8 @@ def compare_keys(listings: Sequence[Sequence[KeyRow]]) -> tuple[KeyDiff, ...]:
     for key in sorted(first.keys() | second.keys()):
         row, peer_row = first.get(key), second.get(key)
         digests = (row.digest if row else None, peer_row.digest if peer_row else None)
-        diffs.append(KeyDiff(key, digests, (_format_clock(row), _format_clock(peer_row))))
+        deleted = (bool(row and row.deleted), bool(peer_row and peer_row.deleted))
+        diffs.append(KeyDiff(key, digests, (_format_clock(row), _format_clock(peer_row)), deleted))
     return tuple(sorted(diffs, key=lambda diff: diff.is_equal))
 
 

@@ -15,6 +15,7 @@ from operator import xor
 from typing import Protocol, TypeVar
 
 from kvctl.analysis.merkle_diff import (
+    EMPTY_HASH,
     LevelDiff,
     Pair,
     SubtreeDiff,
@@ -166,6 +167,13 @@ def _fetch_path(
     return (*upper, *lower), ranges
 
 
+def empty_root(pair: Pair, shared_ranges: Iterable[int]) -> str:
+    """Return the root hash that a pair has if its ranges, given in order, contain no keys."""
+    ranges = [SubtreeDiff(number, (EMPTY_HASH, EMPTY_HASH)) for number in shared_ranges]
+    [root] = _derive_level(TreePosition(pair), ranges).children
+    return root.hashes[0]
+
+
 def _derive_level(position: TreePosition, ranges: Sequence[SubtreeDiff]) -> LevelDiff:
     """Compute the root, the groups or the ranges of one group from the hashes of all ranges."""
     members = {
@@ -184,7 +192,7 @@ def _parent_of(children: Sequence[SubtreeDiff], number: int) -> SubtreeDiff:
         hash_children(bytes.fromhex(child.hashes[side]) for child in children).hex()
         for side in (0, 1)
     )
-    return SubtreeDiff(number, (first, second))
+    return SubtreeDiff(number, (first, second), all(child.is_empty for child in children))
 
 
 def _xor(hashes: Iterable[str]) -> str:

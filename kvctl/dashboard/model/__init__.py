@@ -12,6 +12,7 @@
 * `partition_plan`: a network partition that the user is editing.
 * `range_map`: the role of each token range for one node, and the size of the grid that shows them.
 * `rebalance_progress`: how much data remains to be streamed during a topology change.
+* `polled_roots`: the pairs of nodes whose Merkle trees are equal or empty.
 * `repairs`: the running and latest rebuilds, joins and repairs.
 * `ring_walk`: the primary replicas and fallback nodes of a key.
 * `short_keys`: the abbreviation of a key that does not fit.

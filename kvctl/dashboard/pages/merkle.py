@@ -15,6 +15,7 @@ from kvctl.analysis.merkle_diff import Pair, TreeComparison
 from kvctl.dashboard.actions.sample_keys import add_sample_keys, has_few_keys
 from kvctl.dashboard.model.explanations import Explanation, explain_comparison
 from kvctl.dashboard.model.outages import is_down
+from kvctl.dashboard.model.polled_roots import equal_pairs, is_known_empty
 from kvctl.dashboard.model.repairs import as_of_comparison, current_repairs
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
@@ -37,7 +38,9 @@ from kvctl.engine.repair_progress import RepairProgress
 from kvctl_node.errors import StoreError
 
 REPAIRS_SHOWN_MAX = 4
-SAMPLES_OFFER = "A Merkle tree needs dozens of keys to branch; press e to add 100 sample keys"
+SHORT_HEIGHT = 16
+"""The page height up to which only the selected pair is listed, to leave room for its tree."""
+SAMPLES_OFFER = "few keys; press e to add 100 sample keys"
 
 
 class MerklePage(Page):
@@ -82,6 +85,8 @@ class MerklePage(Page):
     MerklePage #repairs { height: auto; }
     MerklePage #pairs { height: auto; max-height: 42%; }
     .-narrow MerklePage #pairs { max-height: 30%; }
+    MerklePage.-short #pairs { max-height: 3; }
+    .-wide MerklePage.-short #pairs, .-vast MerklePage.-short #pairs { max-height: 4; }
     MerklePage #comparison { height: 1fr; }
     MerklePage #comparison:focus-within { border-title-color: $text; }
     MerklePage #tree { height: auto; }
@@ -136,11 +141,19 @@ class MerklePage(Page):
         super().select_cursor_node(table)
         self._follows_repair = False
 
-    def _follow_repair(self, view: ClusterView) -> None:
-        """Move to the pair with the most repair activity. The current pair wins a tie."""
-        if self.pair is not None and self._follows_repair and self.screen.focused is self.table:
-            pairs = (row.key.partition(" ")[::2] for row in self.table.rows)
-            busiest = max((self.pair, *pairs), key=lambda pair: repair_activity(view, pair))
+    def _follow_repair(self, context: RenderContext) -> None:
+        """Move to the pair with the most repair activity, or else to one with something to show.
+
+        The current pair wins a tie, followed by those of the selected node.
+        """
+        view, current, selected = context.view, self.pair, self.selected_node
+
+        def interest(pair: Pair) -> tuple[bool, ...]:
+            has_content = not is_known_empty(view, pair) or needs_attention(context, pair)
+            return (*repair_activity(view, pair), has_content, pair == current, selected in pair)
+
+        if current is not None and self._follows_repair and self.screen.focused is self.table:
+            busiest = max((row.key.partition(" ")[::2] for row in self.table.rows), key=interest)
             if busiest != self.pair:
                 self.table.move_to(" ".join(busiest))
 
@@ -219,15 +232,17 @@ class MerklePage(Page):
     def paint(self, context: RenderContext) -> None:
         """Paint the page with the progress of the moment at which the trees were fetched."""
         self._last_context = context
+        self.set_class(0 < self.size.height <= SHORT_HEIGHT, "-short")
         if (repairs := current_repairs(context.view)) != self._repairs:
             self._repairs = repairs  # Lookups slow down under load, but must keep up with these.
             self.host.request_lookup()
         comparison = self._trees.fresh_comparison(context.view)
         context = replace(context, view=as_of_comparison(context.view, comparison))
         self._paint_repairs(context)
-        rows = pair_rows(context, comparison.roots_match)
+        polled = dict.fromkeys(equal_pairs(context.view), True)
+        rows = pair_rows(context, {**polled, **comparison.roots_match})
         self.table.show(PAIR_COLUMNS, rows, context.empty_message("no node pairs to compare"))
-        self._follow_repair(context.view)
+        self._follow_repair(context)
         remedy = repair_remedy(context, self.cursor_node)
         room = self.app.size.width - len("╭─ node pairs:  ─╮")
         state = with_remedy(convergence_lines(context), remedy, room)

@@ -74,18 +74,26 @@ def has_notes(width: int) -> bool:
 
 
 def tree_lines(
-    levels: Sequence[LevelDiff], expanded: Sequence[int], marks: TreeMarks, width: int
+    levels: Sequence[LevelDiff],
+    expanded: Sequence[int],
+    marks: TreeMarks,
+    width: int,
+    height: int | None = None,
 ) -> list[Text]:
-    """Draw `levels`, which start at the root. `expanded` is the highlighted child on each level."""
+    """Draw `levels`, which start at the root. `expanded` is the highlighted child on each level.
+
+    To fit in `height` lines, the branches are omitted, and then levels, both from the top down.
+    """
     note_width = _NOTE_WIDTH if has_notes(width) else 0
     canvas = max(3, width - _GUTTER_WIDTH - note_width)
     lines: list[Text] = []
+    branch_indexes: list[int] = []
     parent_x = canvas // 2
     for index, diff in enumerate(levels):
         level = diff.position.level
         if level is TreeLevel.KEYS:
-            branch = _branches(parent_x, [0], 0)
-            return [*lines, _gutter(diff, marks) + branch]
+            branch_indexes.append(len(lines))
+            lines.append(_gutter(diff, marks) + _branches(parent_x, [0], 0))
         if not diff.children:
             break
         chosen = diff.child(expanded[index]) if index < len(expanded) else None
@@ -93,6 +101,7 @@ def tree_lines(
         chosen_x = next((x for x, child in placed.items() if child is chosen), parent_x)
         if level is not TreeLevel.ROOT:
             branches = _branches(parent_x, list(placed), chosen_x)
+            branch_indexes.append(len(lines))
             lines.append(Text(" " * _GUTTER_WIDTH) + branches)
         row = _marks_row(placed, chosen, is_selected=marks.selected is level)
         if has_notes(width) and chosen is not None:
@@ -100,14 +109,23 @@ def tree_lines(
             row += Text(child_name(level, chosen.number).ljust(15), DIM) + _hashes(chosen)
         lines.append(_gutter(diff, marks) + row)
         parent_x = chosen_x
-    return lines
+    if height is None or len(lines) <= height:
+        return lines
+    omitted = branch_indexes[: len(lines) - height]
+    return [line for index, line in enumerate(lines) if index not in omitted][-max(1, height) :]
 
 
 def _gutter(diff: LevelDiff, marks: TreeMarks) -> Text:
-    """Return the level's name and how many of its subtrees or keys differ."""
+    """Return the level's name and how many of its subtrees or keys differ, if any do."""
     level, total = diff.position.level, len(diff.children) + len(diff.keys)
     style = f"bold reverse {WARN}" if marks.running is level else "bold"
-    count = f"{diff.differing}/{total}".rjust(_GUTTER_WIDTH - 8)
+    if diff.differing:
+        state = f"{diff.differing}/{total}"
+    elif diff.keys or not all(child.is_empty for child in diff.children):
+        state = "equal"
+    else:
+        state = "empty"
+    count = state.rjust(_GUTTER_WIDTH - 8)
     name = _LEVEL_NAMES[level]
     return Text.assemble(
         (name, style), " " * (6 - len(name)), (count, BAD if diff.differing else DIM), "  "
@@ -187,8 +205,9 @@ def selection_line(diff: LevelDiff, number: int) -> Text:
 
 def convergence_line(ranges: Sequence[SubtreeDiff], width: int) -> Text:
     """Draw all shared ranges in ring order. A cell that covers several differs if any does."""
-    label = f"{sum(child.is_equal for child in ranges)}/{len(ranges)} ranges equal "
-    line = Text(label.rjust(len(f"{len(ranges)}/{len(ranges)} ranges equal ")), "bold")
+    differing, total = sum(not child.is_equal for child in ranges), len(ranges)
+    label = f"{differing}/{total} ranges differ" if differing else f"all {total} ranges equal"
+    line = Text(label.ljust(len(f"{total}/{total} ranges differ ")), "bold")
     cells = min(len(ranges), width - len(line))
     for cell in range(cells):
         covered = ranges[cell * len(ranges) // cells : (cell + 1) * len(ranges) // cells]
@@ -218,7 +237,9 @@ def key_row(diff: KeyDiff) -> Row:
     else:
         cells = [Cell(diff.key, "bold"), Cell(f"{DIFFERS} differs", BAD)]
     style = DIM if diff.is_equal else ""
-    cells += [
-        Cell("missing", BAD) if clock is None else Cell(clock, style) for clock in diff.clocks
-    ]
+    for clock, is_deleted in zip(diff.clocks, diff.deleted, strict=True):
+        if clock is None:
+            cells.append(Cell("missing", BAD))
+        else:
+            cells.append(Cell(f"(deleted) {clock}" if is_deleted else clock, style))
     return Row(f"key {diff.key}", tuple(cells))

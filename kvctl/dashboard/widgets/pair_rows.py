@@ -187,8 +187,7 @@ def _state_cell(
             return Cell("unknown", DIM)
         age_ms = context.now_ms - exchange.last_success_ms
         if age_ms >= RESULT_FRESH_MS or exchange.state == "interrupted":
-            age = _format_since(exchange.last_success_ms, context.now_ms)
-            return Cell(f"stale {age}", DIM)
+            return Cell("unknown", DIM)
         roots_match = not has_unrepaired_keys(exchange)
     elif not roots_match and _may_be_in_flight(context, pair):
         return Cell("in flight", DIM)

@@ -25,10 +25,12 @@ from kvctl.dashboard.widgets.pair_rows import (
     running_level,
     with_last_difference,
 )
-from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line
+from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line, last_size
 
 FRESH_MS = 6000
 """How long fetched hashes count as current. They are normally fetched every second or two."""
+KEY_ROWS_RESERVED = 3
+"""The number of differing keys that take precedence over the tree's branches and notes."""
 
 
 class TreePane(TextPane, can_focus=True):
@@ -212,9 +214,9 @@ class TreeBrowser(Vertical):
             if is_offline:
                 lines += outage_lines(context, target.pair)
             else:
-                lines += self._tree_lines(context, target, tree.size.width)
+                lines = self._tree_lines(context, target, lines, tree.size.width)
         if levels and age_ms > FRESH_MS:
-            title.append(f"  stale: fetched {format_age(age_ms)} ago", f"bold {WARN}")
+            title.append(f"  fetched {format_age(age_ms)} ago", f"bold {WARN}")
         elif levels and levels[0].children:
             title += Text("  ") + merkle_tree.legend()
         self.border_title = escape_line(title)
@@ -227,28 +229,39 @@ class TreeBrowser(Vertical):
         else:
             keys.show((), ())
 
-    def _tree_lines(self, context: RenderContext, target: TreePosition, width: int) -> list[Text]:
-        """Return the tree and the selected subtree's hashes, or the reason why they are missing."""
+    def _tree_lines(
+        self, context: RenderContext, target: TreePosition, summary: list[Text], width: int
+    ) -> list[Text]:
+        """Return the summary, the tree and the selected subtree's hashes, leaving room for keys.
+
+        In a short pane, the notes around the tree give way before its branches do.
+        """
         levels = self.levels
         if not levels:
             is_replay = context.kind is FeedKind.REPLAY
             reason = "recordings do not include Merkle trees" if is_replay else "loading..."
-            return [Text(reason, DIM)]
+            return [*summary, Text(reason, DIM)]
         path = [*target.lineage, *(diff.position for diff in levels[target.level + 1 :])]
         expanded = [position.parent for position in path[1:]]
         marks = merkle_tree.TreeMarks(
             TreeLevel(target.level - 1) if self._has_focus("#tree") else None,
             running_level(latest_exchange(context.view, target.pair)),
         )
-        lines = merkle_tree.tree_lines(levels, expanded, marks, width)
+        last = levels[-1]
+        problems = [Text(last.problem, WARN)] if last.problem else []
+        key_lines = 1 + min(max(1, last.differing), KEY_ROWS_RESERVED) if last.keys else 0
+        height = last_size(self).height - key_lines - len(problems)
+        tree = merkle_tree.tree_lines(levels, expanded, marks, width, height)
+        above: list[Text] = []
+        below: list[Text] = []
         if (ranges := self._comparison.ranges) and merkle_tree.has_notes(width):
-            lines.insert(0, merkle_tree.convergence_line(ranges, width))
+            above.append(merkle_tree.convergence_line(ranges, width))
         if levels[0].children and not merkle_tree.has_notes(width):
             # Name the subtree under the cursor, or else the leaf whose keys are listed.
             index = min(len(levels), len(expanded)) - 1
             if marks.selected is not None:
                 index = min(index, marks.selected)
-            lines.append(merkle_tree.selection_line(levels[index], expanded[index]))
-        if levels[-1].problem:
-            lines.append(Text(levels[-1].problem, WARN))
-        return lines
+            below.append(merkle_tree.selection_line(levels[index], expanded[index]))
+        spare = max(0, height - len(tree))
+        above = [*summary, *above][:spare]
+        return [*above, *tree, *below[: spare - len(above)], *problems]

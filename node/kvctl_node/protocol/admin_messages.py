@@ -315,6 +315,8 @@ class KeyRow(msgspec.Struct, frozen=True, kw_only=True):
     """The version vector in display form, with one entry per node."""
     dots: tuple[tuple[str, int], ...] = ()
     """The dot of each sibling."""
+    deleted: bool = False
+    """Whether the node holds only tombstones. Nodes before release 0.16.0 do not report this."""
 
 
 class KeysAnswer(msgspec.Struct, frozen=True, kw_only=True):

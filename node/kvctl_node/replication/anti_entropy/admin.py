@@ -159,4 +159,5 @@ def _to_key_row(key: bytes, record: Record) -> KeyRow:
         digest=record.digest.hex(),
         clock=tuple(fold_version(stored.context)),
         dots=tuple(fold_dot(sibling.dot, stored.context) for sibling in stored.siblings),
+        deleted=all(sibling.value is None for sibling in stored.siblings),
     )
