@@ -99,6 +99,8 @@ class NodeResponse(msgspec.Struct, frozen=True, tag="answer"):
     """The kvctl version that the node runs, or "" if it matches the observer's."""
     roots: dict[str, str | None] | None = None
     """The Merkle root that the node shares with each peer, or None if the feed did not ask."""
+    hints_dropped: int | None = None
+    """The number of hints that the node has dropped since it started, or None if it is unknown."""
 
 
 class NodeSilent(msgspec.Struct, frozen=True, tag="silent"):

@@ -344,8 +344,28 @@ def _update_hints(
         if history or target in reported:
             row = reported.get(target, HintQueueRow(target=target, count=0))
             history = (*history[-(HISTORY_MAX - 1) :], (response.at_ms, row))
-            hints[response.node, target] = HintQueueView(response.node, history)
+            is_delivered = not row.count and _could_only_deliver(view, response, target)
+            hints[response.node, target] = HintQueueView(response.node, history, is_delivered)
     return hints
+
+
+def _could_only_deliver(view: ClusterView, response: NodeResponse, target: str) -> bool:
+    """Return True if only a delivery can have removed hints for `target` since the previous poll.
+
+    Hints can also be dropped, lost in a wipe, or redirected by a topology change. The event that
+    reports a delivery is logged up to a second later.
+    """
+    before, after = (
+        (poll.hints_dropped, poll.snapshot.nonce, poll.snapshot.generation, poll.snapshot.ring_hash)
+        for poll in (view.nodes[response.node].answer, response)
+    )
+    is_reachable = any(
+        peer.reachable and target in (name, f"@{view.nodes[name].declared.dc}")
+        for name, peer in response.snapshot.peers.items()
+        if name in view.nodes
+    )
+    is_known = response.hints_dropped is not None and response.changes is None
+    return is_known and is_reachable and before == after
 
 
 # ---------------------------------------------------------------- events, operations and scans

@@ -151,6 +151,8 @@ class HintQueueView(msgspec.Struct, frozen=True):
     told: tuple[tuple[int, HintQueueRow], ...]
     """The holder's timestamped reports, oldest first, from the first hint until the queue drains.
     """
+    is_delivered: bool = False
+    """Whether the holder's reports show that a delivery has emptied the queue."""
 
     @property
     def latest(self) -> HintQueueRow:

@@ -339,6 +339,7 @@ def _with_admin_results(response: NodeResponse, replies: Mapping[int, ClientRepl
     return replace(
         response,
         hints=hints.queues if hints else (),
+        hints_dropped=hints.dropped if hints else None,
         repair=repair.pairs if repair else (),
         faults=faults.faults if faults else (),
         operations=traced.operations if traced else (),

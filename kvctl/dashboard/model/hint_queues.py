@@ -58,7 +58,7 @@ def hint_queues(view: ClusterView) -> list[QueueStatus]:
 def _was_delivered(view: ClusterView, queue: HintQueueView) -> bool:
     """Return whether a delivery emptied the queue. Hints can also be dropped, or lost in a wipe."""
     peak_ms, _ = queue.peak
-    return any(
+    return queue.is_delivered or any(
         event.kind == "hint_delivered"
         and event.node == queue.holder
         and event.at_ms >= peak_ms

@@ -109,6 +109,10 @@ class ConflictsPage(Page):
         """The action, key and text of the last edit."""
         self._row_inputs: tuple[object, ...] = ()
         """The inputs of the current rows, kept to avoid rebuilding thousands of rows per paint."""
+        self._rows: list[tuple[Row, int]] = []
+        """Each listed key's row without its age, and the time of its newest sibling or 0."""
+        self._aged_s: int | None = None
+        """The second in which the rows last got their ages."""
         self._failure = ""
         """Why the last scan failed, or "" if it returned a result."""
 
@@ -207,13 +211,16 @@ class ConflictsPage(Page):
             for resolved in self._drafts.keys() - self._keys.keys():
                 del self._drafts[resolved]
             self._divergent = {item.key: item for item in unlisted_divergent_keys(context.view)}
-            at_ms = max(0 if scan is None else scan.at_ms, context.view.divergent_keys.at_ms)
             listed = heapq.merge(self._keys.items(), sorted(self._divergent.items()))
-            rows = [
-                _row(conflict, at_ms, is_marked=conflict.key in self._marked)
+            self._rows = [
+                (_row(conflict, is_marked=conflict.key in self._marked), _newest_ms(conflict))
                 for _, conflict in listed
                 if context.matches(conflict.key)
             ]
+            self._aged_s = None
+        if self._aged_s != context.now_ms // 1000:
+            self._aged_s = context.now_ms // 1000
+            rows = [_with_age(row, written_ms, context.now_ms) for row, written_ms in self._rows]
             reachable = "reachable " if scan and scan.gaps else ""
             empty_message = context.empty_message(f"no {reachable}keys have siblings")
             if scan is None or (self._failure and not scan.keys):
@@ -265,7 +272,11 @@ class ConflictsPage(Page):
     ) -> list[Text]:
         width = self.query_one("#siblings").size.width
         lines = sibling_lines(
-            conflict, self._selected_index(conflict), max(20, width), max(3, height - 1), scan.at_ms
+            conflict,
+            self._selected_index(conflict),
+            max(20, width),
+            max(3, height - 1),
+            context.now_ms,
         )
         footer = Text(f"scanned {format_age(max(0, context.now_ms - scan.at_ms))} ago", DIM)
         if scan.has_more:
@@ -439,9 +450,18 @@ def _is_text(conflict: KeyConflict) -> bool:
     return all(version.type == "value" and version.enc == "utf-8" for version in conflict.versions)
 
 
-def _row(conflict: KeyConflict, at_ms: int, *, is_marked: bool) -> Row:
+def _newest_ms(conflict: KeyConflict) -> int:
     newest = newest_sibling(conflict)
-    newest_ms = 0 if newest is None else newest.written_ms
+    return 0 if newest is None else newest.written_ms
+
+
+def _with_age(row: Row, written_ms: int, now_ms: int) -> Row:
+    *start, values = row.cells
+    age = Cell(format_age(max(0, now_ms - written_ms)) if written_ms else "-", DIM)
+    return Row(row.key, (*start, age, values))
+
+
+def _row(conflict: KeyConflict, *, is_marked: bool) -> Row:
     dots = "  ".join(
         f"{format_dot(version.dot)}={summarize_value(version)}" for version in conflict.versions
     )
@@ -451,7 +471,6 @@ def _row(conflict: KeyConflict, at_ms: int, *, is_marked: bool) -> Row:
             Cell(COUNTED if is_marked else "", OK),
             Cell(conflict.key, "bold"),
             Cell(NOT_MET if conflict.is_divergent else str(len(conflict.versions)), WARN),
-            Cell(format_age(max(0, at_ms - newest_ms)) if newest_ms else "-", DIM),
             Cell(dots),
         ),
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
 from textual.app import ComposeResult
 from textual.containers import Container
 
@@ -86,7 +87,10 @@ class HintsPage(Page):
     def __init__(self) -> None:
         super().__init__()
         self._queues: dict[str, QueueStatus] = {}
-        self._listing: HintedKeys | None = None
+        self._listings: dict[tuple[str, str], HintedKeys] = {}
+        """The keys of the queues in the last lookup, by holder and target."""
+        self._filters_keys = False
+        """Whether the filter applies to keys, because it matches no node."""
         self._key_table = HintedKeyTable(id="hint-keys")
 
     def compose(self) -> ComposeResult:
@@ -126,11 +130,13 @@ class HintsPage(Page):
     # ------------------------------------------------------------ lookups
 
     def lookup(self, view: ClusterView) -> Lookup | None:
-        """List the keys in the selected queue, if it has any and its holder is responding."""
-        queue = self.queue
-        if queue is None or not queue.pending or queue.state == HintState.STALE:
-            return None
-        return lambda reader: reader.hinted_keys(queue.holder, queue.target)
+        """List the keys in the selected queue, or in all queues if the filter applies to keys."""
+        pairs = [
+            (queue.holder, queue.target)
+            for queue in (hint_queues(view) if self._filters_keys else [self.queue])
+            if queue is not None and _is_listable(queue)
+        ]
+        return (lambda reader: [reader.hinted_keys(*pair) for pair in pairs]) if pairs else None
 
     @property
     def awaits_recovery(self) -> bool:
@@ -138,27 +144,23 @@ class HintsPage(Page):
         return True
 
     def receive_lookup(self, result: object) -> None:
-        assert isinstance(result, HintedKeys)
-        self._listing = result
+        assert isinstance(result, list)
+        self._listings = {(listing.holder, listing.target): listing for listing in result}
         self.revision += 1
         self.host.paint()
 
     def on_lookup_failed(self, error: StoreError) -> None:
         """Show the failure in place of the keys, which are no longer known."""
-        if (queue := self.queue) is not None:
-            self.receive_lookup(HintedKeys(queue.holder, queue.target, problem=error.message))
+        pairs = self.host.view.hints
+        self.receive_lookup([HintedKeys(*pair, problem=error.message) for pair in pairs])
 
     def reset_lookups(self) -> None:
-        self._listing = None
+        self._listings = {}
 
     # ------------------------------------------------------------ painting
 
     def paint(self, context: RenderContext) -> None:
-        self._queues = {
-            f"{queue.holder} {queue.target}": queue
-            for queue in hint_queues(context.view)
-            if context.matches(queue.holder, queue.target)
-        }
+        self._queues = {f"{queue.holder} {queue.target}": queue for queue in self._filter(context)}
         trend_width = column_widths(COLUMNS, self.table.size.width)[-1]
         counts = {
             key: [row.count for _, row in queue.history.told][-trend_width:]
@@ -179,6 +181,24 @@ class HintsPage(Page):
         self._paint_keys(context, queue)
         self.query_one(ActivityPane).paint(context)
 
+    def _filter(self, context: RenderContext) -> list[QueueStatus]:
+        """Return the queues whose nodes match the filter, or else those whose keys may match."""
+        queues = hint_queues(context.view)
+        listable = {(queue.holder, queue.target) for queue in queues if _is_listable(queue)}
+        self._listings = {pair: keys for pair, keys in self._listings.items() if pair in listable}
+        names = (*context.view.nodes, *(queue.target for queue in queues))
+        self._filters_keys = context.kind is not FeedKind.REPLAY and not context.matches(*names)
+        if not self._filters_keys:
+            return [queue for queue in queues if context.matches(queue.holder, queue.target)]
+        matching, uncertain = [], []
+        for queue in queues:
+            head, problem = self._keys_of(context, queue)
+            if head is not None and _matching_keys(context, head).keys:
+                matching.append(queue)
+            elif problem or (head is not None and head.count > len(head.keys)):
+                uncertain.append(queue)
+        return matching + uncertain
+
     def _paint_keys(self, context: RenderContext, queue: QueueStatus | None) -> None:
         table = self._key_table
         if queue is None and table.has_focus:
@@ -187,9 +207,12 @@ class HintsPage(Page):
         if queue is None:
             table.paint(None, "")
             return
-        self.hasten_lookup((queue.holder, queue.target, queue.pending))
+        self.hasten_lookup((queue.holder, queue.target, queue.pending, self._filters_keys))
         head, problem = self._keys_of(context, queue)
-        table.paint(head, problem or "none")
+        if head is not None and self._filters_keys:
+            table.paint(_matching_keys(context, head), "none of these keys matches the filter")
+        else:
+            table.paint(head, problem or "none")
         title = f"keys whose writes {queue.target} missed, held by {queue.holder}"
         if head is not None and head.count > len(head.keys):
             title += f" (the first {len(head.keys)}; {head.count - len(head.keys):,} not shown)"
@@ -201,15 +224,13 @@ class HintsPage(Page):
     ) -> tuple[HintKeysAnswer | None, str]:
         """Return the head of the queue, or else the reason why its keys are unknown."""
         if not queue.pending:
-            self._listing = None
             return None, ""
         if context.kind is FeedKind.REPLAY:
             return None, "a recording contains only counts"
         if queue.state == HintState.STALE:
-            self._listing = None
             return None, f"unknown, because {queue.holder} is not responding"
-        listing = self._listing
-        if listing is None or (listing.holder, listing.target) != (queue.holder, queue.target):
+        listing = self._listings.get((queue.holder, queue.target))
+        if listing is None:
             return None, "press Space to unfreeze the display" if context.frozen else "loading..."
         return listing.head, listing.problem
 
@@ -242,6 +263,15 @@ class HintsPage(Page):
         if target in context.view.nodes:
             choices += node_menu_items(context, target)
         return Menu(f"hints for {target}", [summary], choices)
+
+
+def _is_listable(queue: QueueStatus) -> bool:
+    return queue.pending > 0 and queue.state != HintState.STALE
+
+
+def _matching_keys(context: RenderContext, head: HintKeysAnswer) -> HintKeysAnswer:
+    rows = (row for row in head.keys if context.matches(row.key.decode("utf-8", "replace")))
+    return replace(head, keys=tuple(rows))
 
 
 def describe_no_hints(context: RenderContext) -> str:

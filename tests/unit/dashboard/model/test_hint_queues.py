@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.dashboard.model.hint_queues import DELIVERED, EMPTY, hint_queues
 from tests.unit.analysis.cluster_view.scripted_cluster import (
@@ -39,3 +40,23 @@ def test_any_other_event_leaves_the_queue_merely_empty(change: dict[str, object]
     [queue] = hint_queues(view)
     assert queue[:5] == ("n1", "n3", 0, EMPTY if change else DELIVERED, "")
     assert not queue.is_blocked
+
+
+@pytest.mark.parametrize(
+    ("dropped", "change", "state"),
+    [
+        (2, {}, DELIVERED),
+        (3, {}, EMPTY),
+        (2, {"generation": 2}, EMPTY),
+        (2, {"ring_hash": "ab"}, EMPTY),
+        (2, {"peers": {"n3": {"reachable": False}}}, EMPTY),
+    ],
+    ids=str,
+)
+def test_the_polls_can_show_a_delivery_before_its_event(
+    dropped: int, change: dict[str, object], state: str
+) -> None:
+    full = node_response("n1", PEAK_MS, hints=[{"target": "n3", "count": 5}])
+    drained = node_response("n1", PEAK_MS + 1000, **change)
+    polls = replace(full, hints_dropped=2), replace(drained, hints_dropped=dropped)
+    assert [queue.state for queue in hint_queues(view_after(*all_up(), *polls))] == [state]
