@@ -195,6 +195,14 @@ def test_header_shows_the_connection_state_and_unwritable_ranges() -> None:
         assert expected in header_text(context, 160).plain
 
 
+def test_the_header_shortens_a_url_before_the_health() -> None:
+    url = "cassandra://db1.example.com:9042,db2.example.com:9042/shop"
+    view = replace(view_after(*all_up(), no_response("n1", NOW_MS)), cluster=url)
+    context = RenderContext(view, now_ms=NOW_MS, kind=FeedKind.LIVE, read_only=True)
+    for width in range(80, 161):
+        assert "all keys are available" in header_text(context, width, node="10.20.30.40").plain
+
+
 def test_slow_request_duration_fits_its_column() -> None:
     view = view_after(replace(put_observation("cart", NOW_MS), took_ms=1022.3))
     [row] = operation_rows(RenderContext(view, NOW_MS, FeedKind.LIVE), 80)

@@ -87,7 +87,7 @@ def node_menu_items(context: RenderContext, name: str) -> list[MenuItem]:
     if context.view.faults:
         choices.append(MenuItem("H", "heal all faults", ("heal",)))
     if not (context.read_only or isinstance(context.view, SurveyedView)):
-        label = f"set its capacity (now {node.declared.capacity:g})"
+        label = f"set the capacity (now {node.declared.capacity:g})"
         choices.append(MenuItem("a", label, f"app.set_capacity({name!r})"))
     return [
         *choices,

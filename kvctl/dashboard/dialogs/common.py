@@ -217,7 +217,7 @@ class MenuDialog(Popup[MenuItem | None]):
     DEFAULT_CSS = """
     MenuDialog #whole { height: auto; max-height: 50vh; }
     MenuDialog.-reading #whole { max-height: 80vh; }
-    MenuDialog Choices { height: auto; max-height: 60vh; background: $surface; }
+    MenuDialog Choices { height: auto; max-height: 63vh; background: $surface; }
     MenuDialog Choices:focus { background-tint: transparent; }
     MenuDialog Choices > .option-list--option-highlighted,
     MenuDialog Choices:focus > .option-list--option-highlighted {

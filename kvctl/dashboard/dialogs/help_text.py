@@ -26,6 +26,7 @@ KEY_WIDTH = 10
 INTRODUCTION_SENTENCES = 2
 """How much of a page's description comes before its symbols and keys."""
 _HEADING_STYLE = f"bold {OK}"
+_PAGE_KEYS = "Keys on this page"
 _CLOSE_WITH = "screen.dismiss"
 EXPLAINED_MAX = 3
 """The maximum number of explanations, since a partitioned cluster would produce many."""
@@ -57,16 +58,17 @@ def help_text(
     text = Text.assemble(("About this page\n", _HEADING_STYLE))
     text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n")
     _add_sentences(text, sentences[:INTRODUCTION_SENTENCES])
+    _add_explanations(text, [item for item in explanations if item.has_advice])
     _add_heading(text, "Symbols")
     for line in symbols:
         text.append_text(line).append("\n")
     if is_replay:
         text.append("replay bar ", "bold")
         text.append("╳ fault  ○ outage  ● recovery  + topology change  ! new conflict\n")
-    _add_explanations(text, [item for item in explanations if item.has_advice])
     for heading, keys in _key_sections(page, pages, is_replay=is_replay):
         _add_keys(text, heading, list(filter(is_offered, keys)))
-    _add_explanations(text, [item for item in explanations if not item.has_advice])
+        if heading == _PAGE_KEYS:
+            _add_explanations(text, [item for item in explanations if not item.has_advice])
     if details := sentences[INTRODUCTION_SENTENCES:]:
         _add_heading(text, "Details")
         _add_sentences(text, details)
@@ -96,7 +98,7 @@ def _key_sections(
     """Yield each heading with its keys. A key appears only with the meaning that has priority."""
     sections = {
         "Replay": REPLAY_KEYS if is_replay else (),
-        "Keys on this page": page.KEYS,
+        _PAGE_KEYS: page.KEYS,
         "Change the cluster": [key for key in GLOBAL_KEYS if key.modifies_cluster],
         "Navigate": (*GLOBAL_KEYS, *OTHER_KEYS),
         "Pages": tuple(pages),

@@ -79,7 +79,7 @@ class OverviewPage(Page):
             "h",
             "heartbeats",
             "toggle_counters",
-            about="Switch the gossip matrix between states and heartbeat counters.",
+            about="Switch between gossip states and heartbeat counters.",
         ),
         cluster_key("c", "quorum", "", "Change R, W or the quorum mode without a restart."),
     )

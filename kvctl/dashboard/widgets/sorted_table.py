@@ -111,7 +111,7 @@ class SortedTable(FixedTable):
     def on_click(self, event: Click) -> None:
         """Sort by the clicked heading, or reverse the order on a second click."""
         x, y = event.get_content_offset_capture(self)
-        ends = accumulate(width + 1 for width in self.widths)
+        ends = accumulate(width + 1 if width else 0 for width in self.widths)
         x += self.scroll_offset.x
         clicked = (col for col, end in zip(self.columns, ends, strict=True) if x < end)
         column = next(clicked, None) if y == 0 else None

@@ -80,8 +80,13 @@ class StatusBar(WrappedText):
         self.show_message(f"{text}; {message}" if message else text, style, hint, command)
 
     def set_page_key(self, key: str) -> None:
-        """Hide any advice to press `key`, which opens the page that is now on display."""
-        self._page_key = key
+        """Hide any advice to press `key`, which opens the page that is now on display.
+
+        A tip ends here too, because the new page may have advice of its own.
+        """
+        self._page_key, self._tip = key, ""
+        if self.message == _TIP:
+            self.show_message("", sticky=True)
         self.on_resize()
 
     @property

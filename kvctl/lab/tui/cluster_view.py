@@ -182,6 +182,7 @@ def node_observations(cluster: SteppedCluster) -> Iterator[Observation]:
                 *responses,
                 changes=pending_changes,
                 roots=roots[name].roots,
+                hints_dropped=hints[name].dropped,
             )
         else:
             process_state = ProcessStatus.DEAD if host.node is None else ProcessStatus.PAUSED

@@ -283,3 +283,19 @@ def test_the_tip_offers_no_conflict(cluster: FakeCassandra, tmp_path: Path) -> N
         assert "conflict" not in dashboard.notice
 
     run(scenario, cluster, usage_marker=tmp_path / "used")
+
+
+def test_features_that_cassandra_lacks_are_not_offered(cluster: FakeCassandra) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("question_mark")
+        text = dashboard.app.screen.query_one("#help").plain
+        listed = {line.split()[0] for line in text.splitlines() if line.startswith("  ")}
+        assert {"K", "X", "L", "4", "kill", "repair"} <= listed
+        assert listed.isdisjoint({"C", "Z", "3", "6", "clock", "config", "events", "why"})
+        await dashboard.press("escape", "enter")
+        assert "decommission" in dashboard.text and "capacity" not in dashboard.text
+        await dashboard.press("escape", "A")
+        await dashboard.until(lambda: "will move" in dashboard.text)
+        assert "capacity" not in dashboard.text + text
+
+    run(scenario, cluster)

@@ -28,7 +28,7 @@ async def click_for_call(dashboard: Dashboard, text: str, *call: object) -> None
 def test_advice_about_a_node_acts_on_that_node_whichever_is_selected() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.click("? help")
-        assert "Symbols" in next(line for line in dashboard.lines if "│" in line[:3])
+        assert "About this page" in next(line for line in dashboard.lines if "│" in line[:3])
         assert "Press R" not in dashboard.text
         await click_for_call(dashboard, "`:start n2`", "start", "n2")
         await dashboard.observe(no_response("n2", NOW_MS + 1))

@@ -13,7 +13,7 @@ from kvctl.dashboard.feeds.base import STALE_AFTER_MS
 from kvctl.dashboard.feeds.recorder import FeedRecorder
 from kvctl.dashboard.feeds.replay import ReplayFeed, read_recording
 from kvctl.dashboard.keymap import active_keys, global_footer_keys
-from kvctl.dashboard.pages import PAGES
+from kvctl.dashboard.pages import PAGES, UNNUMBERED_PAGES, page_class
 from kvctl.dashboard.pages.conflicts import ConflictsPage
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.widgets.fixed_table import FixedTable
@@ -47,19 +47,19 @@ def test_keys_work_when_pressed_and_when_their_labels_are_clicked() -> None:
         await dashboard.until(lambda: dashboard.app.page.NAME == "hints")
         await click("? help", "#keys")
         await dashboard.until(lambda: isinstance(dashboard.app.screen, HelpDialog))
-        assert "f deliver now" in "".join(dashboard.lines[:9])
+        assert "Deliver the hints" in dashboard.text
         await dashboard.press("escape", "2", "question_mark")
         assert "nodes: node status and" in dashboard.app.screen.query_one("#help").plain
-        await click("K kill", "#help")
+        await click("Crash the", "#help")
         await dashboard.until(lambda: dashboard.cluster.calls == [("kill", "n1")])
 
     run_dashboard(scenario, *all_up())
 
 
-def test_help_starts_with_the_symbols_of_the_current_page() -> None:
+def test_help_starts_with_the_current_page_and_its_symbols() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("question_mark")
-        for text in ("✓ · ✗", "n3 for n1", "28+", "▂ degraded", "n4(2)", "K kill"):
+        for text in ("✓ · ✗", "n3 for n1", "28+", "▂ degraded", "n4(2)", "Keys on this page"):
             assert text in dashboard.text, "the first screen has the symbols and the keys"
         await dashboard.press("escape", "v", "question_mark")
         assert "n5*" in dashboard.text and "n3 for n1" not in dashboard.text
@@ -68,8 +68,8 @@ def test_help_starts_with_the_symbols_of_the_current_page() -> None:
 
 
 def test_help_and_wide_footer_list_every_key_and_symbol() -> None:
-    legend = help_text(OverviewPage()).plain.partition("replay bar")[2]
-    assert all(f"  {symbol}" in legend for symbol, _ in MARKS.values())
+    legend = help_text(OverviewPage(), is_replay=True).plain.partition("replay bar")[2]
+    assert all(f" {symbol} " in legend for symbol, _ in MARKS.values())
     keys = active_keys(ConflictsPage(), can_act=True)
     global_keys = global_footer_keys(can_act=True)
     lines = footer_lines(tuple(PAGES.items()), "conflicts", global_keys, keys, (200, 60))
@@ -111,6 +111,7 @@ def test_filters_are_per_page_and_escape_goes_back_one_step() -> None:
     table_by_page = {"2": "#node-list", "4": "#hint-queues", "5": "#pairs", "1": "#operations"}
 
     async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.observe(node_response("n4", NOW_MS))  # Its hints might match any filter.
         table = dashboard.app.query_one("#nodes", FixedTable)
         await dashboard.press("slash", *"n3")
         assert [row.key for row in table.rows] == ["n3"], "filters apply while typing"
@@ -180,3 +181,23 @@ def test_session_can_be_recorded_and_replayed(tmp_path: Path) -> None:
 
     feed = ReplayFeed(read_recording(path), clock=lambda: 0)
     run_dashboard(replay, feed=feed, read_only=True)
+
+
+@pytest.mark.parametrize("is_replay", [False, True])
+def test_help_lists_each_key_once(is_replay: bool) -> None:
+    for name in (*PAGES.values(), *UNNUMBERED_PAGES):
+        text = help_text(page_class(name)(), is_replay=is_replay)
+        styles = (span.style for span in text.spans if isinstance(span.style, Style))
+        keys = [style.meta["@click"] for style in styles if style.bold and style.meta]
+        assert len(keys) == len(set(keys)) > 30, name
+
+
+def test_only_one_tip_is_shown(tmp_path: Path) -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        assert "tip:" in dashboard.notice
+        dashboard.app.status.show_tip("try slow motion")
+        assert dashboard.notice.count("tip:") == 1 and "slow motion" in dashboard.notice
+        await dashboard.press("5")
+        assert not dashboard.notice
+
+    run_dashboard(scenario, *all_up(), usage_marker=tmp_path / "used")

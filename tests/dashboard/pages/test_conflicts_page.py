@@ -178,3 +178,21 @@ def test_failed_and_partial_scans_are_shown_on_this_page_only_until_they_recover
         assert "no read quorum for" not in dashboard.text and "cart:7" in dashboard.text
 
     run_dashboard(scenario, *busy_cluster(), reader=reader)
+
+
+def test_the_ages_of_siblings_advance_between_scans() -> None:
+    now_ms = [NOW_MS]
+    versions = tuple(
+        replace(version, written_ms=NOW_MS - age_ms)
+        for version, age_ms in zip(CART.versions, (20_000, 30_000), strict=True)
+    )
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("3")
+        await dashboard.look_up()
+        now_ms[0] += 3000
+        await dashboard.settle()
+        assert dashboard.text.count("23s") == 2 and "33s" in dashboard.text
+
+    reader = FakeLookups(replace(CART, versions=versions))
+    run_dashboard(scenario, *busy_cluster(), reader=reader, clock=lambda: now_ms[0])

@@ -30,7 +30,7 @@ from tests.dashboard.dashboard_pilot import (
 )
 from tests.dashboard.pages.readers import CART, sample_events
 from tests.dashboard.scripted_feed import ScriptedFeed
-from tests.unit.analysis.cluster_view.scripted_cluster import put_observation
+from tests.unit.analysis.cluster_view.scripted_cluster import node_response, put_observation
 from tests.unit.analysis.test_copy_table import compare, holds, write
 
 pytestmark = pytest.mark.slow
@@ -67,6 +67,7 @@ def test_every_way_leads_to_the_page_and_escape_returns() -> None:
             await dashboard.press("escape")
             assert dashboard.app.page.NAME == "nodes"
             assert overview.located_key == ("" if (opener, text) in ways else "a")
+        await dashboard.observe(node_response("n4", NOW_MS))  # Its hints might match any filter.
         for page, key in (("2", "I"), ("3", "I"), ("4", "enter")):
             await dashboard.press(page, "slash")
             await dashboard.type(f"zebra{page}")

@@ -24,7 +24,9 @@ from tests.dashboard.dashboard_pilot import (
 from tests.dashboard.pages.readers import exchange_status, merkle_lookups
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
+    NAMES,
     all_up,
+    cluster_observation,
     event,
     no_response,
     node_response,
@@ -47,7 +49,7 @@ def tree_marks(dashboard: Dashboard) -> dict[str, str]:
     return {
         words[0]: f"{words[1]} {''.join(mark for mark in ''.join(words[2:]) if mark in '●✗·')}"
         for words in lines
-        if words[:1] in (["root"], ["groups"], ["ranges"], ["leaves"]) and "/" in words[1]
+        if words[:1] in (["root"], ["groups"], ["ranges"], ["leaves"]) and words[1] != "›"
     }
 
 
@@ -58,7 +60,8 @@ def test_old_exchange_is_never_shown_as_the_current_state(size: tuple[int, int])
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("5")
-        assert pair_cells(dashboard, "n1 n2") == ["stale 60s", "60s ago"]
+        assert pair_cells(dashboard, "n1 n2") == ["unknown", "60s ago"]
+        assert pair_cells(dashboard, "n2 n3")[0] == "equal", "both have reported their roots"
         await dashboard.look_up()
         assert pair_cells(dashboard, "n1 n2") == ["differs", "60s ago"]
         assert "no keys differed; the data has changed since" in dashboard.text
@@ -66,13 +69,17 @@ def test_old_exchange_is_never_shown_as_the_current_state(size: tuple[int, int])
         assert pair_cells(dashboard, "n1 n3") == ["unreachable 45s", "60s ago"]
         assert "unreachable 45s" in dashboard.text and "60s ago" in dashboard.text
 
-        await dashboard.observe(node_response("n5", NOW_MS + 20_000))
-        assert pair_cells(dashboard, "n1 n2")[0] == "stale 60s"
-        assert "stale: fetched 21s ago" in dashboard.text
+        await dashboard.observe(node_response("n1", NOW_MS + 20_000, repair=old, roots={}))
+        assert pair_cells(dashboard, "n1 n2")[0] == "unknown"
+        assert "fetched 21s ago" in dashboard.text
         await dashboard.observe(no_response("n2", NOW_MS + 20_000))
         assert not tree_marks(dashboard) and "n2 is not responding" in dashboard.text
 
-    observations = [*all_up(), node_response("n1", BEGAN_MS + 2000, repair=old)]
+    observations = [
+        cluster_observation(),
+        node_response("n1", BEGAN_MS + 2000, repair=old, roots={}),
+        *(node_response(name, BEGAN_MS + 2000) for name in NAMES[1:]),
+    ]
     run_dashboard(scenario, *observations, reader=merkle_lookups(), size=size)
 
 
@@ -221,7 +228,7 @@ def test_differing_pairs_sort_first_and_can_be_compared_repaired_and_explained()
         await dashboard.look_up()
         assert pairs.cursor_key == "n1 n2"
         await dashboard.press("question_mark")
-        text = " ".join(dashboard.text.replace("│", "").split())
+        text = dashboard.app.screen.query_one("#help").plain
         assert "How do n1 and n2 find the keys that differ?" in text
         assert "Key user:1 (" in text and ") has vector clock " in text
 
@@ -247,3 +254,14 @@ def test_a_pair_shows_its_last_repair_and_a_failed_lookup_replaces_its_tree() ->
 
     observations = [*all_up(), node_response("n1", BEGAN_MS + 2000, repair=[exchange]), repaired]
     run_dashboard(scenario, *observations, reader=reader)
+
+
+@pytest.mark.slow
+def test_a_short_page_keeps_the_differing_key() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.query_one("#bottom").styles.height = 12  # as below a demo's narration
+        await dashboard.press("5")
+        await dashboard.look_up()
+        assert "user:1" in dashboard.text and len(tree_marks(dashboard)) == 4
+
+    run_dashboard(scenario, *all_up(), reader=merkle_lookups(), size=(80, 24))

@@ -79,7 +79,7 @@ def test_table_sorts_by_the_o_key_and_by_heading_clicks() -> None:
         ["n1-n2", "n2-n3", "n2-n10", "n10-n11"],
         ["not run", "7s ago", "failed 9s ago", "10s ago", "2m ago"],
         ["-", "30 keys 7s ago", "1 key 10s ago"],
-        ["equal", "stale 20s", "unreachable 7s", "unreachable >10s"],
+        ["equal", "unknown", "unreachable 7s", "unreachable >10s"],
     ],
 )
 def test_cells_sort_by_value_instead_of_by_text(cells: list[str]) -> None:

@@ -26,6 +26,9 @@ from tests.dashboard.search.sample_keys import (
     write_sample,
 )
 
+JOIN_ROUNDS = 10
+"""The simulated seconds in which a node finishes joining."""
+
 
 class Start(NamedTuple):
     """A cluster's initial state."""
@@ -68,7 +71,8 @@ def _setup_steps(start: Start, samples: Sequence[SampleKey]) -> Iterator[str]:
     """Yield steps that write half of the samples before the fault, and half during it."""
     samples = [sample for sample in samples if sample.is_text and start.has_keys]
     for name in start.added:
-        yield from (f"add {name}", "time 10s")
+        yield f"add {name}"
+        yield from ("settle", "time 1s") * JOIN_ROUNDS
     for sample in samples[1::2]:
         yield from lab_steps(sample)
     yield from (f"crash {node}" for node in start.dead)
