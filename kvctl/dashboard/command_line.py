@@ -18,7 +18,7 @@ from kvctl_node.errors import InvalidRequestError
 
 SHELL_ONLY_COMMANDS = frozenset(
     (
-        *("autoscale", "backup", "bench", "check", "completion", "dashboard", "demo"),
+        *("autoscale", "backup", "batch", "bench", "check", "completion", "dashboard", "demo"),
         *("down", "dump", "exec", "gateway", "lab", "ls", "resolve", "restore", "run", "scan"),
         *("compact", "flush", "nodetool", "reset", "salvage", "schema", "up", "version"),
         *("recover", "update", "wait"),

@@ -121,7 +121,7 @@ def _delete_several(
 
     delete_several.check_arguments(run)
     with run.connect(at, w=options["w"]) as client:
-        delete_several.delete_several(run, client, keys, options)
+        delete_several.delete_several(run, client, keys, {**options, "level": at.level})
     _warn_if_dash(run, keys)
 
 

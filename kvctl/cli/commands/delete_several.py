@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _SINGLE_KEY_OPTIONS = ("context", "if_revision", "if_value", "explain", "trace")
 _OTHER_COMMANDS = {
-    **dict.fromkeys(("node", "nodes"), "run `kvctl node rm NODE` to remove a node"),
+    **dict.fromkeys(("node", "nodes"), "use `kvctl node rm` to remove a node"),
     "cluster": "run `kvctl -c NAME down --purge` to delete a cluster",
 }
 """The hint for each first argument that shows that the user is not deleting keys."""
@@ -47,7 +47,9 @@ def check_arguments(run: Invocation) -> None:
             )
     words = _words_before_separator(run)
     if dash := load_commands(COMMANDS["del"].module)["del"].find_dash(words):
-        raise InvalidRequestError(dash.message, hint=dash.hint)
+        raise InvalidRequestError(  # A warning has already explained the dash.
+            f"ambiguous argument {dash.word!r}", hint="if it is a key, put `--` before the keys"
+        )
     for position, word in enumerate(words):
         hints = _OPTION_NAMES if position else _OPTION_NAMES | _OTHER_COMMANDS
         if hint := hints.get(word.lower()):
@@ -128,7 +130,7 @@ def _report(run: Invocation, keys: Sequence[bytes], errors: dict[bytes, StoreErr
     run.out.record(lambda: document)
     if run.out.is_json:
         run.out.json_line(document)
-    else:
+    elif deleted or unknown:
         for label, listed in (("not deleted", failed), ("outcome unknown", unknown)):
             for key in listed:
                 print_error(f"{label}: {escape_line(key)}")

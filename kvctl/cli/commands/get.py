@@ -50,11 +50,11 @@ def get(
     run: Invocation,
     keys: Annotated[list[bytes], "KEY", "One or more keys to read."],
     *,
-    with_key: Annotated[bool, "Print key<TAB>value even for a single key."] = False,
-    wait_s: Annotated[Seconds | None, "--wait", "Time to wait for the key to exist."] = None,
     r: ReadQuorum = None,
     mode: RequestMode = None,
     via: Via = None,
+    with_key: Annotated[bool, "Print key<TAB>value even for a single key."] = False,
+    wait_s: Annotated[Seconds | None, "--wait", "Time to wait for the key to exist."] = None,
     explain: Annotated[
         bool,
         "Explain on stderr what each replica returned, where it looked, and whether it counted.",

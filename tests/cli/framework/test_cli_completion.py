@@ -252,7 +252,7 @@ FREE_FORM_METAVARS = {
     *("KEY", "K", "VALUE", "V", "PREFIX", "TOKEN", "DOT", "CMD", "CMD...", "DURATION", "P%", "ID"),
     *("URL", "[HOST]:PORT", "POSITION", "VERSION", "LINK", "N", "Z", "DC=K,...", "NODE=X,..."),
     *("NODE=Z,...", "[NAME]", "CLAIM", "FILE", "DIR", "FIELD", "CHAR", "CHARSET", "ARGS..."),
-    *("ELEMENT", "SOLUTION", "KEYSPACE", "TABLE", "TEMPLATE"),
+    *("ELEMENT", "SOLUTION", "KEYSPACE", "TABLE", "TEMPLATE", "OTHER_KEYS"),
 }
 """The metavars of parameters whose values cannot be enumerated."""
 
