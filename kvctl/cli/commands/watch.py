@@ -6,9 +6,11 @@ A watch starts in this order, which leaves no gap (see `kvctl_node.runtime.watch
    has an event. A node that confirms late, or never, counts the writes that it skips.
 2. It opens the event logs at their ends.
 3. With `--initial`, it scans the prefix, and so finds the writes that were acknowledged earlier.
+   Like a backup, the scan assumes that they used at least the cluster's default write quorum.
 
 A value is read after its event, and after the values of all earlier lines or together with them.
-If reads see every acknowledged write, the last line for a key therefore has its final value.
+If reads see every acknowledged write, `now` in a key's last line is therefore its final state. The
+line's `op` is not, because a concurrent put survives a delete.
 """
 
 from __future__ import annotations
@@ -109,7 +111,7 @@ def watch(
             run.out.warn(f"writes may be missed under heavy load: {error.message}")
         timeout_s = CONFIRM_TIMEOUT_S if initial else START_DELAY_MAX_S
         confirmed = notify_nodes(directory, text, timeout_s)
-        feed = stack.enter_context(closing(ChangeFeed(directory, start, for_)))
+        feed = stack.enter_context(closing(ChangeFeed(directory, start, for_, run.out.warn)))
         gaps = stack.enter_context(closing(_MissedWrites(run.out, text)))
         if config.limits.writes_told_per_s:
             _warn_if_running(run, [name for name in config.names if name not in confirmed])
@@ -140,7 +142,7 @@ def _warn_if_running(run: Invocation, unconfirmed: Sequence[str]) -> None:
 
 
 def _print_initial(out: Output, client: Client, prefix: str, *, keys_only: bool) -> None:
-    for page in pages_of(client.scan(prefix, keys_only=keys_only)):
+    for page in pages_of(client.scan(prefix, keys_only=keys_only, complete=True)):
         with out.batched():
             for result in page:
                 show_initial(out, result, keys_only=keys_only)

@@ -19,7 +19,7 @@ from __future__ import annotations
 import re
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from heapq import merge
@@ -65,13 +65,16 @@ class ChangeFeed:
         directory: ClusterDirectory,
         after: dict[str, EventPosition] | None,
         for_s: float | None = None,
+        warn: Callable[[str, str], None] = lambda message, hint: None,
     ) -> None:
         """Open the feed at `after`, or at the end of the logs. It ends `for_s` seconds from now.
 
         Nodes that are absent from `after` are treated as new and read from the start. Raises
         `MissedChangesError` if a node in `after` has left the cluster or lacks the given event.
+        `warn` receives a message and a hint if a node's log starts over.
         """
         self._directory = directory
+        self._warn = warn
         self._logs: dict[str, EventCursor] = {}
         self._dropped: set[str] = set()
         self._departed: dict[str, int] = {}
@@ -120,7 +123,10 @@ class ChangeFeed:
         for event in islice(merge(*queues, key=attrgetter("at_ms")), EVENTS_PER_POLL):
             if not due:
                 return
-            self._logs[event.node].advance()
+            log = self._logs[event.node]
+            if event.seq == 1 and position_of(event) <= position_of(log.last):
+                self._warn(f"{event.node} was reset, so keys may have been erased", RESTART_HINT)
+            log.advance()
             if (remaining := due.pop(event.node, 0) - 1) > 0:
                 due[event.node] = remaining
             if event.kind == "peer_reachable":

@@ -59,10 +59,12 @@ def show_change(out: Output, change: Change, outcome: Outcome | None) -> None:
     elif current is not None and is_stale:
         cause = "may be stale" if current.found else "is stale, or the key has since been deleted"
         out.warn(f"{key} changed, but a read does not include that write; the read {cause}")
+    elif current is not None and change.event.fields["op"] == "del" and _has_tombstone(current):
+        out.warn(f"{key} still exists, because a write was concurrent with its deletion")
     if out.is_json:
         _print_json(out, change, current)
     elif change.event.fields["op"] == "del":
-        _print_text(out, "del", key)  # Any current value was written after this delete.
+        _print_text(out, "del", key)  # Any current value has a line of its own.
     elif outcome is None:
         _print_text(out, "put", key)
     elif current is None or (is_stale and not current.found):
@@ -99,6 +101,10 @@ def _format_values(out: Output, siblings: Sequence[Version]) -> str:
     return "\t".join(
         format_content(out, sibling, terminal=False) for sibling in siblings if not sibling.deleted
     )
+
+
+def _has_tombstone(current: GetResult) -> bool:
+    return any(sibling.deleted for sibling in current.siblings)
 
 
 def _is_overwritten(event: NodeEvent, current: GetResult) -> bool:

@@ -173,3 +173,13 @@ def test_events_that_are_deleted_after_the_deadline_are_a_gap(cluster: EventLogC
     cluster.log("n1").unlink()
     with pytest.raises(MissedChangesError, match="n1"):
         drain(feed)
+
+
+def test_a_reset_causes_a_warning_but_a_restart_does_not(cluster: EventLogCluster) -> None:
+    warn = Mock()
+    with closing(ChangeFeed(cluster.directory, None, warn=warn)) as feed:
+        cluster.append_events("n1", 1, generation=2)
+        assert (drain(feed), warn.call_count) == (["n1:1"], 0)
+        cluster.log("n1").unlink()
+        cluster.append_events("n1", 1)
+        assert (drain(feed), warn.call_count) == (["n1:1"], 1)

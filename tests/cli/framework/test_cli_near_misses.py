@@ -7,6 +7,11 @@ from kvctl.lab.steps.args import StepError, parse_args
 pytestmark = pytest.mark.usefixtures("shop", "store")
 
 
+@pytest.fixture(autouse=True)
+def no_nodes_to_notify(monkeypatch):
+    monkeypatch.setattr("kvctl.cli.commands.watch.notify_nodes", lambda *_: set())
+
+
 @pytest.mark.parametrize(
     ("line", "code", "working"),
     [

@@ -11,13 +11,14 @@ import pytest
 
 import kvctl
 from kvctl.cli.watch.feed import ChangeFeed
+from kvctl.cli.watch.registration import notify_nodes
 from kvctl.dashboard.key_browser.requests import KeyStore
 from kvctl.dashboard.node_queries import Lookups
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, RepairConfig
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 from tests.cluster.data.test_lost_found_checks import Site, value
-from tests.support.waiting import wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 KEYS = ("plain", "siblings")
@@ -157,6 +158,7 @@ def test_why_shows_the_current_state_of_a_key_whose_write_was_not_logged(
     stale: StaleCluster, run: Command
 ) -> None:
     assert "incomplete" not in run("why", "plain").stderr
+    notify_nodes(stale.cluster.directory, "", DEADLINE_S)  # An earlier test ran a watch.
     keys = [f"k{number}" for number in range(300)]
     with stale.client.batch() as batch:
         batch.put_all((key, "loaded") for key in keys)

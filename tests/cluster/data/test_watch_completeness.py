@@ -154,7 +154,10 @@ def test_a_mirror_that_starts_under_load_equals_a_dump(cluster, tmp_path, monkey
         workload.wait_for_rounds(10)
 
     latest = {line["key"]: [version["value"] for version in line["now"]] for line in lines}
-    dumped = {record["key"]: [record["value"]] for record in run("dump", PREFIX).lines}
+    dumped = {
+        record["key"]: [str(record.get("value", record.get("total")))]
+        for record in run("dump", PREFIX).lines
+    }
     assert {key: values for key, values in latest.items() if values} == dumped
 
 
@@ -166,6 +169,7 @@ def test_initial_lines_are_complete_and_do_not_count_as_changes(cluster, monkeyp
     assert msgspec.convert(line, ChangeDocument).initial is True
     assert run("watch", "--initial", "--after", "n1:1:1").code == 2
 
+    monkeypatch.setattr("kvctl.cli.commands.watch.START_DELAY_MAX_S", 0.1)
     cluster.pause("n2")
     cluster.kill("n3")
     warning = run("watch", "--for", "1ms").stderr

@@ -50,6 +50,15 @@ def test_a_read_lacks_only_later_writes_even_across_restarts(cluster):
         assert [write for write in writes if lacks_write(read, write)] == writes[index + 1 :]
 
 
+def test_a_delete_that_leaves_a_sibling_causes_a_warning(cluster, capsys):
+    client = cluster.client
+    context = client.put("d", "a").context
+    client.put("d", "b")
+    client.delete("d", context=context)
+    show_change(Output(None), Change(last_write(cluster, "d"), "", 0), client.get("d"))
+    assert "still exists" in capsys.readouterr().err
+
+
 def test_an_unknown_value_differs_from_an_empty_one(cluster, capsys):
     def show(outcome, format=OutputFormat.PLAIN):
         show_change(Output(format), Change(last_write(cluster, "e"), "", 0), outcome)
