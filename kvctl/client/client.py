@@ -32,7 +32,7 @@ from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.paths import open_cluster
 from kvctl.text.node_names import summarize_list
 from kvctl_node.config import ClusterConfig, QuorumConfig
-from kvctl_node.config.data_centers import Quorum
+from kvctl_node.config.data_centers import ConsistencyLevel, Quorum
 from kvctl_node.errors import ConfigError, InvalidRequestError
 from kvctl_node.protocol.client_messages import (
     ClientDescribe,
@@ -503,3 +503,8 @@ class ExemptClient(Client):
     """A client for kvctl's own use, to which faults on client links do not apply."""
 
     _is_exempt = True
+
+
+def default_level(client: Client) -> ConsistencyLevel:
+    """Return the consistency level of the requests that specify neither a level nor a quorum."""
+    return ConsistencyLevel.parse(client._builder.default_level)

@@ -154,6 +154,7 @@ class RequestBuilder:
         self._default_quorum = 0
         """Wire value of R and W for requests that specify neither a quorum nor a level."""
         self._default_quorum = self.encode_quorum("", None, level)
+        self.default_level = level if level and self._is_multi_dc else config.level
         self._loop = loop
         self._next_id = loop.next_id
         self._cluster_id = config.cluster_id

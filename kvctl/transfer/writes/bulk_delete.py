@@ -53,8 +53,8 @@ def delete_keys(
     def delete_again(keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         assert backpressure is not None
         attempted = [key for key in keys if key in unknown_attempts]
-        # A backlog can fail a blocking repair. If even this read fails, the delete is still sent.
-        for key, read in backpressure.read_replicas(attempted, repair="async").items():
+        # If this read fails, the delete is still sent.
+        for key, read in backpressure.attempt_finder().read_replicas(attempted).items():
             if read.error is None and (context := contexts[key]) is not None:
                 requests = {attempt.request_id for attempt in unknown_attempts[key]}
                 contexts[key] = cover_requests(read.result(), context, requests)

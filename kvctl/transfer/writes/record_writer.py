@@ -20,7 +20,7 @@ from kvctl.transfer.writes.backpressure import BACKPRESSURE_ERRORS, Backpressure
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.outage import OutageDetector, StalledError, join_hints
 from kvctl.transfer.writes.record_writes import RecordWrite
-from kvctl.transfer.writes.unknown_attempt import UnknownAttempt
+from kvctl.transfer.writes.unknown_attempt import AttemptFinder, UnknownAttempt
 from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:
@@ -91,31 +91,35 @@ class RecordWriter:
     def _repeat(self, keys: Sequence[str]) -> dict[str, StoreError]:
         """Store unfinished records again, and return the errors of those that failed."""
         assert self._backpressure is not None
-        for key, read in self._backpressure.read_replicas(keys).items():
+        finder = self._backpressure.attempt_finder()
+
+        def needs_read_quorum(key: str) -> bool:
+            return self.unfinished[key].reads_first or not finder.is_sloppy
+
+        for key, read in finder.read_replicas(keys, needs_read_quorum).items():
             write = self.unfinished[key]
             write.restart()
             try:
-                self._send_again(write, read)
+                if read.error is None or write.unknown_attempts or needs_read_quorum(key):
+                    self._send_again(write, read, finder)
+                else:  # Fallback nodes accept a put, even if no primary replica can be read.
+                    write.send(self.batch, partial(self._on_done, write))
             except StoreError as error:
                 self._fail(write, error)
         return self._await_failures()
 
-    def _send_again(self, write: RecordWrite, read: PendingGet) -> None:
-        assert isinstance(self.batch, Batch) and self._backpressure is not None
+    def _send_again(self, write: RecordWrite, read: PendingGet, finder: AttemptFinder) -> None:
+        assert isinstance(self.batch, Batch)
         current = read.result()
         for attempt in write.unknown_attempts:
             attempt.on_read(current)
         write.may_leave_sibling = not read.is_linearizable and any(
-            self._backpressure.may_have_missed(current, attempt)
-            for attempt in write.unknown_attempts
+            finder.may_have_missed(current, attempt) for attempt in write.unknown_attempts
         )
-        if not write.can_keep(current):
-            write.send_again(self.batch, read, partial(self._on_done, write))
-        elif r := self._backpressure.confirming_quorum(current):
-            on_done = partial(self._on_confirming_read, write)
-            self.batch.get(write.key, r=r, repair="blocking", on_done=on_done)
+        if write.can_keep(current) and (options := finder.confirming_read(current)):
+            self.batch.get(write.key, on_done=partial(self._on_confirming_read, write), **options)
         else:
-            self._succeed(write)
+            write.send_again(self.batch, read, partial(self._on_done, write))
 
     def _on_confirming_read(self, write: RecordWrite, read: Pending) -> None:
         if read.error is None and write.can_keep(read.result()):

@@ -29,6 +29,8 @@ class RecordWrite(ABC):
     """The number of requests that store the record."""
     converts = False
     """Whether the record is a counter that becomes an integer in a linearizable key."""
+    reads_first = True
+    """Whether the first attempt follows a get, and so needs a read quorum even in sloppy mode."""
     acknowledged = 0
     """The number of requests of the current attempt that have succeeded."""
     failed = False
@@ -58,6 +60,8 @@ class RecordWrite(ABC):
 
 class ValueWrite(RecordWrite):
     """A put or a delete for each version of a record."""
+
+    reads_first = False
 
     def __init__(self, number: int, record: LoadedRecord, w: Quorum | None) -> None:
         self.number = number

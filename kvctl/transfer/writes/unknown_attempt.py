@@ -1,11 +1,28 @@
-"""What a bulk operation knows about a request whose outcome is unknown."""
+"""Finding the earlier attempts of a bulk write, whose outcome is unknown.
+
+A retry is a new request, and the earlier attempt may be stored on a single replica. To replace
+that attempt instead of creating a sibling, a caller first reads all replicas (`read_replicas`).
+If that replica has failed in the meantime, the read cannot see the attempt (`may_have_missed`).
+"""
 
 from __future__ import annotations
 
-from kvctl.client import GetResult, Pending
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, TypeVar
+
+from kvctl.client import Client, GetResult, Pending
 from kvctl.client.results import stored_object
 from kvctl_node.causality.backup_restore import restore_tag
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.client_messages import ClientPut
+
+if TYPE_CHECKING:
+    from kvctl.client.operations import GetOptions
+    from kvctl.client.request import PendingGet
+    from kvctl.client.topology import ClusterMap
+    from kvctl.transfer.writes.usable_nodes import UsableNodes
+
+Key = TypeVar("Key", str, bytes)
 
 
 class UnknownAttempt:
@@ -28,3 +45,81 @@ class UnknownAttempt:
             sibling.request == self.request_id or sibling.actor.endswith(tag)
             for sibling in stored_object(result).siblings
         )
+
+
+class AttemptFinder:
+    """The reads that precede one round of retries. Some node must reach a write quorum."""
+
+    def __init__(self, client: Client, nodes: UsableNodes) -> None:
+        self.is_sloppy = nodes.defaults.mode == "sloppy"
+        self._client = client
+        self._nodes = nodes
+        self._topology: ClusterMap | None = None
+
+    def read_replicas(
+        self, keys: Sequence[Key], needs_read_quorum: Callable[[Key], bool] = lambda key: False
+    ) -> dict[Key, PendingGet]:
+        """Read keys from all replicas that can answer, and return the finished reads.
+
+        R starts at N, and drops by at most one for each unreadable node. A read at such an R may
+        be served on either side of a partition, so it counts only if it includes the replicas that
+        answer an ordinary read. If the ordinary read fails, so does a key that needs a read quorum.
+        """
+        n, unreadable = self._nodes.defaults.n, self._nodes.count_unreadable()
+        reads = self._read(keys, n)
+        if not unreadable:
+            return reads
+        keys = [key for key in keys if reads[key].error is not None]
+        reads |= self._read(keys, None)
+        ordinary = {key: _replied(reads[key]) for key in keys if not reads[key].is_linearizable}
+        keys = [key for key in ordinary if ordinary[key] or not needs_read_quorum(key)]
+        for r in reversed(range(max(1, n - unreadable), n)):
+            keys = [key for key in keys if len(_replied(reads[key])) < r]
+            for key, read in self._read(keys, r).items():
+                if _replied(read) > ordinary[key]:
+                    reads[key] = read
+        return reads
+
+    def may_have_missed(self, result: GetResult, attempt: UnknownAttempt) -> bool:
+        """Return whether a read may have missed an attempt.
+
+        A write is stored first on its coordinator, which is normally one of the receivers. A client
+        turns to other nodes only after the running primary replicas, and such a node forwards the
+        write to one of those, or to a fallback node. Raise `StoreError` if no node responds.
+        """
+        receivers, replied = attempt.receivers, set(result.replied)
+        if receivers <= replied:
+            return False
+        self._topology = self._topology or self._client.describe()
+        primaries = set(self._topology.owners_of(result.key))
+        if receivers - attempt.rejected_by <= primaries & replied:
+            return False
+        if primaries & replied != primaries & receivers:
+            return True  # A primary has failed, or has taken over from a fallback node.
+        if primaries <= replied:
+            return not attempt.was_read  # A fallback may have replaced a primary that is back.
+        return not set(self._topology.members) - primaries <= self._nodes.status.keys()
+
+    def confirming_read(self, result: GetResult) -> GetOptions | None:
+        """Return the options of a read that proves that a write quorum holds what it returns.
+
+        A blocking read waits until N - R + 1 replicas hold its result. Return None if it would
+        need more replicas than have replied in `result`, which comes from `read_replicas`.
+        """
+        nodes = self._nodes
+        has_odd_counts = all(count % 2 for count in nodes.dc_replicas.values())
+        if nodes.level is ConsistencyLevel.LOCAL and has_odd_counts:
+            return {"level": "local", "repair": "blocking"}  # N - R + 1 is then a local majority.
+        n, replied = nodes.defaults.n, len(result.replied)
+        r = min(n - nodes.sufficient_replicas + 1, replied)
+        return {"r": r, "repair": "blocking"} if replied >= n - r + 1 else None
+
+    def _read(self, keys: Sequence[Key], r: int | None) -> dict[Key, PendingGet]:
+        """Read keys without blocking repair, which needs more than half of the replicas."""
+        is_linearizable = self._client.is_linearizable
+        with self._client.batch() as batch:
+            return {key: batch.get(key, r=None if is_linearizable(key) else r) for key in keys}
+
+
+def _replied(read: PendingGet) -> set[str]:
+    return set(read.result().replied) if read.error is None else set()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import cycle
+
 from msgspec.structs import asdict, replace
 
 from kvctl.sim.cluster import SimulatedCluster
@@ -19,10 +21,14 @@ PATIENT = TimingConfig(replica_timeout_ms=30_000)
 class PaxosCluster(SimulatedCluster):
     """A cluster without background repair, in which hints are not delivered."""
 
-    def __init__(self, nodes=3, *, quorum=None, timing=None, repair=None, linearizable=("k",)):
-        n = min(nodes, 3)
+    def __init__(
+        self, nodes=3, *, quorum=None, timing=None, repair=None, linearizable=("k",), replicas=None
+    ):
+        """`replicas` has the replication factor of each data center. They alternate by node."""
+        n, dcs = min(nodes, 3), cycle(replicas or [""])
         config = ClusterConfig(
-            nodes=tuple(NodeSpec(f"n{number + 1}") for number in range(nodes)),
+            nodes=tuple(NodeSpec(f"n{number + 1}", dc=next(dcs)) for number in range(nodes)),
+            replicas=replicas or {},
             quorum=quorum or QuorumConfig(n, n // 2 + 1, n // 2 + 1),
             partitions=8,
             cluster_id="virtual",

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from kvctl.sim.driver import Driver
 from kvctl.transfer.formats.reader_types import InputEntry, LoadedRecord
-from kvctl.transfer.writes import backpressure
+from kvctl.transfer.writes import backpressure, usable_nodes
 from kvctl.transfer.writes.backpressure import Backpressure
 from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
@@ -17,16 +17,18 @@ from tests.scenarios.linearizable.helpers import PaxosCluster
 class SlowDisks:
     """A simulated cluster whose nodes have flush backlogs at scheduled times."""
 
-    def __init__(self, monkeypatch, nodes=3, quorum=None):
-        self.cluster = PaxosCluster(nodes, quorum=quorum, linearizable=("lock",))
+    def __init__(self, monkeypatch, nodes=3, quorum=None, *, replicas=None, w=None, level=None):
+        self.cluster = PaxosCluster(nodes, quorum=quorum, linearizable=("lock",), replicas=replicas)
         self.driver = Driver(self.cluster, 0)
-        self.client = self.driver.client("user")
+        self.client = self.driver.client("user", level=level)
+        self.w = w
         self.notices = []
         self.written = []
         self.on_wait = lambda: None
         self._backlogs = {name: [] for name in self.cluster.hosts}
         clock = SimpleNamespace(monotonic=self.driver.monotonic, sleep=self.driver.sleep)
         monkeypatch.setattr(backpressure, "time", clock)
+        monkeypatch.setattr(usable_nodes, "time", clock)
         for name in self.cluster.hosts:
             self._patch_storage(name)
 
@@ -62,14 +64,16 @@ class SlowDisks:
             after_s += duration_s + rng.uniform(0.005, 0.04)
 
     def backpressure(self):
-        return Backpressure(self.client, self.cluster.config, on_wait=self._on_notice)
+        return Backpressure(self.client, self.cluster.config, w=self.w, on_wait=self._on_notice)
 
     def _on_notice(self, notice):
         self.on_wait()
         self.notices.append(notice)
 
     def loader(self, on_rejection=lambda *failure: None):
-        return Loader(LoadTally(on_rejection), in_flight=8, backpressure=self.backpressure())
+        return Loader(
+            LoadTally(on_rejection), in_flight=8, w=self.w, backpressure=self.backpressure()
+        )
 
     def load(self, records, loader=None):
         loader = loader or self.loader()

@@ -1,38 +1,33 @@
-"""Tests of loads, restores and bulk deletes during which nodes have backlogs and also fail.
-
-The rule is that exit code 0 means that each key ends as the input says. To search further seeds,
-run `python -m tests.scenarios.requests.test_bulk_outages FIRST COUNT`.
-"""
+"""Tests of loads, restores and bulk deletes during which nodes have backlogs and also fail."""
 
 import random
-import sys
-import traceback
-from collections import Counter
-from pathlib import Path
-from tempfile import TemporaryDirectory
 from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cli.commands.delete_prefix import PrefixDeletion
-from kvctl.cli.render.load_summary import load_exit_code
-from kvctl.client.results import stored_object
 from kvctl.errors import ExitCode, exit_code_of
-from kvctl.transfer.backup import write_backup
 from kvctl.transfer.formats.reader_types import LoadedRecord
 from kvctl.transfer.restore import Restorer
 from kvctl.transfer.writes.bulk_delete import delete_scanned
+from kvctl.transfer.writes.unknown_attempt import AttemptFinder
 from kvctl_node.causality.dvvset import ValueType
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.peer_messages import ReplicaPut
-from tests.scenarios.requests.slow_disks import SlowDisks, contents, draw_records, plain_records
+from tests.scenarios.requests.bulk_search import (
+    DC_B,
+    TWO_DCS,
+    USUAL_LAYOUTS,
+    Case,
+    back_up_other_cluster,
+    draw_case,
+    expected_after,
+    keys_with_concurrent_tombstones,
+    run_case,
+)
+from tests.scenarios.requests.slow_disks import SlowDisks, contents, plain_records
 
 pytestmark = pytest.mark.slow
-
-RECORDS = 30
-FAULTS = ("none", "down", "kill", "kill", "pause", "partition")
-"""A node that is "down" has failed well before the command starts."""
 
 
 @pytest.fixture
@@ -42,167 +37,96 @@ def disks(monkeypatch):
         yield disks
 
 
-def expected_after(records):
-    return {record.key: sorted(record.versions) for record in records}
-
-
-def prepare_load(disks, rng, directory):
-    """Return a function that runs the command, and the contents that exit code 0 promises."""
-    records = draw_records(rng, RECORDS)
-    earlier = rng.choice([[], records, draw_records(rng, RECORDS)])
-    disks.load(earlier)
-
-    def run():
-        loader = disks.loader()
-        disks.load(records, loader)
-        return load_exit_code(loader.tally)
-
-    return run, expected_after(earlier + records)
-
-
-def back_up_other_cluster(records, directory):
-    with pytest.MonkeyPatch.context() as patch:
-        source = SlowDisks(patch)
-        with source.driver:
-            source.load(records)
-            write_backup(source.client, "source", directory, r="all")
-
-
-def prepare_restore(disks, rng, directory):
-    records = draw_records(rng, RECORDS)
-    back_up_other_cluster(records, directory)
-    saved = expected_after(records)
-    existing = [record for record in draw_records(rng, RECORDS) if record.key in saved]
-    disks.load(rng.choice([[], existing + plain_records(8)]))
-
-    def run():
-        restorer = Restorer(disks.client, Mock(), disks.backpressure())
-        restorer.restore(directory, replace=True)
-        return load_exit_code(restorer.tally)
-
-    return run, saved
-
-
-def prepare_delete(disks, rng, directory):
-    # An indeterminate delete of a lock is not repeated, so few seeds with locks would succeed.
-    has_locks = rng.random() < 0.2
-    disks.load(
-        [record for record in draw_records(rng, RECORDS) if has_locks or "lock" not in record.key]
-    )
-
-    def run():
-        deletion = PrefixDeletion(disks.client, {}, disks.backpressure(), has_contexts=True)
-        deletion.run(disks.client.scan(keys_only=True), Mock())
-        return ExitCode.DONE if deletion.error is None else exit_code_of(deletion.error)
-
-    return run, {}
-
-
-COMMANDS = {"load": prepare_load, "restore": prepare_restore, "delete": prepare_delete}
-
-
-def schedule_fault(disks, rng, fault):
-    """Make one node fail. Return functions that cancel a future fault, and end an active one."""
-    cluster, name = disks.cluster, rng.choice(sorted(disks.cluster.hosts))
-    begin, end = {
-        "none": (Mock(), Mock()),
-        "down": (cluster.kill, cluster.start),
-        "kill": (cluster.kill, cluster.start),
-        "pause": (cluster.pause, cluster.resume),
-        "partition": (lambda name: cluster.isolate([name]), lambda name: cluster.heal()),
-    }[fault]
-    steps = [end, begin]
-
-    def advance_to(remaining):
-        while len(steps) > remaining:
-            steps.pop()(name)
-
-    def cancel():
-        if len(steps) == 2:
-            steps.clear()
-
-    if fault == "down":
-        advance_to(1)
-        cluster.run_for(6)
-    else:
-        after_s = rng.uniform(0, rng.choice([0.02, 0.3]))
-        cluster.time.after(after_s, lambda: advance_to(1))
-        cluster.time.after(after_s + rng.choice([0.05, 3, 1000]), lambda: advance_to(0))
-    return cancel, lambda: advance_to(0)
-
-
-def has_overwrite_without_read_quorum(disks):
-    """Return whether a sloppy quorum acknowledged an overwrite that only one primary had seen.
-
-    Such a write can miss the current version, whichever client sends it.
-    """
-    replies = [put.reply for put in disks.client.remembered if put.overwrites and put.reply]
-    return any(reply.hinted and len(reply.acked) - len(reply.hinted) < 2 for reply in replies)
-
-
-def run_seed(seed, monkeypatch, directory):
-    """Run and check one seed. Return its command, its fault and the exit code."""
-    rng = random.Random(seed)
-    command = rng.choice(["load", "load", "restore", "delete"])
-    fault = rng.choice(FAULTS)
-    nodes, mode = rng.choice([3, 3, 5]), rng.choice(["strict", "sloppy"])
-    disks = SlowDisks(monkeypatch, nodes, QuorumConfig(3, 2, 2, mode))
-    disks.cluster.rules.clear()  # Deliver hints.
-    with disks.driver:
-        run, expected = COMMANDS[command](disks, rng, directory)
-        cancel_fault, end_fault = schedule_fault(disks, rng, fault)
-        disks.add_backlog(rng.sample(sorted(disks.cluster.hosts), nodes - 1), 0, rng.random() / 4)
-        disks.add_random_backlogs(rng)
-        disks.client.remember(100_000)
-        try:
-            code = run()
-        except StoreError as error:
-            code = exit_code_of(error)
-        if code == ExitCode.DONE and not has_overwrite_without_read_quorum(disks):
-            cancel_fault()
-            if fault in ("none", "down", "kill"):  # A write quorum outlives one node.
-                assert contents_without_a_node(disks, rng) == expected
-            end_fault()
-            assert contents(disks.settled_results()) == expected
-            if fault in ("none", "down"):
-                assert not keys_with_concurrent_tombstones(disks)
-    if fault in ("none", "down") and command != "delete":
-        assert code == ExitCode.DONE, "no node has failed during the command"
-    return command, fault, int(code)
-
-
-def keys_with_concurrent_tombstones(disks):
-    """Return the keys for which a write can miss a tombstone, and then conflict with it."""
-    keys = {record.key for record in disks.written if "lock" not in record.key}
-    stored = {key: stored_object(disks.client.get(key, r="all")) for key in sorted(keys)}
-    return [key for key in stored if stored[key].deleted and len(stored[key].siblings) > 1]
-
-
-def contents_without_a_node(disks, rng):
-    """Return the contents as seen without the node that is down, or else without a random one."""
-    cluster = disks.cluster
-    if len(cluster.running()) < len(cluster.hosts):
-        return contents(disks.client.scan())
-    cluster.kill(name := rng.choice(cluster.running()))
-    seen = contents(disks.client.scan())
-    cluster.start(name)
-    return seen
-
-
 @pytest.mark.sample(every=40, ci=[str(seed) for seed in range(1, 12)])
 @pytest.mark.parametrize("seed", range(120))
 def test_exit_code_0_means_that_each_key_ends_as_the_input_says(seed, monkeypatch, tmp_path):
-    run_seed(seed, monkeypatch, tmp_path)
+    rng = random.Random(seed)
+    run_case(draw_case(rng), rng, monkeypatch, tmp_path)
 
 
-@pytest.mark.parametrize("seed", [40236, 41551], ids=["load", "restore"])
-def test_a_first_attempt_on_a_former_fallback_node_stays_indeterminate(seed, monkeypatch, tmp_path):
-    assert run_seed(seed, monkeypatch, tmp_path)[-1] == ExitCode.INDETERMINATE
+@pytest.mark.parametrize(
+    "case",
+    [
+        Case("load", "down", "3 nodes", "strict"),
+        Case("load", "none", "-w 1, one node left", "sloppy"),
+        Case("load", "none", "-w one, one node left", "sloppy"),
+        Case("load", "none", "fallback nodes", "sloppy"),
+        Case("load", "none", "local, other DC down", "strict"),
+        Case("restore", "none", "local, other DC down", "sloppy"),
+        Case("restore", "none", "N=4, two nodes left", "strict"),
+    ],
+    ids=lambda case: f"{case.command}: {case.layout}",
+)
+def test_a_backlog_is_awaited_with_no_more_nodes_than_the_writes_need(case, monkeypatch, tmp_path):
+    code, disks = run_case(case, random.Random(1), monkeypatch, tmp_path)
+    assert code == ExitCode.DONE and disks.notices
 
 
-@pytest.mark.parametrize("seed", [50505, 50670], ids=["load", "restore"])
-def test_a_first_attempt_that_was_forwarded_to_a_primary_is_replaced(seed, monkeypatch, tmp_path):
-    assert run_seed(seed, monkeypatch, tmp_path)[-1] == ExitCode.DONE
+@pytest.mark.parametrize(("mode", "types"), [("strict", ()), ("sloppy", (ValueType.COUNTER,))])
+def test_a_retry_needs_a_read_quorum_if_the_first_attempt_did(monkeypatch, mode, types):
+    disks = SlowDisks(monkeypatch, quorum=QuorumConfig(mode=mode), w=1)
+    with disks.driver:
+        for name in ("n2", "n3"):
+            disks.cluster.kill(name)
+        disks.cluster.run_for(6)
+        disks.add_backlog(["n1"], 0, 1)
+        assert disks.load([LoadedRecord("k", (b"1",), (), types)]) == {"refused": 1}
+        assert disks.notices and not disks.client.get("k", r=1).found
+
+
+def test_a_rejected_record_is_repeated_although_all_of_its_primaries_are_down(monkeypatch):
+    disks = SlowDisks(monkeypatch, nodes=5)
+    with disks.driver:
+        for name in disks.client.describe().owners_of(b"k0"):
+            disks.cluster.kill(name)
+        disks.cluster.run_for(6)
+        disks.add_backlog(disks.cluster.hosts, 0, 1)
+        assert disks.load(plain_records(1)) == {"loaded": 1}
+        assert disks.notices and disks.client.get("k0").value == b"v"
+
+
+def test_a_retry_does_not_read_from_the_larger_side_of_a_partition(monkeypatch):
+    disks = SlowDisks(monkeypatch, 6, QuorumConfig(6, 4, 4), replicas=TWO_DCS, level="local")
+    with disks.driver:
+        disks.cluster.kill("n5")
+        disks.cluster.isolate(DC_B)
+        disks.cluster.run_for(6)
+        disks.client.put("k0", b"old")
+        disks.add_backlog(disks.cluster.hosts, 0, 1)
+        assert disks.load(plain_records(1)) == {"loaded": 1}
+        assert contents(disks.client.scan()) == {"k0": [b"v"]}
+
+
+@pytest.mark.parametrize(
+    ("seed", "command", "is_on_a_primary"),
+    [
+        (40236, "load", False),
+        (41551, "restore", False),
+        (50505, "load", True),
+        (50670, "restore", True),
+    ],
+)
+def test_a_first_attempt_through_another_node_stays_indeterminate_unless_a_primary_holds_it(
+    seed, command, is_on_a_primary, monkeypatch, tmp_path
+):
+    may_have_missed, judged = AttemptFinder.may_have_missed, []
+
+    def record(finder, result, attempt):
+        judged.append((result, attempt.receivers - attempt.rejected_by, attempt.was_read))
+        return may_have_missed(finder, result, attempt)
+
+    monkeypatch.setattr(AttemptFinder, "may_have_missed", record)
+    rng = random.Random(seed)
+    case = draw_case(rng, USUAL_LAYOUTS)
+    code, disks = run_case(case, rng, monkeypatch, tmp_path)
+    ring = disks.cluster.ring
+    assert case.command == command and is_on_a_primary in [
+        was_read
+        for result, receivers, was_read in judged
+        if set(result.replied) == set(ring.owners_of(ring.partition_of(result.key)))
+        and not receivers <= set(result.replied)
+    ], "the seed no longer reaches its situation"
+    assert code == (ExitCode.DONE if is_on_a_primary else ExitCode.INDETERMINATE)
 
 
 def fail_during_wait(disks, name, fault):
@@ -275,17 +199,27 @@ def test_a_restore_is_indeterminate_if_its_first_attempt_is_on_a_dead_node(backu
     assert contents(disks.client.scan()) == {"k0": [b"v"], "k1": [b"v"]}
 
 
-def test_a_restore_keeps_its_first_attempt_only_once_a_write_quorum_holds_it(backup, disks):
+def test_a_restore_repeats_the_deletes_of_the_keys_that_its_backup_lacks(backup, disks):
+    disks.load(plain_records(8))
+    restorer = Restorer(disks.client, Mock(), disks.backpressure())
+    restorer.finish = lambda: disks.add_backlog(["n2", "n3"], 0, 1)
+    assert restorer.restore(backup, replace=True) == 6
+    assert disks.notices and not keys_with_concurrent_tombstones(disks)
+    assert contents(disks.settled_results()) == {"k0": [b"v"], "k1": [b"v"]}
+
+
+def test_a_restore_keeps_its_first_attempt_only_once_a_write_quorum_holds_it(
+    backup, disks, monkeypatch
+):
     disks.add_backlog(["n2", "n3"], 0, 1)
-    backpressure = disks.backpressure()
-    read_replicas, backlogs_s = backpressure.read_replicas, [1]
+    read_replicas, backlogs_s = AttemptFinder.read_replicas, [1]
 
-    def read_during_next_backlog(keys):
+    def read_during_next_backlog(*arguments):
         disks.add_backlog(["n2", "n3"], 0, backlogs_s.pop() if backlogs_s else 0)
-        return read_replicas(keys)
+        return read_replicas(*arguments)
 
-    backpressure.read_replicas = read_during_next_backlog
-    restorer = Restorer(disks.client, Mock(), backpressure)
+    monkeypatch.setattr(AttemptFinder, "read_replicas", read_during_next_backlog)
+    restorer = Restorer(disks.client, Mock(), disks.backpressure())
     restorer.restore(backup, replace=False)
     disks.cluster.kill("n1")
     assert restorer.tally.loaded == 2
@@ -330,32 +264,14 @@ def test_a_repeated_delete_keeps_a_value_that_was_written_since_the_scan(disks):
     assert b"newer" in disks.client.get("k0", r="all").values
 
 
-def test_a_delete_is_repeated_even_if_its_first_attempt_cannot_be_read(disks):
+def test_a_delete_is_repeated_even_if_its_first_attempt_cannot_be_read(disks, monkeypatch):
     disks.load(plain_records(3))
     results = list(disks.client.scan())
     disks.add_backlog(["n2", "n3"], 0, 1)
     backpressure = disks.backpressure()
     failed_read = Mock(error=StoreError("too few replicas"))
-    backpressure.read_replicas = lambda keys, repair: dict.fromkeys(keys, failed_read)
+    monkeypatch.setattr(
+        AttemptFinder, "read_replicas", lambda _, keys: dict.fromkeys(keys, failed_read)
+    )
     assert delete_scanned(disks.client, results, backpressure=backpressure) == 3
     assert disks.settled_results() == []
-
-
-def search(seeds):
-    """Run the seeds, print those that fail and a count of each outcome, and return an exit code."""
-    outcomes, has_failed = Counter(), False
-    for seed in seeds:
-        with pytest.MonkeyPatch.context() as patch, TemporaryDirectory() as scratch:
-            try:
-                outcomes[run_seed(seed, patch, Path(scratch))] += 1
-            except (AssertionError, StoreError):
-                has_failed = True
-                print(f"seed {seed}: {traceback.format_exc(limit=-1)}", flush=True)
-    for (command, fault, code), count in sorted(outcomes.items()):
-        print(f"{command}, fault {fault}, exit code {code}: {count}")
-    return int(has_failed)
-
-
-if __name__ == "__main__":
-    first, count = map(int, sys.argv[1:])
-    sys.exit(search(range(first, first + count)))

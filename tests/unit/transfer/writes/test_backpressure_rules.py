@@ -6,23 +6,19 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvctl.transfer.writes import backpressure, bulk_delete
-from kvctl.transfer.writes.backpressure import (
-    NOTICE_INTERVAL_S,
-    SILENT_NODE_SKIP_S,
-    STATUS_TIMEOUT_S,
-    WAIT_MAX_S,
-    Backpressure,
-)
+from kvctl.transfer.writes import backpressure, bulk_delete, usable_nodes
+from kvctl.transfer.writes.backpressure import NOTICE_INTERVAL_S, WAIT_MAX_S, Backpressure
 from kvctl.transfer.writes.bulk_delete import delete_scanned
+from kvctl.transfer.writes.usable_nodes import SILENT_NODE_SKIP_S, STATUS_TIMEOUT_S
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import (
     IndeterminateError,
     InvalidRequestError,
     OverloadedError,
     UnavailableError,
 )
-from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot, StorageStats
+from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot, QuorumSnapshot, StorageStats
 
 REJECTED, UNKNOWN = OverloadedError("rejected"), IndeterminateError("unknown")
 
@@ -33,11 +29,12 @@ class Nodes:
     usual_in_flight = 8
 
     def __init__(self):
-        self.config = ClusterConfig(nodes=tuple(NodeSpec(f"n{n}") for n in range(1, 6)))
+        specs = (NodeSpec(f"n{n}", dc=dc) for n, dc in enumerate("ababa", 1))
+        self.config = ClusterConfig(nodes=tuple(specs))
         self.now_s = 1000.0
         self.backlog_ends_s = {}
         self.down, self.cut_off, self.full, self.rebuilding = set(), set(), set(), set()
-        self.replicas = {}
+        self.replicas, self.level = {}, "quorum"
         self.polled, self.notices, self.windows, self.requests = [], [], [], []
         self.answers = lambda key, options: True
 
@@ -70,6 +67,7 @@ class Nodes:
             storage=storage,
             peers=peers,
             replicas=self.replicas,
+            quorum=QuorumSnapshot(n=sum(self.replicas.values()) or 3),
             rebuilding="wiped" if name in self.rebuilding else "",
         )
 
@@ -86,7 +84,10 @@ class Nodes:
     def _request(self, key, **options):
         self.requests.append((key, options))
         error = None if self.answers(key, options) else OverloadedError(repr(key))
-        return SimpleNamespace(key=key, error=error)
+        result = SimpleNamespace(replied=self.config.names[: options.get("r") or 2])
+        return SimpleNamespace(
+            key=key, error=error, is_linearizable=self.is_linearizable(key), result=lambda: result
+        )
 
     def add_backlog(self, duration_s, name="n1"):
         self.backlog_ends_s[name] = self.now_s + duration_s
@@ -103,10 +104,12 @@ class Nodes:
         return not waiting.repeat({"k": REJECTED}, self.succeed)
 
     def while_repeating(self, call, **options):
-        """Return the result of `call(backpressure)`, made where a caller would write again."""
+        """Return the result of `call(finder)`, made where a caller would write again."""
         waiting, results = self.backpressure(**options), []
         self.add_backlog(1)
-        waiting.repeat({"k": REJECTED}, lambda keys: results.append(call(waiting)) or {})
+        waiting.repeat(
+            {"k": REJECTED}, lambda keys: results.append(call(waiting.attempt_finder())) or {}
+        )
         return results[0]
 
 
@@ -114,6 +117,10 @@ class Nodes:
 def nodes(monkeypatch):
     nodes = Nodes()
     monkeypatch.setattr(backpressure, "time", nodes)
+    monkeypatch.setattr(usable_nodes, "time", nodes)
+    monkeypatch.setattr(
+        usable_nodes, "default_level", lambda _: ConsistencyLevel.parse(nodes.level)
+    )
     monkeypatch.setattr(backpressure, "POLL_INTERVAL_S", 1)
     return nodes
 
@@ -190,12 +197,19 @@ def test_a_silent_node_is_polled_only_now_and_then(nodes):
 
 
 @pytest.mark.parametrize(
-    ("w", "replicas", "needed"),
-    [(None, {}, 2), (1, {}, 1), (3, {}, 3), (None, {"a": 1, "b": 4}, 1), (None, {"a": 5}, 3)],
+    ("w", "level", "needed"),
+    [
+        *((w, None, needed) for w, needed in {None: 2, 1: 1, 3: 3, "one": 1, "all": 3}.items()),
+        (None, "quorum", 2),
+        (None, "local", 3),
+        (None, "each", 4),
+        (1, "each", 1),
+    ],
 )
 @pytest.mark.parametrize("fault", ["down", "cut_off", "full"])
-def test_a_write_is_repeated_only_if_a_write_quorum_can_store_it(nodes, w, replicas, needed, fault):
-    nodes.replicas = replicas
+def test_a_write_is_repeated_only_if_a_write_quorum_can_store_it(nodes, w, level, needed, fault):
+    if level:
+        nodes.replicas, nodes.level = {"a": 3, "b": 2}, level
     for usable in range(1, 5):
         setattr(nodes, fault, set(nodes.config.names[usable:]))
         nodes.add_backlog(1)
@@ -212,23 +226,22 @@ def test_the_backlog_of_a_node_that_cannot_flush_is_not_awaited(nodes):
     ("fault", "names", "w", "quorums"),
     [
         ("down", [], 1, [3]),
-        ("down", ["n2"], 1, [3, 2]),
-        ("rebuilding", ["n2"], 1, [3, 2]),
-        ("cut_off", ["n2"], 1, [3, 2, 1]),
-        ("down", ["n2", "n3"], 1, [3, 2, 1]),
-        ("down", ["n2", "n3"], 2, [3, 2]),
-        ("down", ["n2"], 4, [3]),
+        ("down", ["n2"], 1, [3, None, 2]),
+        ("rebuilding", ["n2"], 1, [3, None, 2]),
+        ("cut_off", ["n2"], 1, [3, None, 2, 1]),
+        ("cut_off", ["n2"], 2, [3, None, 2]),
+        ("down", ["n2", "n3"], 2, [3, None, 2, 1]),
     ],
 )
 def test_a_read_leaves_out_only_the_replicas_that_may_be_absent(nodes, fault, names, w, quorums):
     setattr(nodes, fault, set(names))
     nodes.answers = lambda key, options: key != "k"
-    reads = nodes.while_repeating(lambda waiting: waiting.read_replicas(["a", "lock", "k"]), w=w)
+    reads = nodes.while_repeating(lambda finder: finder.read_replicas(["a", "lock", "k"]), w=w)
     assert {key: read.key for key, read in reads.items()} == {"a": "a", "lock": "lock", "k": "k"}
     assert nodes.requests == [
-        ("a", {"r": 3, "repair": "blocking"}),
-        ("lock", {}),
-        *(("k", {"r": r, "repair": "blocking"}) for r in quorums),
+        ("a", {"r": 3}),
+        ("lock", {"r": None}),
+        *(("k", {"r": r}) for r in quorums),
     ]
 
 
@@ -253,7 +266,7 @@ def test_a_read_may_miss_a_write_unless_it_includes_the_coordinator(
     nodes.add_backlog(1, "n2")
     result = SimpleNamespace(key=b"k", replied=replied.split())
     attempt = SimpleNamespace(receivers=set(receivers.split()), rejected_by=set(), was_read=True)
-    missed = nodes.while_repeating(lambda waiting: waiting.may_have_missed(result, attempt))
+    missed = nodes.while_repeating(lambda finder: finder.may_have_missed(result, attempt))
     assert missed == expected
 
 
@@ -262,15 +275,32 @@ def test_a_write_that_no_primary_holds_may_be_on_a_fallback(nodes):
     primaries = {"n1", "n2", "n3"}
     result = SimpleNamespace(key=b"k", replied=primaries)
     attempt = SimpleNamespace(receivers={*primaries, "n4"}, rejected_by=primaries, was_read=False)
-    assert nodes.while_repeating(lambda waiting: waiting.may_have_missed(result, attempt))
+    assert nodes.while_repeating(lambda finder: finder.may_have_missed(result, attempt))
 
 
 @pytest.mark.parametrize(
-    ("w", "replies", "r"), [(1, 3, None), (2, 3, 2), (2, 2, None), (3, 3, 1), (3, 2, 1)]
+    ("w", "replies", "r"),
+    [(1, 3, 3), (1, 2, 2), (1, 1, None), (2, 3, 2), (2, 2, 2), (3, 3, 1), (3, 2, None)],
 )
 def test_a_second_read_confirms_that_a_write_quorum_holds_a_result(nodes, w, replies, r):
     result = SimpleNamespace(replied=nodes.config.names[:replies])
-    assert nodes.while_repeating(lambda waiting: waiting.confirming_quorum(result), w=w) == r
+    options = nodes.while_repeating(lambda finder: finder.confirming_read(result), w=w)
+    assert options == (r and {"r": r, "repair": "blocking"})
+
+
+@pytest.mark.parametrize(
+    ("level", "replicas", "quorum"),
+    [
+        ("local", {"a": 3, "b": 1}, {"level": "local"}),
+        ("local", {"a": 3, "b": 2}, {"r": 1}),
+        ("each", {"a": 3, "b": 3}, {"r": 2}),
+    ],
+)
+def test_a_confirming_read_covers_the_majorities_of_a_level(nodes, level, replicas, quorum):
+    nodes.level, nodes.replicas = level, replicas
+    result = SimpleNamespace(replied=nodes.config.names)
+    options = nodes.while_repeating(lambda finder: finder.confirming_read(result))
+    assert options == {**quorum, "repair": "blocking"}
 
 
 def scanned(key, revision=0):
