@@ -48,6 +48,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from enum import Enum, auto
 from itertools import chain
 from operator import attrgetter
 
@@ -105,6 +106,19 @@ MERGED_BYTES_MAX = 4 * 1024 * 1024
 _position_of = attrgetter("partition", "key")
 
 
+class _Phase(Enum):
+    """The round whose responses a scan is waiting for."""
+
+    STRAYS = auto()
+    """The extra round of a complete scan, which reads the fallback nodes. `RECORDS` follows."""
+    RECORDS = auto()
+    """Every node sends its records. The round repeats if a larger limit would fill the page."""
+    DIGESTS = auto()
+    """One replica sends each range, and the others its hash. If all match, the page is complete."""
+    UNMATCHED = auto()
+    """The round after `DIGESTS` that reads the ranges for which a hash did not suffice."""
+
+
 class ScanCoordinator(RequestCoordinator):
     """Coordinator for one page of a scan. It can run on any node."""
 
@@ -121,8 +135,7 @@ class ScanCoordinator(RequestCoordinator):
         self._pages: dict[str, ReplicaScanReply] = {}
         """The latest response of each node. Every round starts at the same position."""
         self._waiting: set[str] = set()
-        self._is_reading_strays = self._reads_strays_first
-        self._uses_digests = self._is_comparing_hashes = False
+        self._phase = _Phase.STRAYS if self._reads_strays_first else _Phase.RECORDS
         self._earlier_pages: list[tuple[str, ReplicaScanReply]] = []
         """The first-round responses that a second round adds to. They do not count toward R."""
         self._missed_strays: set[str] = set()
@@ -142,7 +155,7 @@ class ScanCoordinator(RequestCoordinator):
             return
         nodes = here.liveness.filter_reachable(self._nodes_to_query(here.ring.map.members))
         if self._may_use_digests(now):
-            self._uses_digests = self._is_comparing_hashes = True
+            self._phase = _Phase.DIGESTS
             self._query_digests(assign_hashes(here.ring, (here.name, *nodes), self._ranges), now)
         else:
             self._query(nodes, now)
@@ -184,7 +197,7 @@ class ScanCoordinator(RequestCoordinator):
             self._replica_limit,
             self.deadline_ms,
             request.conflicts_only,
-            self._is_reading_strays,
+            self._phase is _Phase.STRAYS,
             request.keys_only,
             skip_corrupt=request.partial and not request.complete,
             stop_partition=request.stop_partition,
@@ -231,7 +244,8 @@ class ScanCoordinator(RequestCoordinator):
     def _begin_main_round(self, now: Instant) -> None:
         """Query the nodes that reported their strays."""
         here = self.here
-        pages, self._pages, self._is_reading_strays = self._pages, {}, False
+        self._phase = _Phase.RECORDS
+        pages, self._pages = self._pages, {}
         self._earlier_pages = list(pages.items())
         self._missed_strays = set(here.ring.map.members) - pages.keys()
         self._renew_round(now)
@@ -240,12 +254,12 @@ class ScanCoordinator(RequestCoordinator):
     def _compare_hashes(self, now: Instant) -> None:
         """Finish the page, after reading the omitted ranges for which a hash does not suffice."""
         here = self.here
-        self._is_comparing_hashes = False
         unmatched = find_unmatched(self._pages, self._horizon())
         if not unmatched:
             here.digest_backoff.on_match()
-            self._check_progress(now)
+            self._finish_page(now, may_retry=False)
             return
+        self._phase = _Phase.UNMATCHED
         self._earlier_pages = [(node, self._pages.pop(node)) for node in unmatched]
         self._renew_round(now)
         hash_only = {
@@ -266,14 +280,19 @@ class ScanCoordinator(RequestCoordinator):
     def _check_progress(self, now: Instant, *, may_retry: bool = True) -> None:
         if self._waiting or self.done:
             return
-        if self._is_reading_strays:
-            self._begin_main_round(now)
-            return
-        if self._is_comparing_hashes:
-            self._compare_hashes(now)
-            return
-        if self._uses_digests and self._earlier_pages:
-            self.here.digest_backoff.on_second_round(self._started, now)
+        match self._phase:
+            case _Phase.STRAYS:
+                self._begin_main_round(now)
+            case _Phase.RECORDS:
+                self._finish_page(now, may_retry=may_retry)
+            case _Phase.DIGESTS:
+                self._compare_hashes(now)
+            case _Phase.UNMATCHED:
+                self.here.digest_backoff.on_second_round(self._started, now)
+                self._finish_page(now, may_retry=False)
+
+    def _finish_page(self, now: Instant, *, may_retry: bool) -> None:
+        """Respond or fail. With `may_retry`, read a sparse page again with a larger limit."""
         entries, horizon = self._merged_page(self._horizon())
         short = None if self._request.partial else next(self._ranges_without_quorum(horizon), None)
         if short is not None:
@@ -312,7 +331,7 @@ class ScanCoordinator(RequestCoordinator):
 
     def _nodes_to_retry(self) -> list[str]:
         """Return the nodes whose responses a much larger limit would extend."""
-        if self._uses_digests or 2 * self._replica_limit > self._replica_limit_max:
+        if 2 * self._replica_limit > self._replica_limit_max:
             return []
         return [
             node
@@ -344,7 +363,7 @@ class ScanCoordinator(RequestCoordinator):
         The second round of a digest read does not repeat the ranges that the first one covered.
         """
         unproven = {node: set(page.unproven) for node, page in self._pages.items()}
-        if self._uses_digests:
+        if self._phase is _Phase.UNMATCHED:
             for node, page in self._earlier_pages:
                 if node in unproven:
                     unproven[node].update(page.unproven)
