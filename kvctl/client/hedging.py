@@ -2,8 +2,12 @@
 
 A get that has waited `HEDGE_AFTER_S` is also sent to a second node in the same data center, once,
 and the first success completes it. Both reads have the same options and run during the same call,
-so either result is valid. A failed hedge changes nothing. Writes are never hedged, and neither is a
-traced read: its trace follows one request ID, and is usually meant to explain the delay.
+so either result is valid. Writes are never hedged, and neither is a traced read: its trace follows
+one request ID, and is usually meant to explain the delay.
+
+A failed hedge never fails the read, but uses up its only hedge. If the second node reports that the
+value is too large for the read's share of the window, the read also gives up its first attempt, and
+waits for room (`read_window`).
 
 Hedging must not add load to a cluster that is slow everywhere. A client that knows the topology
 hedges only while another node is known to respond promptly (`slow_nodes`), and every client has a

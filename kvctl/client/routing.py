@@ -5,10 +5,29 @@ topology and picks a random member. A long-lived client routes a write to the ke
 replica, and a read to the least busy one. Consecutive reads are batched into one frame where
 possible, because per-frame overhead dominates the cost of a read.
 
-A slow node (paused, or busy with a flush) accumulates requests until it holds nearly all of them.
-Requests therefore move from a congested replica to the least busy one. Overwrites do not move: two
-overwrites of a key through one node leave one value, but through two nodes they might leave
-siblings. They do bypass a node that has stopped making progress, within the limits of `detours`.
+The client judges each node in five ways, and several can apply at once:
+
+    STATE      BEGINS WHEN                  EFFECT                       ENDS WHEN
+    silent     a request times out, or is   It is the last resort for    it answers a data request
+               reset (`connection`)         every request.               or probe in time, or it
+                                                                         may have restarted
+    stopping   it says so in a rejection    It gets no requests. Its     its channel closes
+               (`replies`)                  queued ones are rerouted.
+    outpaced   it keeps a request waiting,  Its overdue gets also go to  no comparison confirms it
+               and a peer passes a health   a second node (`hedging`).   for twice `INTERVAL_S`
+               check (`slow_nodes`)
+    slow       it is outpaced, and passes   New gets and writes prefer   it passes a check in time,
+               none of its own checks       another replica in its data  or the verdict expires
+               (`slow_nodes`)               center (`detours`).          (`VERDICT_LIFETIME_S`)
+    congested  it owes far more responses   Writes whose order does not  it is below the threshold
+               than the least busy node     matter go to the least busy  at the next count
+               (`update_congestion`)        replica.
+
+Only the first two make a connection unhealthy, and only they move a linearizable key.
+
+A node that is paused, or busy with a flush, accumulates requests until it holds nearly all of them.
+Even so, congestion does not move overwrites: two overwrites of a key through one node leave one
+value, but through two nodes they might leave siblings.
 
 With several data centers, the client prefers its own, and uses a remote node only if no local one
 can serve the request. The exception is a `local` put that got no response, which is retried only in

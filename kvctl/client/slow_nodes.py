@@ -28,8 +28,8 @@ before the call returns. A gap discards a running comparison, because the node m
 suspended along with the client. The exception is a comparison whose request has failed, since a
 blocking caller that gives up early is never running when the result is due.
 
-All of this runs in the sweep, and costs nothing per request. Unlike a silent node (`connection`), a
-slow one is still healthy. Only `detours` and `hedging` act on the results.
+All of this runs in the sweep, every 0.05 s, and costs nothing per request. `routing` compares slow
+and outpaced nodes with the other states of a node.
 """
 
 from __future__ import annotations
@@ -48,24 +48,41 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.client_messages import HEALTH_CHECK_PREFIX, ClientGet, ClientPut, GetDone
 
 AGE_MIN_S = 0.03
-"""Younger requests are ignored."""
+"""Younger requests are ignored, because a healthy node nearly always has some in flight."""
 STALL_S = 0.045
-"""A comparison starts when a node's oldest request has been the same for this long (one sweep)."""
+"""A comparison starts when a node's oldest request has been the same for this long. This is just
+under one sweep, so that two consecutive sweeps always suffice.
+"""
 PROMPT_S = 0.1
-"""A peer must pass its check within this time, and the suspect gets at least as long."""
+"""A peer must pass its check within this time, and the suspect gets at least as long. Two sweeps
+are far longer than a healthy read, yet give a verdict by about the time that a hedge is due.
+"""
 SLOW_FACTOR = 3
-"""The suspect also gets this multiple of the time that the fastest peer took."""
+"""The suspect also gets this multiple of the time that the fastest peer took, so that on a busy
+machine a node is not bypassed for being slightly slower than its peers.
+"""
 PEERS_MAX = 2
+"""The peers in a comparison. One prompt peer suffices, and a second allows for a slow first one."""
 REPLICA_SETS_MAX = 6
 """The number of checks for a suspect. With N=3, they cover all replica sets of up to five nodes."""
 INTERVAL_S = 0.2
-"""The pause after a comparison that had a prompt peer, if a request is still waiting."""
+"""The pause after a comparison that had a prompt peer, if a request is still waiting. It limits the
+checks that queue up at a slow node, but also delays the return to one that has recovered. A node
+stays outpaced for twice as long, which covers the pause and the next comparison.
+"""
 BACKOFF_MIN_S, BACKOFF_MAX_S = 0.025, 2.0
-"""The range of the pause after any other comparison. It doubles each time."""
+"""The range of the pause after any other comparison. It starts below one sweep, because the peers
+may have been late only once, and doubles so that checks add little load to a slow cluster.
+"""
 VERDICT_LIFETIME_S = 2.0
-"""A gap of more than `PROMPT_S` between sweeps does not count, since it can hide a prompt peer."""
+"""How long a node stays slow without new evidence. This spans several comparisons, so that an
+inconclusive one does not move keys back and forth. A gap of more than `PROMPT_S` between sweeps
+does not count, since it can hide a prompt peer.
+"""
 SWEEP_GAP_MAX_S = 0.15
-"""After a longer gap between two sweeps, the client starts measuring again."""
+"""After a longer gap between two sweeps, the client starts measuring again. A busy client can miss
+a sweep or two, but one that misses more was idle or suspended.
+"""
 CHECK_DEADLINE_MS = 1000
 """The time for which a node works on a health check. It allows for a client's clock being off."""
 IN_FLIGHT_LIMIT_MIN = 64
