@@ -115,10 +115,10 @@ def load(
             _preview(run, file, options, preview)
             return ExitCode.DONE
         reporter, in_flight = LoadReporter(run), in_flight or client.usual_in_flight
+        loader: Loader
         if isinstance(client, StoreClient):
-            loader: Loader = ExternalLoader(
-                client, reporter.on_rejection, in_flight=in_flight, merge=merge
-            )
+            loader = ExternalLoader(client, reporter.on_rejection, in_flight=in_flight, merge=merge)
+            stack.callback(loader.warn_about_merges, run.out)
         else:
             backpressure = backpressure_for(run, client, w)
             tally = LoadTally(reporter.on_rejection)

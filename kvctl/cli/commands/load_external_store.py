@@ -11,16 +11,16 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX, LoadVerifier
-from kvctl.cli.merge_command import run_merge_command
+from kvctl.cli.merge_command import PIPEFAIL_HINT, run_merge_command
 from kvctl.client.results import encode_value
 from kvctl.schemas.data import DefinitionDocument
 from kvctl.stores.base import encode_key
 from kvctl.stores.client_adapter import THREADS_MAX, StorePending, connect_external
 from kvctl.stores.target import RequestOptions
-from kvctl.terminal.output import Table, escape_line
+from kvctl.terminal.output import Output, Table, escape_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import pluralize
-from kvctl.transfer.formats.reader_types import LoadedRecord, pack_expiry
+from kvctl.transfer.formats.reader_types import LoadedRecord, pack_expiry, quote_text
 from kvctl.transfer.writes.load_tally import LoadTally, OnRejection
 from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.outage import OutageDetector
@@ -137,6 +137,9 @@ class ExternalLoader(Loader):
         """Create a loader. `merge` is a shell command that merges siblings into one value."""
         self._client = client
         self._merge = merge
+        self._suspect_merges = 0
+        """The number of merges in which an early stage of the command may have failed."""
+        self._first_suspect_merge = ""
         self._verifier = LoadVerifier()
         tally = _VerifiedTally(on_rejection, self._verifier)
         super().__init__(tally, in_flight=in_flight, outage=_ExternalOutageDetector(in_flight))
@@ -181,4 +184,22 @@ class ExternalLoader(Loader):
         documents = (
             {"value": text, "enc": enc, "deleted": deleted} for deleted, text, enc in values
         )
-        return run_merge_command(record.key, documents, self._merge)
+        problems: list[str] = []
+        merged = run_merge_command(record.key, documents, self._merge, problems.append)
+        if problems and not self._suspect_merges:
+            self._first_suspect_merge = (
+                f"for key {quote_text(record.key)}, it {problems[0]}, and the merged value is "
+                f"{quote_text(merged.decode(errors='replace'))}"
+            )
+        self._suspect_merges += bool(problems)
+        return merged
+
+    def warn_about_merges(self, out: Output) -> None:
+        """Print one warning for all merges whose command may have failed without saying so."""
+        if self._suspect_merges:
+            records = pluralize(self._suspect_merges, "record")
+            out.warn(
+                f"used the merge command's output for {records}, although it may have failed: "
+                f"{self._first_suspect_merge}",
+                hint=PIPEFAIL_HINT,
+            )
