@@ -97,6 +97,7 @@ _CLIENT_CODE = (
     "transfer/writes/record_writer.py",
     "transfer/writes/record_writes.py",
     "transfer/writes/unknown_attempt.py",
+    "transfer/writes/usable_nodes.py",
     "transfer/restore.py",
 )
 """The code that writes or deletes data, retries a request, or decides an exit code or a verdict."""
