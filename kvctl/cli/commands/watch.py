@@ -89,9 +89,9 @@ def watch(
     changes from before the deadline are printed, even if that takes longer.
 
     Examples:
-      kvctl watch                           print changes until Ctrl-C
-      kvctl watch user: --initial -o jsonl  print a prefix's keys, then its changes
-      kvctl watch job:1 --limit 1 --for 1m  wait up to a minute for a change
+      kvctl watch                            print changes until Ctrl-C
+      kvctl watch user: --initial -o jsonl   print the keys, then their changes
+      kvctl watch job:1 --limit 1 --for 1m   wait up to a minute for a change
     """
     if initial and after is not None:
         raise InvalidRequestError(
