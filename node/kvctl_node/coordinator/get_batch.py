@@ -23,7 +23,7 @@ from kvctl_node.coordinator.replica_plan import ReplicaPlanner
 from kvctl_node.coordinator.validation import RequestValidator, record_too_large
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Instant, Record
-from kvctl_node.protocol.client_messages import ClientGet, GetDone
+from kvctl_node.protocol.client_messages import ClientGet, GetDone, RepairMode
 from kvctl_node.protocol.peer_messages import ObjectGet, ReplicaGets, ReplicaSame
 from kvctl_node.replication.replica.local_replica import NO_RECORD
 
@@ -104,6 +104,8 @@ class GetBatcher(NamedTuple):
         unreachable, or if the local record is corrupt or its absence proves nothing. A get whose
         record exceeds its `bytes_max` is rejected. The caller must ensure that local records are
         authoritative (`ReplicaAuthority.all_authoritative`).
+
+        A get without read repair can be batched, because only a detached get ever repairs.
         """
         here, table, validate = self.here, self.table, self.validator.validate
         read, partition_of = here.storage.get, here.ring.map.partition_of
@@ -119,7 +121,8 @@ class GetBatcher(NamedTuple):
             if (
                 request.deadline_ms >= min_deadline_ms
                 and request.r in batchable_r
-                and not (request.mode or request.repair or request.explain or request.lists)
+                and (not request.repair or request.repair == RepairMode.NONE)
+                and not (request.mode or request.explain or request.lists)
                 and validate(request, now) is None
             ):
                 partition = partition_of(key)

@@ -31,6 +31,12 @@ def test_large_values_are_read_in_groups_and_in_order(cluster, monkeypatch):
     assert [bytes(read.value[0] for read in group) for group in groups] == [b"aba", b"cd", b"ea"]
 
 
+def test_batched_reads_leave_a_stale_replica_stale(cluster):
+    [reads] = read_values(cluster.client, ["k", *map(str, range(100))])
+    assert set(reads[0].values) == {b"a", b"b"}
+    assert not cluster.is_repaired()
+
+
 def test_old_nodes_get_ordinary_reads(cluster, monkeypatch):
     reject_as_old_node(monkeypatch, "n1", "n2", "n3", "n4")
     [[read]] = read_values(cluster.client, ["k"])
