@@ -162,10 +162,13 @@ class Parameter:
         self.kind = get_args(kind)[0] if NoneType in get_args(kind) else kind
         if kind == Quorum | None:
             self.kind = Quorum
+        self._origin = get_origin(self.kind)
+        self.is_required = default is Signature.empty
+        self.is_variadic = self._origin in (list, tuple)
         self.flags = [] if is_argument else flags or [f"--{name.strip('_').replace('_', '-')}"]
         """The option's flags, such as `-r`. Empty for a positional argument."""
         self.choices: Sequence[str] = ()
-        if get_origin(self.kind) is Literal:
+        if self._origin is Literal:
             self.choices = get_args(self.kind)
         elif isinstance(self.kind, EnumType):
             self.choices = tuple(self.kind)
@@ -190,17 +193,9 @@ class Parameter:
     def __str__(self) -> str:
         return max(self.flags, key=len, default=self.metavar.strip("[].,"))
 
-    @property
-    def is_required(self) -> bool:
-        return self.default is Signature.empty
-
-    @property
-    def is_variadic(self) -> bool:
-        return get_origin(self.kind) in (list, tuple)
-
     def repetition_warning(self, words: Sequence[str]) -> str:
         """Return a warning if `parse` ignores values that select data or nodes, or else ""."""
-        takes_many = get_origin(self.kind) in (list, tuple, dict)
+        takes_many = self._origin in (list, tuple, dict)
         if takes_many or str(self) not in SELECTING_OPTIONS or len(set(words)) < 2:
             return ""
         return f"{self} was given {len(words)} times, but only the last value is used"
@@ -213,15 +208,15 @@ class Parameter:
             raise InvalidRequestError(
                 f"{self} must not be empty", hint="check for an unset shell variable"
             )
-        if get_origin(self.kind) is tuple:
+        if self._origin is tuple:
             return tuple(split_list(words))
-        if get_origin(self.kind) is dict:
+        if self._origin is dict:
             kind = get_args(self.kind)[1]
             pairs = parse_assignments(words, label=str(self), example=self.metavar)
             return {
                 name: self._parse_value(text, kind, f"{self} for {name}") for name, text in pairs
             }
-        if get_origin(self.kind) is list:
+        if self._origin is list:
             return [self._parse_value(text, get_args(self.kind)[0], str(self)) for text in words]
         return self._parse_value(words[-1], self.kind, str(self))
 
