@@ -96,9 +96,16 @@ def get(
         "r": r, "mode": mode, "level": at.level, "repair": repair, "via": via, "explain": explain,
     }  # fmt: skip
     # JSON output has `failover_dc`, and a note would precede the error document of a missing key.
-    with run.connect(at, r=r, note_failovers=not run.out.is_json) as client:
-        results = _read_keys(run, client, keys, options, trace=trace, wait_s=wait_s)
-        return _show_results(run, keys, results, is_only_key=len(keys) == 1 and not with_key)
+    connect = partial(run.connect, at, r=r, note_failovers=not run.out.is_json)
+    is_only_key = len(keys) == 1 and not with_key
+    if wait_s is not None:
+        from kvctl.cli.commands.get_wait import wait_for_key  # noqa: PLC0415 - only for --wait
+
+        result = wait_for_key(run, connect, keys[0], options, wait_s)
+        return _show_results(run, keys, iter([result]), is_only_key=is_only_key)
+    with connect() as client:
+        results = _read_keys(run, client, keys, options, trace)
+        return _show_results(run, keys, results, is_only_key=is_only_key)
 
 
 def _read_keys(
@@ -106,17 +113,11 @@ def _read_keys(
     client: KeyValueClient,
     keys: list[bytes],
     options: GetOptions,
-    *,
     trace: Path | None,
-    wait_s: float | None,
 ) -> Iterator[GetResult]:
     """Yield the result of each key in order. A trace covers only one request at a time."""
     explain = options["explain"]
-    if wait_s is not None:
-        from kvctl.cli.commands.get_wait import wait_for_key  # noqa: PLC0415 - only for --wait
-
-        yield wait_for_key(run, client, keys[0], options, wait_s)
-    elif explain or trace is not None:
+    if explain or trace is not None:
         for key in keys:
             read = partial(client.get, key, **options)
             with maybe_trace(run, client, trace, explain=explain) as traced:

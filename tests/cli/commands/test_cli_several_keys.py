@@ -10,7 +10,8 @@ import pytest
 from kvctl.cli.commands import delete_several
 from kvctl.cli.commands.schema import build_schema
 from kvctl.client import Client, ordered_reads
-from kvctl.errors import ExitCode
+from kvctl.client.client import simulated_connect
+from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl_node.errors import IndeterminateError, UnavailableError
 from tests.cli.cli_run import Command
 from tests.support.simulated_store import SimulatedStore
@@ -68,7 +69,8 @@ def test_get_waits_until_the_key_exists(kvctl: Command, simulated: SimulatedStor
 def test_get_waits_through_an_outage(kvctl: Command, simulated: SimulatedStore) -> None:
     simulated.client.put("k", "")
     outcomes = [UnavailableError("no quorum"), simulated.client.get("k")]
-    with mock.patch.object(Client, "get", side_effect=outcomes):
+    connect = mock.Mock(side_effect=[ClusterUnreachableError("not running"), simulated.client])
+    with simulated_connect.holding(connect), mock.patch.object(Client, "get", side_effect=outcomes):
         assert kvctl("get", "k", "--wait", "1m") == (0, b"", "")
 
 
