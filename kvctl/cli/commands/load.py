@@ -105,8 +105,7 @@ def load(
     with ExitStack() as stack:
         if not dry_run:
             stream, size = _open_input(file, stack)
-        client = connect(run, target, at, w=w)
-        stack.enter_context(client)
+        client = stack.enter_context(connect(run, target, at, w=w))
         if isinstance(client, StoreClient):
             ensure_schema(run, client, dry_run=dry_run)
         if dry_run:
