@@ -59,7 +59,11 @@ _CLIENT_CODE = (
     "cli/commands/conflicts.py",
     "cli/commands/resolve.py",
     "cli/commands/delete_prefix.py",
+    "cli/commands/delete_several.py",
+    "cli/commands/batch.py",
+    "cli/commands/batch_line.py",
     "cli/commands/get.py",
+    "cli/commands/get_wait.py",
     "cli/commands/incr.py",
     "cli/commands/load.py",
     "cli/commands/dump.py",
@@ -104,7 +108,7 @@ _CLIENT_CODE = (
 _CLIENT_TESTS = [
     *(
         f"tests/cli/commands/test_cli_{name}.py"
-        for name in ("check", "data", "scripting", "writes")
+        for name in ("batch", "check", "data", "scripting", "several_keys", "writes")
     ),
     *(
         f"tests/cli/commands/test_cli_{name}.py"
