@@ -227,6 +227,7 @@ def test_a_line_cannot_run_a_program(
     line: str,
 ) -> None:
     monkeypatch.chdir(tmp_path)
+    monkeypatch.delattr("os.execvpe")  # Otherwise, a regression would replace the test process.
     simulated.client.put("k", "v")
     simulated.write_siblings("cart", b"eggs", b"milk")
     Path("records.jsonl").write_bytes(kvctl("dump").stdout)
