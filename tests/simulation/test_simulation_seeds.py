@@ -11,11 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from kvctl_node.coordinator import put
 from tests.simulation.gossip_scaling import measure
 from tests.simulation.options import FOCUSES, MODES, Fault, Transfer, draw_options
 from tests.simulation.seeds import format_report, run_options
 from tests.simulation.tiny_limits import CONSTANTS, SETTINGS, modules_with
 from tests.simulation.world.keys import Kind
+from tests.support.probes import OUTDATED_SEED, probe
 
 ROOT = Path(__file__).parents[2]
 
@@ -39,8 +41,15 @@ def test_search_finds_no_violation_and_injects_every_fault() -> None:
 
 
 @pytest.mark.ci
-def test_an_overwrite_that_waits_for_a_successor_until_its_deadline_blames_no_replica() -> None:
+def test_an_overwrite_that_waits_for_a_successor_until_its_deadline_blames_no_replica(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def is_repeating_rounds(coordinator: put.PutCoordinator, _: object) -> bool:
+        return coordinator._state is put._SUPERSEDING and bool(coordinator.id & put.ROUND_BITS)
+
+    deadlines = probe(monkeypatch, put.PutCoordinator, "on_deadline", is_repeating_rounds)
     assert run_options(draw_options(16100773)).violation is None
+    assert deadlines, OUTDATED_SEED
 
 
 @pytest.mark.long

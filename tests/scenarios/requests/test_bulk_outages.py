@@ -26,6 +26,7 @@ from tests.scenarios.requests.bulk_search import (
     run_case,
 )
 from tests.scenarios.requests.slow_disks import SlowDisks, contents, plain_records
+from tests.support.probes import OUTDATED_SEED
 
 pytestmark = pytest.mark.slow
 
@@ -125,7 +126,7 @@ def test_a_first_attempt_through_another_node_stays_indeterminate_unless_a_prima
         for result, receivers, was_read in judged
         if set(result.replied) == set(ring.owners_of(ring.partition_of(result.key)))
         and not receivers <= set(result.replied)
-    ], "the seed no longer reaches its situation"
+    ], OUTDATED_SEED
     assert code == (ExitCode.DONE if is_on_a_primary else ExitCode.INDETERMINATE)
 
 

@@ -9,15 +9,16 @@ from collections import Counter
 
 import pytest
 
+from kvctl_node.consensus.paxos import Acceptor
 from tests.simulation.consensus import directed_schedules as schedules
 from tests.simulation.consensus import mutants
 from tests.simulation.consensus.directed_schedules import Schedule
 from tests.simulation.consensus.mutants import Mutant
 from tests.simulation.consensus.nemesis import run_consensus_seed
 from tests.simulation.consensus.oracle import ConsensusViolation
+from tests.support.probes import OUTDATED_SEED, probe
 
-SEEDS = (*range(40), 50091)
-"""In the last seed, a node with a new disk receives an older topology before the current one."""
+SEEDS = range(40)
 CAUGHT_BY: dict[Mutant, Schedule] = {
     mutants.accepted_documents_ignored: schedules.proposer_crashes_before_announcing_decision,
     mutants.promises_in_memory_only: schedules.crash_between_promise_and_accept,
@@ -55,6 +56,12 @@ def test_directed_schedule_catches_mutant(mistake: Mutant, monkeypatch: pytest.M
 @pytest.mark.parametrize("seed", SEEDS)
 def test_seed_violates_no_invariant(seed: int) -> None:
     assert run_consensus_seed(seed).violation == ""
+
+
+def test_a_new_disk_may_receive_an_older_topology_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    older = probe(monkeypatch, Acceptor, "advance", lambda self, epoch: epoch < self.vote.epoch)
+    assert run_consensus_seed(103).violation == ""
+    assert older, OUTDATED_SEED
 
 
 def test_seeds_exercise_topology_changes_and_disk_faults() -> None:

@@ -6,9 +6,11 @@ import pytest
 
 from kvctl.client import slow_nodes
 from kvctl.client.slow_nodes import SlowNodeDetector
+from tests.simulation.slow_nodes import situations
 from tests.simulation.slow_nodes.properties import find_violations
 from tests.simulation.slow_nodes.run import Run
 from tests.simulation.slow_nodes.scenario import VICTIM, Scenario, draw_scenario
+from tests.support.probes import OUTDATED_SEED
 
 pytestmark = pytest.mark.slow
 
@@ -47,16 +49,20 @@ def test_client_that_cancels_its_gets_leaves_a_paused_node(interface, cancel_aft
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
-    "seed",
+    ("seed", "situation"),
     [
-        pytest.param(301443, id="older attempts time out after a recovery"),
-        pytest.param(301903, id="an older fence expires after a recovery"),
-        pytest.param(300705, id="a hedge ends the call before the verdict"),
-        pytest.param(400424, id="a write follows the newest unanswered one"),
-        pytest.param(500921, id="a batch does not wait for a topology refresh"),
+        (301443, situations.older_attempt_times_out_after_a_recovery),
+        (301903, situations.older_fence_expires_after_a_recovery),
+        (300705, situations.hedge_is_due_before_the_verdict),
+        (400424, situations.unanswered_writes_of_a_key_are_at_different_nodes),
+        (500921, situations.batch_starts_during_a_topology_refresh),
     ],
 )
-def test_seed_that_once_failed(seed):
+def test_seed_that_once_failed(seed, situation):
+    with pytest.MonkeyPatch.context() as patch:  # Leave out the run without detours.
+        occurrences = situation(patch)
+        Run(draw_scenario(seed)).observe()
+    assert occurrences, OUTDATED_SEED
     assert not find_violations(draw_scenario(seed))
 
 
