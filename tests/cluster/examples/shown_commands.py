@@ -49,6 +49,7 @@ _PORTS = ("6380", "8080")
 _EXTRA_OPTIONS = {
     "kvctl check ": " --rate 100 --seed 5",
     "kvctl check set ": " --nodes 3 --time 6s",  # The README's check runs at full size.
+    "kvctl demo ": " </dev/null",  # On a terminal, the closing question waits for Enter.
     "kvctl bench ": " --time 300ms --keys 1000",
 }
 """Options to append, by command prefix. If an option is repeated, the last value wins."""
