@@ -235,7 +235,7 @@ def search(way, place, store, **options):
         test()
 
 
-@pytest.mark.sample("queue-test", "queue-before", ci="all")
+@pytest.mark.sample("queue-test", "queue-before", "simple_queue-before", "loop-before", ci="all")
 @pytest.mark.parametrize(("way", "place", "result"), CELLS)
 def test_no_way_passes_silently_or_reaches_the_server(server, way, place, result):
     with way():  # Import any library before the search, or else skip the test.
@@ -265,7 +265,6 @@ def test_a_connection_from_before_the_test_sends_nothing_for_a_run(server, libra
         call(client.aclose if is_async else client.close)
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize("create", [queue.Queue, queue.SimpleQueue])
 def test_work_that_outlasts_the_search_does_not_reach_the_server(server, create):
     def count_later():
@@ -281,7 +280,6 @@ def test_work_that_outlasts_the_search_does_not_reach_the_server(server, create)
     assert server.connections == 0
 
 
-@pytest.mark.ci
 def test_a_timer_that_outlasts_the_search_does_not_reach_the_server(server):
     async def count_later():
         await asyncio.sleep(0.1)
