@@ -339,6 +339,7 @@ class FixedTable(ScrollView, can_focus=True):
             message = stabilize_width(self._empty_message) if y == 1 and not self.rows else ""
             may_quote_data = "'" in message  # Quoted data must not become a clickable command.
             text = Text(message) if may_quote_data else link_advice(message)
+            text.truncate(offset_x + self.size.width, overflow="ellipsis")
             strip = Strip(text.render(self.app.console)).apply_style(Style(dim=True))
         strip = self._mark_cut_cells(strip, fill)
         return strip.crop_extend(offset_x, offset_x + self.size.width, fill).apply_style(base)
