@@ -45,6 +45,8 @@ class ScriptCommand(NamedTuple):
     words: list[str]
     operator: str = ""
     """The first unquoted shell operator, such as `;` or `>`, if there is one."""
+    is_terminated: bool = True
+    """Whether a newline ends the command."""
 
 
 class ScriptReader:
@@ -108,7 +110,8 @@ class ScriptReader:
             else:
                 words.append(bytearray(self._read_text(token)))
                 is_in_word = True
-        return ScriptCommand([os.fsdecode(bytes(word)) for word in words], operator)
+        decoded = [os.fsdecode(bytes(word)) for word in words]
+        return ScriptCommand(decoded, operator, self._line.endswith(b"\n"))
 
     def _read_text(self, token: re.Match[bytes]) -> bytes:
         """Return the literal text that a token stands for, or that it opens if it is a quote."""

@@ -12,7 +12,7 @@ from kvctl.cli.options import STDIN_PATH
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.terminal.streams import open_stdin
+from kvctl.terminal.streams import is_stdin_piped, open_stdin
 from kvctl.text.plural import pluralize
 from kvctl.text.shell_script import ScriptReader
 from kvctl_node.errors import IndeterminateError, InvalidRequestError
@@ -62,6 +62,11 @@ def batch(
                 f"{tally.summary()} before it"
             )
             raise
+    if tally.unterminated_write and file == STDIN_PATH and is_stdin_piped():
+        run.out.warn(
+            f"ran line {tally.unterminated_write}, which has no newline and may be truncated",
+            hint="use `COMMAND > FILE && kvctl batch FILE`, which runs nothing if the command fails",
+        )
     if not tally.failed:
         return ExitCode.DONE
     ending = "finished" if is_complete else f"stopped at line {script.line_number}"
@@ -82,6 +87,8 @@ class _Tally:
         self.succeeded = self.failed = 0
         self.first_failure = ExitCode.DONE
         self.may_have_written = False
+        self.unterminated_write: int | None = None
+        """The line number of a final write that lacks its newline."""
 
     def add(self, outcome: LineOutcome) -> None:
         self.may_have_written |= outcome.may_have_written
@@ -101,7 +108,10 @@ def _run_script(
     """Run the commands, and return True if the end of the input was reached."""
     try:
         for line in script:
-            tally.add(runner.run(line, script.line_number))
+            outcome = runner.run(line, script.line_number)
+            tally.add(outcome)
+            if outcome.may_have_written and not line.is_terminated:
+                tally.unterminated_write = script.line_number
             if tally.failed and not keep_going:
                 return False
     except (InvalidRequestError, OSError, MemoryError) as error:  # The input cannot be read.

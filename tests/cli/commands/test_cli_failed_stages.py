@@ -38,6 +38,20 @@ def test_resolve_warns_about_a_suspect_value(kvctl, simulated, options, stdin, s
     assert ("warning: stored" in result.stderr) == warns
 
 
+@pytest.mark.parametrize(
+    ("stdin", "warns"),
+    [
+        ({"piped": b"put doc ne"}, True),
+        ({"piped": b"put doc ne\nget doc"}, False),
+        ({"stdin": b"put doc ne"}, False),
+    ],
+)
+def test_batch_warns_about_a_write_that_may_be_truncated(kvctl, simulated, stdin, warns):
+    result = kvctl("batch", "-q", **stdin)
+    assert (result.code, simulated.values("doc")) == (0, [b"ne"])
+    assert ("warning" in result.stderr) == warns
+
+
 def test_a_rejected_write_is_not_reported_as_stored(kvctl, simulated):
     simulated.stop("n2", "n3")
     result = kvctl("put", "doc", "-", piped=b"")
