@@ -60,6 +60,7 @@ def _split_key_and_program(
         keys, program = program[:1], program[2:]
     only_prints = "help" in given or "version" in given
     if not only_prints and (len(keys) > 1 or (program and not keys)):
+        given.pop("cluster", None)  # The hint must not repeat the `-c` of `jq -c`.
         raise InvalidRequestError(
             f"missing -- before {keys[1]!r}" if keys else "missing argument KEY before --",
             hint="use `kvctl update KEY -- COMMAND` to pass the value through a command, or "

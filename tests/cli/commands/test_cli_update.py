@@ -45,6 +45,10 @@ def test_one_key_and_the_separator_are_required(kvctl, simulated, line):
     assert simulated.values("doc") == [b"old"]
 
 
+def test_the_hint_for_a_missing_separator_omits_the_options_of_the_program(kvctl):
+    assert "`kvctl update KEY -- COMMAND`" in kvctl("update", "doc", "jq", "-c", ".").stderr
+
+
 @pytest.mark.parametrize(
     ("program", "code", "kind"),
     [

@@ -172,6 +172,7 @@ def test_files_are_fetched_and_stored_again(script, sample):
     code, _ = script("fetch_files", script.prefix, "-files")
     if sample in CONFLICTING or sample.name in ("long", "traversal"):
         assert code != 0
+        assert list((script.folder / "-files").iterdir()) == []
         return
     assert code == 0
     copy, content = f"copy{script.prefix}", content_of(sample)
