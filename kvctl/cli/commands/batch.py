@@ -65,7 +65,7 @@ def batch(
     if tally.unterminated_write and file == STDIN_PATH and is_stdin_piped():
         run.out.warn(
             f"ran line {tally.unterminated_write}, which has no newline and may be truncated",
-            hint="use `COMMAND > FILE && kvctl batch FILE`, which runs nothing if the command fails",
+            hint="use `COMMAND > FILE && kvctl batch FILE`, which runs nothing if COMMAND fails",
         )
     if not tally.failed:
         return ExitCode.DONE
