@@ -44,7 +44,7 @@ logger = logging.getLogger(__name__)
 class WatchedPrefixes:
     """A timer that passes the prefixes of the running watches to a node's outbox.
 
-    It is due together with the poll for slow motion, so it never wakes an idle node by itself.
+    It is due together with the poll for slow motion, so an idle node wakes no more often.
     """
 
     def __init__(self, cluster_directory: Path, outbox: Outbox) -> None:

@@ -36,7 +36,10 @@ SHARED_FILES = {
     "config": ("cluster.json", "removals.json"),
     "format": ("format", "version", "engine"),
     "keys": ("keys/*.key",),
-    "locks": ("lock", "faults.lock", "foreground", "slow-motion", "../../registry.lock"),
+    "locks": (
+        *("lock", "faults.lock", "foreground", "slow-motion", "watches/*"),
+        "../../registry.lock",
+    ),
     "registry": ("../../registry.sqlite*", "../../registry.unreadable"),
     "sidecars": ("*gateway*", "autoscale.json", "deferred-*.log"),
     "lost+found": ("lost+found/*/*",),
@@ -316,7 +319,7 @@ def test_every_file_name_in_the_layout_has_a_kind() -> None:
     """Optional files, such as those of the gateways, do not occur in every case of the matrix."""
     node_files = {value for name, value in vars(node_layout).items() if name.endswith("_FILE")}
     node_files -= directory._KVCTL_ENTRIES  # The nodes also read some of the cluster's files.
-    folders = {"keys", node_layout.NODES_FOLDER, directory.REMOVED_FOLDER, "lost+found"}
+    folders = {"keys", "watches", node_layout.NODES_FOLDER, directory.REMOVED_FOLDER, "lost+found"}
     for names, kinds in ((node_files, NODE_FILES), (directory._KVCTL_ENTRIES, SHARED_FILES)):
         patterns = [pattern for group in kinds.values() for pattern in group]
         unlisted = {name for name in names if not any(fnmatch(name, each) for each in patterns)}
