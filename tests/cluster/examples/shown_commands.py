@@ -53,7 +53,7 @@ _EXTRA_OPTIONS = {
     "kvctl bench ": " --time 300ms --keys 1000",
 }
 """Options to append, by command prefix. If an option is repeated, the last value wins."""
-_CLUSTER_CREATING_COMMANDS = ("kvctl up", "kvctl check", "kvctl run")
+_CLUSTER_CREATING_COMMANDS = re.compile(r"kvctl (up|check|run)\b")
 _TERMINAL_VARIABLES = ("COLUMNS", "LINES", "TERM")
 _INTERRUPT = "^C"
 _INTERRUPTED_EXIT_CODE = 130
@@ -182,7 +182,7 @@ class Reader:
 def has_own_cluster(page: str) -> bool:
     """Return True if the page's first command creates a cluster."""
     commands = shown_commands(page)
-    return bool(commands) and commands[0].command.startswith(_CLUSTER_CREATING_COMMANDS)
+    return bool(commands and _CLUSTER_CREATING_COMMANDS.match(commands[0].command))
 
 
 @contextmanager

@@ -40,7 +40,7 @@ def test_only_the_plugin_itself_is_loaded():
     loaded = {{name for name in sys.modules if name.partition(".")[0] in {names!r}}}
     modules = ("", ".factories", ".fixture_uses", ".options", ".shared_clusters")
     plugin = {{"kvctl.pytest_plugin" + name for name in (*modules, ".simulation_report")}}
-    plugin |= {{"kvctl.sim", "kvctl.simtest.notes"}}
+    plugin |= {{"kvctl.pytest_plugin.simulation_setup", "kvctl.simtest", "kvctl.simtest.notes"}}
     import_aliases = {{name for name in loaded if "._compat" in name}}
     assert loaded - import_aliases == {{"kvctl", "kvctl_node", *plugin}}
 """

@@ -53,6 +53,7 @@ def test_the_partition_experiment_creates_and_resolves_a_conflict(cluster: Clust
         await look_up_until(dashboard, lambda text: "2 concurrent versions" in text)
         await enter(dashboard, *heal, compare)
         await look_up_until(dashboard, lambda text: "2 siblings" in text)
+        cluster.wait("converged")  # A read of all replicas needs every link to have recovered.
         assert sorted(client.get("cart", r=3).values) == [b"bread", b"tea"]
         await enter(dashboard, *keep)
         assert len(client.get("cart", r=3).values) == 1, dashboard.text
