@@ -102,9 +102,7 @@ SECTIONS: dict[str, dict[str, CommandEntry]] = {
             "Pipe a key's value through a command, and store the output.",
             step_kind="program",
         ),
-        "del": CommandEntry(
-            "kvctl.cli.commands.delete", "Delete a key, or all keys with a prefix."
-        ),
+        "del": CommandEntry("kvctl.cli.commands.delete", "Delete keys by name or by prefix."),
         "scan": CommandEntry(
             "kvctl.cli.commands.scan",
             "List keys and values, optionally by prefix.",

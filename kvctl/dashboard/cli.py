@@ -168,11 +168,9 @@ def _warn_of_unfinished_work(run: Invocation, application: KvctlApp, name: str) 
         if task.quit_note is not None:
             run.out.warn(task.quit_note, hint=task.quit_hint)
     if (prefix := application.traffic.leftover_prefix) is not None:
-        kvctl_on_cluster = f"kvctl -c {name}"
         run.out.warn(
             f"some keys written by background traffic (prefix '{prefix}') may still exist",
-            hint=f"when all nodes are up, run `{kvctl_on_cluster} scan {prefix} --keys-only | "
-            f"xargs -rn1 {kvctl_on_cluster} del`",
+            hint=f"when all nodes are up, run `kvctl -c {name} del --prefix {prefix}`",
         )
 
 

@@ -54,7 +54,7 @@ def delete(
     at: DcOptions,
     trace: Trace = None,
 ) -> ExitCode:
-    """Delete a key, or all keys with a prefix.
+    """Delete keys by name or by prefix.
 
     A delete is a write, so it needs a write quorum, and a delete that is concurrent with a put
     creates a conflict. Deleting a key that does not exist is not an error. To remove a node from

@@ -36,8 +36,8 @@ def test_get_prints_what_separate_gets_would(kvctl: Command, simulated: Simulate
     separate = [kvctl("get", "--with-key", key) for key in keys]
     result = kvctl("get", *keys * 10)
     assert result.code == ExitCode.CONFLICT
-    assert result.stdout == b"".join(one.stdout for one in separate) * 10
-    assert result.stderr == "".join(one.stderr for one in separate) * 10
+    assert result.stdout == b"".join(outcome.stdout for outcome in separate) * 10
+    assert result.stderr == "".join(outcome.stderr for outcome in separate) * 10
 
 
 @pytest.mark.parametrize("key", [LONG_KEY, "lock"], ids=["in the client", "on the node"])
