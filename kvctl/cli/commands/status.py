@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterable
 from typing import Annotated
 
 from msgspec import UNSET
@@ -15,6 +16,7 @@ from kvctl.cli.options import Keyspace
 from kvctl.cli.registration import command
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
+from kvctl.cluster.hint_states import REMEDIES, HintState
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
@@ -23,6 +25,7 @@ from kvctl.engine.status_warnings import merge_blocked, status_warnings
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.cluster import StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
+from kvctl.text.node_names import summarize_list
 from kvctl.text.slow_motion import HOW_TO_END, slow_motion_note
 from kvctl_node.errors import UnavailableError
 
@@ -131,15 +134,23 @@ def _show(run: Invocation, status: ClusterStatus, *, is_default_keyspace: bool) 
         document = replace(document, failing=tuple(kind.sidecar for kind in failing))
     table = Table.from_items(status.nodes, columns, title)
     run.out.result(document, replace(table, optional=_OPTIONAL_COLUMNS))
+    _show_notes(run, status, failing.values())
+
+
+def _show_notes(run: Invocation, status: ClusterStatus, failing: Iterable[str]) -> None:
+    """Print the notes below the table. `failing` describes the broken gateways."""
     if status.linearizable:
         run.out.note_if_table(linearizable_note(status.linearizable))
-    for warning in merge_blocked(status, status_warnings(status, failing.values())):
+    for warning in merge_blocked(status, status_warnings(status, failing)):
         if warning.node or warning.is_minor:
             run.out.note_if_table(str(warning))
         else:
             run.out.note(str(warning))
+    snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
+    if holders := [name for name, snapshot in snapshots.items() if snapshot.hints_held]:
+        remedy = REMEDIES[HintState.HELD]
+        run.out.note(f"hint delivery is paused on {summarize_list(holders)}; {remedy}")
     if status.slow_motion:
-        snapshots = {node.id: node.snapshot for node in status.nodes if node.snapshot}
         run.out.warn(slow_motion_note(snapshots), hint=HOW_TO_END)
     if status.in_force:
         run.out.note(active_faults_note(status.in_force))

@@ -331,4 +331,5 @@ def _node_status(spec: NodeSpec, snapshot: NodeSnapshot | None, host: Host) -> N
         keys=snapshot.keys if snapshot else None,
         hints=snapshot.hints if snapshot else None,
         conflicts=snapshot.conflicts if snapshot else None,
+        snapshot=snapshot,
     )

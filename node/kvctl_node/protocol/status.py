@@ -237,6 +237,8 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     """Number of deleted keys that the node still stores, which `keys` does not include."""
     hints: int = 0
     """Number of hints that the node stores for other nodes."""
+    hints_held: bool | None = None
+    """Whether `kvctl hints hold` has paused delivery, or None on a node older than 0.16.0."""
     conflicts: int = 0
     """Number of keys that have siblings."""
     conflicts_of: dict[str, int] = {}

@@ -48,6 +48,26 @@ def test_merkle_finds_a_missed_write_and_only_repair_copies_it() -> None:
     assert lab.holders("k") == ["n1", "n2", "n3"]
 
 
+def test_status_names_the_nodes_whose_hints_are_held() -> None:
+    lab = Lab("hints hold")
+    lab.succeed("kill n2")
+    lab.succeed("start n2")  # A restart ends the node's hold.
+    result = lab.kvctl("status --check")
+    assert result.code == ExitCode.DONE
+    assert "paused on n1, n3; run `kvctl hints release`" in result.stderr
+    lab.succeed("hints release")
+    assert "paused" not in lab.kvctl("status").stderr
+
+
+@pytest.mark.parametrize(
+    ("steps", "code"),
+    [((), ExitCode.DONE), (("crash n1",), ExitCode.DONE), (("crash n1", "crash n2"), ExitCode.NO)],
+)
+def test_the_quorum_check_counts_the_running_nodes(steps: tuple[str, ...], code: ExitCode) -> None:
+    result = Lab(*steps).kvctl("status --check-quorum")
+    assert result.code == code, result.stderr
+
+
 def test_repair_fails_if_no_node_is_running() -> None:
     assert Lab("crash n1", "crash n2", "crash n3").kvctl("repair").code == ExitCode.USAGE
 

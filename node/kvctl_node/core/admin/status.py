@@ -91,6 +91,7 @@ def build_snapshot(
         keys=replica.merkle.key_estimate(range(ring.map.partitions), stats.keys_estimate),
         tombstones=replica.merkle.count_tombstones(range(ring.map.partitions)),
         hints=handoff.count,
+        hints_held=handoff.is_paused,
         conflicts=sum(conflicts.values()),
         conflicts_of=conflicts,
         sibling_changes=replica.conflicts.changes,

@@ -509,6 +509,10 @@ class HintedHandoff:
 
     # ------------------------------------------------------------ status and control
 
+    @property
+    def is_paused(self) -> bool:
+        return self._is_paused
+
     def set_paused(self, paused: bool) -> None:
         """Pause or resume all hint delivery. A restart clears the pause."""
         self._is_paused = paused
