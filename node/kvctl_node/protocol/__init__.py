@@ -32,6 +32,7 @@ Messages between clients and nodes are in `client_messages`. Everything else tha
 also typed, and kvctl decodes it with these same types:
 
 * `status`: a node's status snapshot.
+* `request_counts`: the snapshot's request counts and latency histograms.
 * `admin_messages`: admin commands, with their argument and result types.
 * `inspect_messages`: the admin commands that return a node's own records.
 * `events`, `event_clock`: event log entries and the vector clock that orders them.

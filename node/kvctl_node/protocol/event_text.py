@@ -9,6 +9,7 @@ from typing import Any
 from kvctl_node.protocol.events import EVENT_KINDS
 
 _SINGULAR = {
+    "attempts": "attempt",
     "hints": "hint",
     "idempotency records": "idempotency record",
     "keys": "key",

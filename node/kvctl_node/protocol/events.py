@@ -93,6 +93,8 @@ EVENT_KINDS: Final = {
     "clock_truncated": "pruned the vector clock of {key}",
     "copy_lost": "discarded a corrupt record for {key}: {reason}",
     "requests_forgotten": "evicted {count} idempotency records for {key}",
+    # requests
+    "requests_failed": "failed {count} attempts ({rejected} rejected, {unknown} unknown): {cause}",
     # hints
     "hint_stored": "stored {count} hints for {target} ({queued} pending)",
     "hint_delivered": "delivered {count} hints to {target} ({queued} pending)",

@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from kvctl_node.config import StorageConfig
+from kvctl_node.protocol.request_counts import RequestCounts
 
 
 class DictAccessMixin:
@@ -247,6 +248,9 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     """Number of writes since the node started that gave a key siblings, or changed them."""
     in_flight: int = 0
     """Number of unanswered requests that the node is coordinating."""
+    requests: dict[str, RequestCounts] | None = None
+    """The client requests answered since the node started, for each operation that had any, or
+    None on a node older than 0.17.0."""
     stale_requests: int = 0
     """Number of peer requests that were ignored because their deadline had passed."""
     refused_messages: int = 0
