@@ -1,8 +1,8 @@
 """Run a page's example commands in a terminal, and compare their output with the page.
 
-A line of code that begins with `$ ` is a command, and the lines below it are its output. A command
-in an `sh` block continues while its lines end with `&&`. It is typed starting at `kvctl up`, and
-the next `text` block is its output.
+A line of code that begins with `$ ` is a command. It continues while its lines end with `&&`, `|`
+or a backslash, and the lines below it are its output. A command in an `sh` block continues after
+`&&`. It is typed starting at `kvctl up`, and the next `text` block is its output.
 
 * Line wrapping and values that vary between runs may differ (see `masking`); the rest must match.
 * `...` matches any text.
@@ -43,6 +43,7 @@ COLUMNS, ROWS = 96, 120
 `kvctl help`. Tall enough that nothing is paged or scrolls off.
 """
 _PROMPT = "$ "
+CONTINUATIONS = ("&&", "|", "\\")
 _CODE = "    "
 _PORTS = ("6380", "8080")
 """The Redis and HTTP gateway ports that pages show. Tests substitute free ports."""
@@ -101,6 +102,9 @@ def shown_commands(text: str) -> list[ShownCommand]:
         if fence == "sh" and "kvctl up" in line:
             found.append(ShownCommand(line[line.index("kvctl up") :]))
         elif line.startswith(indentation + _PROMPT):
+            while line.endswith(CONTINUATIONS):
+                line += "\n" + lines[index].removeprefix(indentation)
+                index += 1
             begin = index
             while index < len(lines) and _is_output(lines[index], indentation):
                 index += 1
