@@ -59,6 +59,8 @@ def main() -> None:
         sys.stderr.write(_WINDOWS_ERROR)
         sys.exit(_USAGE)
     reserve_closed_streams()
+    # If the parent ignored SIGCHLD, every child process would appear to exit with code 0.
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     sys.unraisablehook = reraise_interrupt
     gc.disable()
     try:

@@ -189,7 +189,7 @@ class NewerFormatError(HomeError):
 
 
 class Terminated(KeyboardInterrupt):
-    """SIGTERM or SIGHUP arrived. After the same cleanup as for Ctrl-C, kvctl dies of the signal."""
+    """A signal such as SIGTERM arrived. After the same cleanup as for Ctrl-C, kvctl dies of it."""
 
     def __init__(self, number: int) -> None:
         super().__init__()

@@ -1006,7 +1006,7 @@ NAMES: dict[str, dict[str, str]] = {
         "standing_stage": "existing_fixture",
     },
     "kvctl.demos.command_executor": {
-        "LOOK_INTERVAL_S": "kvctl.demos.child_process:POLL_INTERVAL_S",
+        "LOOK_INTERVAL_S": "kvctl.processes.job:POLL_INTERVAL_S",
         "run_apart": "run_in_subprocess",
         "run_here": "run_in_process",
     },

@@ -18,7 +18,6 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `recorded_main`: the entry point of a command that runs in a subprocess.
 * `lab_backend`: runs the commands in `kvctl.lab` instead of on real nodes.
 * `runner`: executes the steps and reaches a verdict.
-* `signals`: delays signals while a fault is injected or undone.
 * `transcript`: formats a command's output for display.
 * `console_reporter`, `dashboard_reporter` and `lab_reporter`: show the transcript on the console,
   on the dashboard and in the lab.

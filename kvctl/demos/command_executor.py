@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from functools import partial
 from pathlib import Path
-from signal import SIGHUP, SIGTERM
+from signal import SIGHUP, SIGQUIT, SIGTERM
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
@@ -129,7 +129,7 @@ def _capture(run: Callable[[], int], stdin: bytes) -> CommandResult:
         sys.stdin = stdin_before
     if code == ExitCode.INTERRUPTED:
         raise KeyboardInterrupt
-    if code - SIGNAL_EXIT_BASE in (SIGTERM, SIGHUP):
+    if code - SIGNAL_EXIT_BASE in (SIGTERM, SIGHUP, SIGQUIT):
         raise Terminated(code - SIGNAL_EXIT_BASE)
     return CommandResult(code, _content(out), _content(err).decode("utf-8", "replace"))
 

@@ -22,9 +22,9 @@ from kvctl.demos.command_executor import CommandResult, run_in_subprocess
 from kvctl.demos.dashboard_views import COMMAND_VIEWS, VIEW_PAGES
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner, check_label, explain_failure
 from kvctl.demos.scenario import Scenario
-from kvctl.demos.signals import defer_signals
 from kvctl.demos.step_commands import injects_fault
 from kvctl.paths import open_cluster
+from kvctl.processes.signal_deferral import defer_signals
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
 from kvctl.text.shell_split import split_command_line

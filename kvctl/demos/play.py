@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
@@ -36,15 +37,15 @@ def run_scenario(
 ) -> Result:
     """Run a scenario on the named cluster, or on a temporary one if `cluster` is None.
 
-    Cluster startup errors and `KeyboardInterrupt` propagate. In every case, including SIGTERM and
-    SIGHUP, a temporary cluster is removed and an existing one is cleaned up.
+    Cluster startup errors and `KeyboardInterrupt` propagate. In every case, including SIGTERM,
+    SIGHUP and SIGQUIT, a temporary cluster is removed and an existing one is cleaned up.
     """
     fixture_context: AbstractContextManager[ClusterFixture] = (
         temporary_fixture(scenario, timing, timeout_s=start_timeout_s)
         if cluster is None
         else nullcontext(existing_fixture(scenario, cluster))
     )
-    with interrupt_on_termination(), ExitStack() as clusters:
+    with interrupt_on_termination(signal.SIGQUIT), ExitStack() as clusters:
         by_engine = {}
         for engine in scenario.other_engines:  # first, so that a missing Java fails immediately
             out.note(f"starting a temporary {engine} cluster")

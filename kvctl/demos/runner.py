@@ -28,11 +28,11 @@ from kvctl.demos.command_executor import CommandResult, Execute, recorded_docume
 from kvctl.demos.dashboard_views import parse_view
 from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, select
 from kvctl.demos.scenario import DIRECTORY, Scenario, Step
-from kvctl.demos.signals import defer_signals
 from kvctl.demos.step_commands import injects_fault, is_endless, runs_program
 from kvctl.demos.transcript import build_transcript, format_brief, input_note
 from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
+from kvctl.processes.signal_deferral import defer_signals
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import recording
 from kvctl.text.durations import format_duration

@@ -1,12 +1,13 @@
 """Management of local processes, shared by the built-in engine and by Cassandra's.
 
 * `detach`: starts a process that outlives the command.
+* `job`: reads the output of a user's program, and stops it with everything that it started.
 * `discovery`: finds, identifies, signals and waits for processes.
 * `presence`: detects the processes in other PID namespaces.
 * `supervisor`: stops, kills and pauses nodes, and runs the timers of `--for` and `--ttl`.
 * `foreground_marker`: tells `kvctl up --fg` that its cluster was stopped.
 * `ports`: chooses and checks ports.
 * `logs` and `log_tail`: read the nodes' logs and events across rotations.
-* `signal_deferral`: postpones a signal until a critical section ends.
+* `signal_deferral`: postpones signals until a critical section ends.
 * `polling`: the loop that waits for a condition.
 """

@@ -1,32 +1,36 @@
-"""Postponing signals until the end of a short critical section."""
+"""Postponing signals until the end of a critical section."""
 
 from __future__ import annotations
 
 import signal
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from types import FrameType
+
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+"""The signals with which a user, a supervisor or a closed terminal ends a command."""
 
 
 @contextmanager
-def defer_signal(number: signal.Signals) -> Iterator[None]:
-    """Deliver the signal after the block, if it arrives during it.
+def defer_signals(numbers: Iterable[int] = STOP_SIGNALS) -> Iterator[Sequence[int]]:
+    """Yield the signals that arrive during the block, and deliver the first of them after it.
 
-    A signal mask is not enough, since any other thread would receive the signal. Only the main
-    thread can install a handler, so this has no effect in other threads.
+    A signal mask is not enough, since any other thread would receive the signal, and a child
+    process would inherit the mask. An ignored signal stays ignored. Only the main thread can
+    install a handler, so this has no effect in other threads.
     """
-    previous = signal.getsignal(number)
-    if previous is None or threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    frames: list[FrameType | None] = []
-    signal.signal(number, lambda _, frame: frames.append(frame))
+    received: list[int] = []
+    previous = {}
+    if threading.current_thread() is threading.main_thread():
+        for number in numbers:
+            if signal.getsignal(number) not in (signal.SIG_IGN, None):
+                previous[number] = signal.signal(number, lambda number, _: received.append(number))
     try:
-        yield
+        yield received
     finally:
-        signal.signal(number, previous)
-        if frames and callable(previous):
-            previous(number, frames[0])
-        elif frames:
-            signal.raise_signal(number)
+        for number, handler in previous.items():
+            signal.signal(number, handler)
+        if received and callable(handler := previous[received[0]]):
+            handler(received[0], None)  # An event loop would see a raised signal twice.
+        elif received:
+            signal.raise_signal(received[0])

@@ -15,7 +15,7 @@ from kvctl.engine.key_copies import Reading
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import ProcessState, process_state
-from kvctl.processes.signal_deferral import defer_signal
+from kvctl.processes.signal_deferral import defer_signals
 from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.admin.records import read_disk_copy, read_page
@@ -120,5 +120,5 @@ class OfflineNodes:
 
     def _open(self, node: str) -> OfflineStore:
         """Open a node's store. Termination waits until the temporary copy has been deleted."""
-        with defer_signal(signal.SIGTERM), defer_signal(signal.SIGHUP):
+        with defer_signals([signal.SIGTERM, signal.SIGHUP]):
             return OfflineStore.open(self._directory.node(node))

@@ -60,8 +60,8 @@ def _running_state(is_up: Callable[[], bool]) -> bool | None:
         return None
 
 
-def interrupt_on_termination() -> AbstractContextManager[None]:
-    """Return a context manager in which SIGTERM and SIGHUP raise `Terminated`.
+def interrupt_on_termination(*other_signals: int) -> AbstractContextManager[None]:
+    """Return a context manager in which SIGTERM, SIGHUP and `other_signals` raise `Terminated`.
 
     Only the first signal raises it, so that another cannot interrupt the cleanup: `timeout` signals
     both its child and its process group. A signal that is ignored, as under `nohup`, stays ignored.
@@ -74,7 +74,7 @@ def interrupt_on_termination() -> AbstractContextManager[None]:
             is_terminating = True
             raise Terminated(number)
 
-    numbers = signal.SIGTERM, signal.SIGHUP
+    numbers = signal.SIGTERM, signal.SIGHUP, *other_signals
     handled = (number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN)
     return _handle_signals(terminate, *handled)
 

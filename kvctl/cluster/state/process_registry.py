@@ -36,7 +36,7 @@ from kvctl.errors import HomeError
 from kvctl.paths import make_private_directory
 from kvctl.paths.lock import StallDetector, hold_lock
 from kvctl.processes.discovery import ProcessIdentity
-from kvctl.processes.signal_deferral import defer_signal
+from kvctl.processes.signal_deferral import defer_signals
 from kvctl.processes.supervisor import STOPPED, ScheduledAction
 from kvctl_node import VERSION
 from kvctl_node.config.parsing import DECODE_ERRORS
@@ -249,7 +249,7 @@ class Registry:
             ) from error
         lock = hold_lock(path, wait_s=0, subject=subject, is_stalled=self._holder.is_stalled)
         # Postpone Ctrl-Z, because a suspended holder would block the commands of every cluster.
-        with defer_signal(signal.SIGTSTP), lock:
+        with defer_signals([signal.SIGTSTP]), lock:
             yield
 
     def _unusable_error(self, error: Exception) -> RegistryError:

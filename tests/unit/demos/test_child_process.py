@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.demos import child_process
 from kvctl.demos.child_process import ChildResult, Limits, run_child
 from kvctl.demos.command_executor import run_on_cluster
+from kvctl.processes import job
 from tests.support.demos import is_alive
 from tests.support.waiting import DEADLINE_S, wait_until
 
@@ -60,7 +60,7 @@ def test_output_is_bounded(redirection: str) -> None:
 def test_processes_that_ignore_signals_are_killed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(child_process, "GRACE_S", 0.05)
+    monkeypatch.setattr(job, "GRACE_S", 0.05)
     monkeypatch.chdir(tmp_path)
     script = "trap '' INT TERM; sleep 300 & echo $$ $! >pids; touch ready; wait"
     with pytest.raises(KeyboardInterrupt):

@@ -86,7 +86,7 @@ def test_only_a_step_that_undoes_a_change_is_repeated(player: Player, line: str,
     assert player.completed == [line] * runs
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT])
 @pytest.mark.parametrize("command", ["isolate", "get", "heal"])
 def test_a_signal_at_any_point_leaves_no_fault(
     player: Player, command: str, number: signal.Signals
