@@ -24,14 +24,12 @@ import math
 import sys
 from pathlib import Path
 
-from kvctl.autoscaler.daemon import run_autoscaler
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.lifecycle.up_down import run_scheduled_action
 from kvctl.cluster.membership.manager import Members
 from kvctl.cluster.state.process_registry import Registry
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.caller import Caller
-from kvctl.gateway.redis.server import run_gateway
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.supervisor import sleep_until
 from kvctl_node.errors import StoreError
@@ -57,9 +55,13 @@ def main(arguments: list[str] | None = None) -> int:
     caller = Caller("kvctl background task", _LOCK_WAIT_S)
     try:
         if options.autoscale:
+            from kvctl.autoscaler.daemon import run_autoscaler  # noqa: PLC0415 - an extension
+
             selected = EngineOptions(directory.name, caller=caller, home=directory.home)
             run_autoscaler(options.autoscale, BuiltinEngine(selected))
         elif options.gateway:
+            from kvctl.gateway.redis.server import run_gateway  # noqa: PLC0415 - an extension
+
             run_gateway(directory)
         elif options.http_gateway:
             from kvctl.gateway.http.server import run_http_gateway  # noqa: PLC0415 - needs aiohttp

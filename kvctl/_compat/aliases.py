@@ -295,7 +295,7 @@ MODULES: dict[str, str] = {
     "kvctl.experiments.check.targets.redis": "kvctl.stores.redis",
     "kvctl.experiments.check.targets.store": "kvctl.stores.base",
     "kvctl.experiments.check.targets.store_client": "kvctl.stores.client_adapter",
-    "kvctl.experiments.check.targets.store_url": "kvctl.stores.url",
+    "kvctl.experiments.check.targets.store_url": "kvctl.text.store_url",
     "kvctl.experiments.check.targets.target": "kvctl.stores.target",
     "kvctl.experiments.check.targets.url": "kvctl.stores.registry",
     "kvctl.experiments.check.verdict": "kvctl.check.verdict",
@@ -492,6 +492,7 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl.check.checkers.supersession": {"Accounted": "Coverage", "KeyAccount": "Subhistory"},
     "kvctl.check.history.jepsen": {"Step": "TransactionStep", "independent": "split_by_key"},
     "kvctl.check.history.operation": {
+        "LineType": "kvctl.schemas.history:LineType",
         "SHOWN_MAX": "DISPLAYED_ELEMENTS_MAX",
         "fault_note": "parse_fault_note",
         "frozen_value": "freeze_value",

@@ -32,7 +32,7 @@ from kvctl.client import Client
 from kvctl.schemas.reports import BenchDocument
 from kvctl.stores.client_adapter import StoreClient
 from kvctl.stores.target import RequestOptions
-from kvctl.stores.url import StoreUrl
+from kvctl.text.store_url import StoreUrl
 from kvctl_node.errors import StoreError
 from kvctl_node.runtime.fd_limits import ensure_fd_limit
 

@@ -26,7 +26,7 @@ from kvctl.errors import KvctlError
 from kvctl.stores.client_adapter import StoreClient
 from kvctl.stores.registry import open_url
 from kvctl.stores.target import RequestOptions
-from kvctl.stores.url import StoreUrl, parse_url
+from kvctl.text.store_url import StoreUrl, parse_url
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import StoreError
 

@@ -19,7 +19,7 @@ from kvctl.errors import ClusterUnreachableError
 from kvctl.stores.cassandra import schema
 from kvctl.stores.cassandra.connection import open_session
 from kvctl.stores.target import RequestOptions
-from kvctl.stores.url import StoreUrl
+from kvctl.text.store_url import StoreUrl
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.errors import InvalidRequestError, UnavailableError

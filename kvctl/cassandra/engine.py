@@ -15,8 +15,8 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.stores.fault_schedule import FaultKind
 from kvctl.stores.registry import open_target, require_cassandra_driver
-from kvctl.stores.url import StoreUrl, parse_url, printable_url
 from kvctl.text.node_names import summarize_list
+from kvctl.text.store_url import StoreUrl, parse_url, printable_url
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence

@@ -42,8 +42,8 @@ from kvctl.engine.node_survey import (
 from kvctl.stores.cassandra.connect_errors import LoginUncheckedError
 from kvctl.stores.cassandra.failures import DRIVER_ERRORS, is_auth_outage, translate_error
 from kvctl.stores.cassandra.schema import SYSTEM_KEYSPACES
-from kvctl.stores.url import split_server
 from kvctl.text.durations import parse_duration
+from kvctl.text.store_url import split_server
 from kvctl_node.errors import UnavailableError
 
 TIMEOUT_S = 2.0

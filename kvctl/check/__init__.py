@@ -27,9 +27,10 @@ from __future__ import annotations
 from kvctl.check.analyze import check
 from kvctl.check.guarantees import GUARANTEES, Guarantee
 from kvctl.check.history.history import History
-from kvctl.check.history.operation import HistoryLine, Operation, Outcome
+from kvctl.check.history.operation import Operation, Outcome
 from kvctl.check.history.validation import HistoryError
 from kvctl.check.verdict import Finding, Result, Verdict, Violation
+from kvctl.schemas.history import HistoryLine
 
 __all__ = [
     "GUARANTEES",

@@ -28,6 +28,7 @@ Other modules:
 * `backpressure`: the notes of bulk commands that wait for the nodes to flush.
 * `merge_command`: runs the user's command for `--merge` and `update`.
 * `help_text`: `--help` output, generated from the same signatures.
+* `target_client`: connects to the external store of `--target`, or else to the cluster.
 * `forgotten_target`: the hint for a store URL that lacks its `--target`.
 * `guesses`: derives the hints for unknown commands, options and arguments.
 * `suggestions` and `equivalents`: the fixed hints for other tools' commands and common mistakes.

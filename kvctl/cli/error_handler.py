@@ -117,9 +117,11 @@ def redact_url(text: str) -> str:
     """Return a URL without its password, and any other text unchanged."""
     if "://" not in text:
         return text
-    from kvctl.stores import url  # noqa: PLC0415 - keeps startup fast
+    from kvctl.text import store_url  # noqa: PLC0415 - keeps startup fast
 
-    return url.printable_url(text) if url.is_store_url(text) else url.without_password(text)
+    if store_url.is_store_url(text):
+        return store_url.printable_url(text)
+    return store_url.without_password(text)
 
 
 def _redact_arguments(text: str, arguments: Sequence[str]) -> str:
@@ -127,7 +129,7 @@ def _redact_arguments(text: str, arguments: Sequence[str]) -> str:
     for word in arguments:
         if "://" not in word:
             continue
-        from kvctl.stores.url import is_store_url  # noqa: PLC0415 - keeps startup fast
+        from kvctl.text.store_url import is_store_url  # noqa: PLC0415 - keeps startup fast
 
         url = word.partition("=")[2] if word.startswith("--") else word
         if is_store_url(url):

@@ -22,7 +22,7 @@ def suggesting_target(
     except StoreError as error:
         takes_target = any("--target" in param.flags for param in command.parameters)
         if takes_target and "target" not in given:
-            from kvctl.stores.url import is_store_url  # noqa: PLC0415 - keeps startup fast
+            from kvctl.text.store_url import is_store_url  # noqa: PLC0415 - keeps startup fast
 
             if any(map(is_store_url, arguments)):
                 error.hint = (

@@ -22,12 +22,12 @@ import msgspec
 
 from kvctl.check.history.history import History
 from kvctl.check.history.jepsen import lines_to_edn, split_by_key
-from kvctl.check.history.operation import HistoryLine
 from kvctl.check.verdict import Verdict
 from kvctl.errors import OutputError
 from kvctl.harness.options import Plan
-from kvctl.stores.url import without_password
+from kvctl.schemas.history import HistoryLine
 from kvctl.text.sizes import format_size
+from kvctl.text.store_url import without_password
 from kvctl_node.errors import ConfigError
 
 DOCUMENT_BYTES_MAX = 64 * 1024 * 1024

@@ -10,7 +10,7 @@ from shlex import quote
 import msgspec
 
 from kvctl.stores.fault_schedule import FaultKind
-from kvctl.stores.url import without_password
+from kvctl.text.store_url import without_password
 from kvctl_node.config.data_centers import Quorum
 
 DEFAULT_NODES = 5

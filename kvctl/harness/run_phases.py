@@ -25,7 +25,7 @@ from itertools import count, product
 from typing import Any, NamedTuple
 
 from kvctl.check.checkers.reads import SETTLE
-from kvctl.check.history.operation import NEMESIS, LineType
+from kvctl.check.history.operation import NEMESIS
 from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.cluster.processes.foreground import finish_cleanup
 from kvctl.errors import NodeStartError, WaitTimeoutError
@@ -34,6 +34,7 @@ from kvctl.harness.nemesis import Nemesis
 from kvctl.harness.options import Plan
 from kvctl.harness.sentinels import SentinelWriter, sentinel_rate_hz
 from kvctl.harness.workloads import WORKLOADS, ClientSession, Workload, WorkloadStep, only_value
+from kvctl.schemas.history import LineType
 from kvctl.stores.base import ChangedError, Store
 from kvctl.stores.fault_schedule import generate_schedule
 from kvctl.stores.target import Target

@@ -12,7 +12,6 @@ from typing import NamedTuple
 from kvctl.check.analyze import check, parse_guarantee, run_checkers
 from kvctl.check.guarantees import Guarantee
 from kvctl.check.history.history import History
-from kvctl.check.history.operation import HistoryLine
 from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.check.verdict import Result, Verdict, build_verdict
 from kvctl.cluster.engine import BuiltinEngine
@@ -32,10 +31,11 @@ from kvctl.harness.options import Plan
 from kvctl.harness.run_phases import Trial, TrialProgress, select_workload
 from kvctl.harness.workloads import get_workload
 from kvctl.paths import home_directory
+from kvctl.schemas.history import HistoryLine
 from kvctl.stores.native import KvctlTarget
 from kvctl.stores.registry import open_target
 from kvctl.stores.target import RequestOptions, Target, TargetSource
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 
 log = logging.getLogger(__name__)
 

@@ -22,9 +22,9 @@ from collections.abc import Callable
 from itertools import count
 from typing import NamedTuple
 
-from kvctl.check.history.operation import LineType
 from kvctl.harness.options import Plan
 from kvctl.harness.workloads import ClientSession, RegisterWorkload, Workload, WorkloadStep
+from kvctl.schemas.history import LineType
 from kvctl.stores.base import ReadResult
 
 KEYS_MAX = 2000

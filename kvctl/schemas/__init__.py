@@ -13,6 +13,7 @@ descriptions.
 * `storage`: on-demand flushes and compactions.
 * `faults`: injected faults and predicted availability.
 * `reports`: `kvctl bench`, `check` and `demo`.
+* `history`: the lines of a history that `kvctl check` records or reads.
 * `demos`: the result of a demo or scenario.
 * `lab`: `kvctl lab`.
 * `cassandra`: reads and writes on Cassandra.

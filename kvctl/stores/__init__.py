@@ -9,11 +9,11 @@
   they run on this host. `redis_restart` finds the directory in which to restart a Redis server,
   `redis_clients` configures redis-py, `redis_errors` interprets its errors, and `redis_discovery`
   finds the servers behind an address.
-* `url`: parses and redacts store URLs. `registry` opens the target for a URL.
+* `registry`: opens the target for a URL.
 * `tls`: the TLS settings of a Redis or etcd URL. `connect_errors` explains why connecting failed.
 * `client_adapter`: presents an external store as a client for `kvctl bench`, `load` and `dump`.
 
 To add a store, implement a `Store` and an `ExternalTarget` that lists the servers, opens
-connections and detects convergence. Then add its URL scheme to `url` and `registry`. Fault
-injection, workloads, benchmarks, import and export need no further code.
+connections and detects convergence. Then add its URL scheme to `kvctl.text.store_url` and
+`registry`. Fault injection, workloads, benchmarks, import and export need no further code.
 """

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from kvctl.stores.url import LOGIN_HINT, StoreUrl
+from kvctl.text.store_url import LOGIN_HINT, StoreUrl
 from kvctl_node.errors import UnavailableError
 
 PERMISSION_HINT = "grant the permissions that `kvctl help records permissions` lists"

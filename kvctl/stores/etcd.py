@@ -28,7 +28,7 @@ from kvctl.stores.base import ChangedError, ReadResult, Store, StoreRecord, enco
 from kvctl.stores.connect_errors import PERMISSION_HINT, diagnose
 from kvctl.stores.process_faults import ExternalTarget
 from kvctl.stores.tls import tls_context
-from kvctl.stores.url import LOGIN_HINT, StoreUrl, split_server, without_secrets
+from kvctl.text.store_url import LOGIN_HINT, StoreUrl, split_server, without_secrets
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import IndeterminateError, UnavailableError
 

@@ -27,7 +27,7 @@ from kvctl.processes.polling import poll
 from kvctl.processes.ports import process_listening_at
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl.stores.target import FaultLifecycle, Target
-from kvctl.stores.url import split_server
+from kvctl.text.store_url import split_server
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 STOP_TIMEOUT_S = 10.0

@@ -27,7 +27,7 @@ from kvctl.stores.redis_discovery import discover, optional_info
 from kvctl.stores.redis_errors import DRIVER_ERRORS, is_indeterminate, redact, unavailable_error
 from kvctl.stores.redis_restart import find_start_directory
 from kvctl.stores.target import EVENTUAL_GUARANTEES
-from kvctl.stores.url import StoreUrl
+from kvctl.text.store_url import StoreUrl
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 RECORDS_PER_PAGE = 100

@@ -16,7 +16,7 @@ from redis.retry import Retry
 
 from kvctl.stores.redis_errors import DRIVER_ERRORS, unavailable_error
 from kvctl.stores.tls import tls_context
-from kvctl.stores.url import StoreUrl, split_server
+from kvctl.text.store_url import StoreUrl, split_server
 
 _NAME_MISMATCHES = (62, 64)
 """OpenSSL's codes for a certificate that does not list a host name or an IP address."""

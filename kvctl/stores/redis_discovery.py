@@ -15,8 +15,8 @@ from redis.exceptions import AuthenticationError, ResponseError
 from kvctl.stores.connect_errors import PERMISSION_HINT
 from kvctl.stores.redis_clients import connect, open_client
 from kvctl.stores.redis_errors import DRIVER_ERRORS, is_bad_certificate, unavailable_error
-from kvctl.stores.url import StoreUrl, split_server
 from kvctl.text.escaping import shell_join
+from kvctl.text.store_url import StoreUrl, split_server
 from kvctl_node.errors import UnavailableError
 
 Members = dict[str, dict[str, Any]]

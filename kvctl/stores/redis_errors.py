@@ -18,7 +18,7 @@ from redis.exceptions import (
 )
 
 from kvctl.stores.connect_errors import PERMISSION_HINT
-from kvctl.stores.url import LOGIN_HINT, StoreUrl, without_secrets
+from kvctl.text.store_url import LOGIN_HINT, StoreUrl, without_secrets
 from kvctl_node.errors import UnavailableError
 
 DRIVER_ERRORS = (RedisError, RedisClusterException, OSError)

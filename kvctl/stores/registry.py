@@ -7,7 +7,7 @@ from importlib.util import find_spec
 
 from kvctl.stores.etcd import EtcdTarget
 from kvctl.stores.target import DEFAULT_OPTIONS, RequestOptions, Target
-from kvctl.stores.url import StoreUrl, parse_url
+from kvctl.text.store_url import StoreUrl, parse_url
 from kvctl_node.errors import InvalidRequestError
 
 

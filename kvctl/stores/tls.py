@@ -11,7 +11,7 @@ import ssl
 from functools import cache
 from typing import NoReturn
 
-from kvctl.stores.url import StoreUrl
+from kvctl.text.store_url import StoreUrl
 from kvctl_node.errors import InvalidRequestError
 
 

@@ -9,6 +9,7 @@
 * `shell_script`: reads shell-quoted commands from a stream.
 * `dashes`: recognizes an option whose hyphens were replaced with a dash.
 * `node_names`: parses, sorts, joins and abbreviates lists of node names.
+* `store_url`: parses the URL of an external store, and redacts its password.
 * `dots`: formats the name of a version, such as `n1:3`.
 * `durations`: parses and formats durations such as `1h30m`, and parses percentages.
 * `sizes`: formats a byte count, such as `1.5 MiB`.

@@ -28,7 +28,7 @@ from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl.stores.cassandra.auth import given_credentials
 from kvctl.stores.cassandra.schema import table_name
-from kvctl.stores.url import split_server
+from kvctl.text.store_url import split_server
 from tests.benchmarks.report import describe_machine
 
 KEYS = [f"bench:{uuid4().hex}".encode() for _ in range(1000)]

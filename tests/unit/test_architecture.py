@@ -351,7 +351,8 @@ def test_checkers_import_neither_clusters_nor_clients() -> None:
         "kvctl.text.sizes",
         "kvctl_node.config.parsing",
     )
-    allowed = ("kvctl.check", "kvctl.errors", "kvctl_node.errors", *text_helpers)
+    errors = ("kvctl.errors", "kvctl_node.errors")
+    allowed = ("kvctl.check", "kvctl.schemas.history", *errors, *text_helpers)
     assert imports_into(sources("kvctl/check"), "kvctl", "kvctl_node", allowed=allowed) == []
 
 

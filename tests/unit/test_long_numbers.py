@@ -10,8 +10,8 @@ import pytest
 from kvctl.lab.assertions.parser import parse_assertion
 from kvctl.lab.steps.in_flight import parse_selector
 from kvctl.paths.format_marker import FormatMarker, MadeAt
-from kvctl.stores.url import parse_url
 from kvctl.text.node_names import natural_order
+from kvctl.text.store_url import parse_url
 from kvctl_node.causality.causal_context import split_actor
 from kvctl_node.config.loader import parse_config
 from kvctl_node.errors import StoreError

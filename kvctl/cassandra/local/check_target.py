@@ -11,7 +11,7 @@ from kvctl.processes.discovery import GRACE_S
 from kvctl.stores.cassandra.target import CassandraTarget
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl.stores.target import FaultLifecycle, RequestOptions
-from kvctl.stores.url import StoreUrl, split_server
+from kvctl.text.store_url import StoreUrl, split_server
 
 
 class LocalCassandraTarget(CassandraTarget):

@@ -63,7 +63,7 @@ from kvctl.schemas.settings import QuorumChange
 from kvctl.schemas.storage import StorageDocument
 from kvctl.stores.registry import require_cassandra_driver
 from kvctl.stores.target import RequestOptions, Target
-from kvctl.stores.url import StoreUrl
+from kvctl.text.store_url import StoreUrl
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.node_layout import LOG_FILE
 from kvctl_node.protocol.admin_messages import ComparisonRow

@@ -14,7 +14,7 @@ from kvctl.cassandra.local.processes import active_nodes
 from kvctl.cassandra.local.requirements import check_driver
 from kvctl.cassandra.local.tokens import Replication, configured_replication, replica_sets
 from kvctl.errors import ClusterUnreachableError
-from kvctl.stores.url import StoreUrl, parse_url
+from kvctl.text.store_url import StoreUrl, parse_url
 
 KEYSPACE = "kvctl"
 OWN_ROLE = "kvctl"

@@ -13,8 +13,8 @@ from typing import IO, Any
 import msgspec
 
 from kvctl.check.history.edn import EdnError, read_edn_entries
-from kvctl.check.history.operation import HistoryLine
 from kvctl.check.history.validation import HistoryError, Problem
+from kvctl.schemas.history import HistoryLine
 from kvctl.text.json_stream import split_json_stream
 from kvctl.text.memory_guard import MemoryGuard
 from kvctl.text.sizes import format_size

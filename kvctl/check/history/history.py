@@ -13,14 +13,13 @@ from kvctl.check.history.formats import read_content
 from kvctl.check.history.operation import (
     NEMESIS,
     Fault,
-    HistoryLine,
-    LineType,
     Operation,
     Outcome,
     freeze_value,
     parse_fault_note,
 )
 from kvctl.check.history.validation import HistoryError, NumberedInvocation, Problem, find_problem
+from kvctl.schemas.history import HistoryLine, LineType
 
 
 class History:

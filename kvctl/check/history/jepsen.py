@@ -32,7 +32,8 @@ from typing import Any
 import msgspec
 
 from kvctl.check.history.edn import Keyword, write_edn
-from kvctl.check.history.operation import NEMESIS, HistoryLine, LineType
+from kvctl.check.history.operation import NEMESIS
+from kvctl.schemas.history import HistoryLine, LineType
 
 _TO_ELLE = {"read": "r", "write": "w", "append": "append"}
 """Elle's name for each kvctl operation."""

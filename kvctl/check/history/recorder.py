@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from kvctl.check.history.operation import HistoryLine, LineType
+from kvctl.schemas.history import HistoryLine, LineType
 
 LINES_PER_WRITE = 256
 """The number of lines that are encoded as a batch, which cuts the encoding time to a third."""

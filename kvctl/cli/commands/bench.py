@@ -11,17 +11,17 @@ from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.runner import BenchReport, LocalStore, SimulatedStore, run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
-from kvctl.cli.commands.load_external_store import connect
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
 from kvctl.cli.registration import command
+from kvctl.cli.target_client import connect
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.stores.target import RequestOptions
-from kvctl.stores.url import EXTERNAL_TIMEOUT_S
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.plural import pluralize
+from kvctl.text.store_url import EXTERNAL_TIMEOUT_S
 from kvctl_node.errors import InvalidRequestError
 
 _RATE_SHARE_MIN = 0.9

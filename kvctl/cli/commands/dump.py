@@ -6,24 +6,26 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
-from typing import Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Literal, cast
 
-from kvctl.cli.commands.load_external_store import connect
 from kvctl.cli.context import Invocation
 from kvctl.cli.forgotten_target import TARGET_HINT
 from kvctl.cli.options import DcOptions, Prefix, ReadQuorum, Target
 from kvctl.cli.registration import command
+from kvctl.cli.target_client import connect
 from kvctl.client.batch_protocols import KeyRecord
 from kvctl.client.scans import pages_of
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.stores.client_adapter import StoreClient
-from kvctl.stores.url import is_store_url, printable_url
 from kvctl.terminal.progress import Progress
 from kvctl.text.escaping import shell_join
 from kvctl.text.plural import pluralize
+from kvctl.text.store_url import is_store_url, printable_url
 from kvctl.transfer.formats import csv_dump
 from kvctl.transfer.formats.jsonl import record_document
+
+if TYPE_CHECKING:
+    from kvctl.stores.client_adapter import StoreClient
 
 _SORTED_PAGE_RECORDS = 32
 """The number of records that `dump --sort` writes at once."""
@@ -68,8 +70,9 @@ def dump(
         connect(run, target, at, r=r) as client,
         Progress("dump", enabled=show_progress) as progress,
     ):
-        if isinstance(client, StoreClient):
-            _mention_other_databases(run, client.target.other_databases())
+        store = cast("StoreClient", client) if target else None
+        if store is not None:
+            _mention_other_databases(run, store.target.other_databases())
         results: Iterable[KeyRecord] = client.scan(prefix, r=r)
         if format == "csv":
             run.out.content(csv_dump.header_row())
@@ -92,7 +95,7 @@ def dump(
         run.out.note(f"exported {pluralize(progress.records, 'record')}")
     else:
         _explain_empty_dump(run, prefix)
-    skipped: dict[str, int] = client.skipped if isinstance(client, StoreClient) else {}
+    skipped: dict[str, int] = {} if store is None else store.skipped
     for template, count in skipped.items():
         run.out.warn(f"skipped {template.format(pluralize(count, 'key'))}")
     return ExitCode.NO if skipped else ExitCode.DONE

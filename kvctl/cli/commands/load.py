@@ -15,20 +15,18 @@ import os
 import stat
 from collections.abc import Iterator
 from contextlib import ExitStack
-from typing import IO, Annotated
+from typing import IO, TYPE_CHECKING, Annotated
 
 from kvctl.cli.backpressure import backpressure_for
-from kvctl.cli.commands.load_external_store import ExternalLoader, connect, ensure_schema
 from kvctl.cli.commands.load_options import InputOptions
-from kvctl.cli.commands.load_preview import LoadPreview
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import DcOptions, Target, WriteQuorum
 from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
+from kvctl.cli.target_client import connect_target
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.stores.client_adapter import StoreClient
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
 from kvctl.text.escaping import shell_join
@@ -39,6 +37,11 @@ from kvctl.transfer.writes.load_tally import LoadTally
 from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.token_sort import in_ring_order
 from kvctl_node.errors import InvalidRequestError
+
+if TYPE_CHECKING:
+    from kvctl.cli.commands.load_preview import LoadPreview
+    from kvctl.client import KeyValueClient
+    from kvctl.stores.client_adapter import StoreClient
 
 _InFlight = Annotated[
     int | None,
@@ -105,20 +108,28 @@ def load(
     with ExitStack() as stack:
         if not dry_run:
             stream, size = _open_input(file, stack)
-        client = stack.enter_context(connect(run, target, at, w=w))
-        if isinstance(client, StoreClient):
-            ensure_schema(run, client, dry_run=dry_run)
-        if dry_run:
-            is_cassandra = (target or "").startswith("cassandra://")
-            preview = LoadPreview(has_merge=merge is not None, is_cassandra=is_cassandra)
-            _preview(run, file, options, preview)
-            return ExitCode.DONE
-        reporter, in_flight = LoadReporter(run), in_flight or client.usual_in_flight
+        reporter = LoadReporter(run)
+        client: KeyValueClient | StoreClient
         loader: Loader
-        if isinstance(client, StoreClient):
-            loader = ExternalLoader(client, reporter.on_rejection, in_flight=in_flight, merge=merge)
+        if target:
+            from kvctl.cli.commands import load_external_store as external  # noqa: PLC0415 - an extension
+            from kvctl.cli.commands.load_preview import LoadPreview  # noqa: PLC0415
+
+            client = stack.enter_context(connect_target(run, target, at, w=w))
+            external.ensure_schema(run, client, dry_run=dry_run)
+            if dry_run:
+                is_cassandra = target.startswith("cassandra://")
+                preview = LoadPreview(has_merge=merge is not None, is_cassandra=is_cassandra)
+                _preview(run, file, options, preview)
+                return ExitCode.DONE
+            in_flight = in_flight or client.usual_in_flight
+            loader = external.ExternalLoader(
+                client, reporter.on_rejection, in_flight=in_flight, merge=merge
+            )
             stack.callback(loader.warn_about_merges, run.out)
         else:
+            client = stack.enter_context(run.connect(at, w=w))
+            in_flight = in_flight or client.usual_in_flight
             backpressure = backpressure_for(run, client, w)
             tally = LoadTally(reporter.on_rejection)
             loader = Loader(tally, in_flight=in_flight, w=w, backpressure=backpressure)

@@ -7,7 +7,6 @@ rejected. After the load, all records are read back and verified.
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX, LoadVerifier
@@ -15,8 +14,7 @@ from kvctl.cli.merge_command import PIPEFAIL_HINT, run_merge_command
 from kvctl.client.results import encode_value
 from kvctl.schemas.data import DefinitionDocument
 from kvctl.stores.base import encode_key
-from kvctl.stores.client_adapter import THREADS_MAX, StorePending, connect_external
-from kvctl.stores.target import RequestOptions
+from kvctl.stores.client_adapter import THREADS_MAX, StorePending
 from kvctl.terminal.output import Output, Table, escape_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import pluralize
@@ -26,32 +24,15 @@ from kvctl.transfer.writes.loader import Loader
 from kvctl.transfer.writes.outage import OutageDetector
 from kvctl.transfer.writes.record_queue import RecordQueue
 from kvctl.transfer.writes.typed_records import unsupported_type
-from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
     from kvctl.cli.context import Invocation
-    from kvctl.cli.options import DcOptions
-    from kvctl.client import KeyValueClient
     from kvctl.client.batch_protocols import BatchRequest
     from kvctl.stores.client_adapter import StoreClient
 
 STALL_S = 20.0
 """How long writes can go unanswered on every connection before a load abandons the queued ones."""
-
-
-def connect(
-    run: Invocation, target: str, at: DcOptions, *, r: Quorum | None = None, w: Quorum | None = None
-) -> AbstractContextManager[KeyValueClient | StoreClient]:
-    """Return a client for the external store at the URL `target`.
-
-    If `target` is empty, connect to the selected cluster instead. The client is a context manager.
-    Raises `InvalidRequestError` if a consistency level is combined with `r` or `w`.
-    """
-    if not target:
-        return run.connect(at, r=r, w=w)
-    at.reject_explicit_quorums(r, w)
-    return connect_external(target, RequestOptions(r, w, at.level, at.dc, run.options.timeout))
 
 
 def ensure_schema(run: Invocation, client: StoreClient, *, dry_run: bool) -> None:

@@ -11,7 +11,6 @@ from typing import Annotated, Any
 import msgspec
 from msgspec.inspect import StructType, multi_type_info
 
-from kvctl.check.history.operation import HistoryLine
 from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.cluster.state.autoscale import AutoscaleDocument
@@ -20,6 +19,7 @@ from kvctl.schemas import cassandra, cluster, data, faults, lab, replication, re
 from kvctl.schemas.base import Document, documented_fields
 from kvctl.schemas.copies import InspectDocument, NodeRecordDocument
 from kvctl.schemas.demos import Result as DemoResult
+from kvctl.schemas.history import HistoryLine
 from kvctl.schemas.storage import RecoverDocument, StorageDocument
 from kvctl.terminal.output import Table
 from kvctl_node.config import ClusterConfig

@@ -32,7 +32,7 @@ import psutil
 
 from kvctl.processes.discovery import DIRECTORY_TAG, process_arguments
 from kvctl.processes.ports import process_listening_at
-from kvctl.stores.url import StoreUrl, split_server
+from kvctl.text.store_url import StoreUrl, split_server
 from kvctl_node.errors import InvalidRequestError
 
 CREDENTIALS_SECTIONS = ("PlainTextAuthProvider", "plain_text_auth")

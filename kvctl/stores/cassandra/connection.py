@@ -37,7 +37,7 @@ from kvctl.stores.cassandra.failures import (
 )
 from kvctl.stores.cassandra.routing import routing_policy
 from kvctl.stores.target import RequestOptions
-from kvctl.stores.url import StoreUrl, split_server
+from kvctl.text.store_url import StoreUrl, split_server
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 
 CONNECT_TIMEOUT_S = 10.0

@@ -33,8 +33,8 @@ from kvctl.stores.target import (
     FaultLifecycle,
     RequestOptions,
 )
-from kvctl.stores.url import StoreUrl
 from kvctl.text.durations import parse_duration
+from kvctl.text.store_url import StoreUrl
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import Quorum, majority, quorum_size
 from kvctl_node.errors import InvalidRequestError

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import pytest
 
-from kvctl.stores.url import parse_url, without_password
+from kvctl.text.store_url import parse_url, without_password
 from tests.cli.cli_run import Command
 from tests.cluster.check.external_stores import redis_server
 from tests.unit.stores.test_etcd import serving

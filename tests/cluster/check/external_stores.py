@@ -88,7 +88,7 @@ def etcd_cluster(directory: Path, members: int = 3) -> Iterator[str]:
         for number, (client, peer) in enumerate(zip(clients, peers, strict=True))
     ]
     from kvctl.stores.etcd import request_server
-    from kvctl.stores.url import parse_url
+    from kvctl.text.store_url import parse_url
     from kvctl_node.errors import UnavailableError
 
     url = "etcd://" + ",".join(f"127.0.0.1:{port}" for port in clients)

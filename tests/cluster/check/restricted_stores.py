@@ -15,7 +15,7 @@ import pytest
 
 from kvctl.stores.etcd import request_server
 from kvctl.stores.redis_clients import server_client
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from kvctl_node.errors import UnavailableError
 from tests.cluster.check.external_stores import is_listening, run_servers
 from tests.cluster.check.secured_stores import PASSWORD

@@ -10,7 +10,7 @@ from pathlib import Path
 from threading import Thread
 
 from kvctl.stores.etcd import request_server
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from kvctl_node.errors import UnavailableError
 from tests.cluster.check.external_stores import is_listening, run_servers
 from tests.support.ports import free_ports

@@ -11,7 +11,7 @@ import pytest
 
 from kvctl.errors import ExitCode
 from kvctl.stores.registry import open_target
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from tests.cli.cli_run import Command
 from tests.cluster.check import restricted_stores
 from tests.cluster.check.external_stores import redis_cluster, redis_server

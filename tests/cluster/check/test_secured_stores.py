@@ -12,7 +12,7 @@ import pytest
 from kvctl.errors import ExitCode
 from kvctl.stores.redis_clients import server_client
 from kvctl.stores.registry import open_target
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from tests.cli.cli_run import Command
 from tests.cluster.check import secured_stores
 from tests.cluster.check.secured_stores import PASSWORD, secured_redis, with_latency

@@ -14,7 +14,7 @@ from kvctl.errors import WaitTimeoutError
 from kvctl.processes.discovery import GRACE_S
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl.stores.target import RequestOptions
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from kvctl_node.config import NodeSpec
 from tests.support.cassandra_session import RingSession
 

@@ -17,7 +17,7 @@ from kvctl.cassandra.connection import LIMITS, Connection
 from kvctl.cassandra.query_trace import explain_trace
 from kvctl.cassandra.results import CassandraGetResult, Cell
 from kvctl.client.operations import PUT
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from tests.support.cassandra_session import RingSession
 
 

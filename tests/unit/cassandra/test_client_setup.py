@@ -14,7 +14,7 @@ from cassandra import OperationTimedOut
 from kvctl.cassandra.client import CassandraClient
 from kvctl.cassandra.connection import Connection
 from kvctl.client.operations import PUT
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from tests.support.cassandra_session import PERMISSIONS_UNCHECKED
 
 HOSTS = [Mock(endpoint=Mock(address=f"127.0.0.{number}", port=9042)) for number in (1, 2, 3)]

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 
 from kvctl.check import History, HistoryLine
-from kvctl.check.history.operation import LineType
 from kvctl.check.models import MODELS
+from kvctl.schemas.history import LineType
 
 
 def make_history(*lines: str, **more: Any) -> History:

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.check import Guarantee, History, HistoryLine, Result, check
-from kvctl.check.history.operation import LineType
 from kvctl.check.verdict import Finding
+from kvctl.schemas.history import LineType
 from tests.unit.check.history_builder import make_history, sequential
 from tests.unit.check.test_transactions import sequential_transactions
 

@@ -10,10 +10,11 @@ import msgspec
 import pytest
 
 from kvctl.check import History, check
-from kvctl.check.history.operation import NEMESIS, HistoryLine, LineType
+from kvctl.check.history.operation import NEMESIS
 from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.check.verdict import summary_lines
 from kvctl.harness.artifacts import RunDirectory
+from kvctl.schemas.history import HistoryLine, LineType
 from tests.unit.check.history_builder import SingleCopyStore, followed_by, make_history, sequential
 
 pytest.importorskip("matplotlib", reason="kvctl[report] is not installed")

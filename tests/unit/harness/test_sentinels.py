@@ -11,7 +11,6 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.check import Guarantee, History, Result, Verdict
-from kvctl.check.history.operation import LineType
 from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.harness import run_phases, runner, sentinels
 from kvctl.harness.nemesis import Nemesis
@@ -19,6 +18,7 @@ from kvctl.harness.options import Plan
 from kvctl.harness.run_phases import Trial
 from kvctl.harness.sentinels import SentinelWriter
 from kvctl.harness.workloads import WORKLOADS, ClientSession, WorkloadStep
+from kvctl.schemas.history import LineType
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from tests.support.checked_runs import run_check
 from tests.support.waiting import wait_until

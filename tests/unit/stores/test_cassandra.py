@@ -41,7 +41,7 @@ from kvctl.stores.cassandra.replicas import UnknownTraceFormatError, replicas_di
 from kvctl.stores.cassandra.routing import routing_policy
 from kvctl.stores.cassandra.target import CassandraTarget, quorum_guarantees, resolve_levels
 from kvctl.stores.target import RequestOptions
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 from tests.support.cassandra_session import DENIED, PERMISSIONS_UNCHECKED, RingSession

@@ -28,7 +28,7 @@ from kvctl.stores.cassandra.connect_errors import (
 from kvctl.stores.cassandra.driver_cluster import DriverCluster
 from kvctl.stores.cassandra.failures import AUTH_OUTAGE_HINT
 from kvctl.stores.target import RequestOptions
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from kvctl_node.errors import UnavailableError
 
 PORTS = [5, 2, 6, 1, 4, 3]

@@ -19,7 +19,7 @@ from cassandra.query import tuple_factory
 from kvctl.stores.cassandra import auth, connect_errors, connection
 from kvctl.stores.cassandra.levels import named_level
 from kvctl.stores.target import RequestOptions
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 from tests.support.cassandra_session import PERMISSIONS_UNCHECKED
 from tests.unit.stores.handshake import shake_hands

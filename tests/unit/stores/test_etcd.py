@@ -13,7 +13,7 @@ import pytest
 
 from kvctl.errors import ExitCode
 from kvctl.stores import etcd
-from kvctl.stores.url import LOGIN_HINT, parse_url
+from kvctl.text.store_url import LOGIN_HINT, parse_url
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 

@@ -11,7 +11,7 @@ import pytest
 from kvctl.stores import etcd
 from kvctl.stores.base import ChangedError, StoreRecord
 from kvctl.stores.connect_errors import PERMISSION_HINT
-from kvctl.stores.url import LOGIN_HINT, parse_url
+from kvctl.text.store_url import LOGIN_HINT, parse_url
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 from tests.unit.stores.fake_etcd import FakeEtcd, error
 

@@ -10,7 +10,7 @@ import pytest
 from kvctl.stores import registry
 from kvctl.stores.connect_errors import diagnose
 from kvctl.stores.target import RequestOptions
-from kvctl.stores.url import EXTERNAL_TIMEOUT_S, LOGIN_HINT, parse_url
+from kvctl.text.store_url import EXTERNAL_TIMEOUT_S, LOGIN_HINT, parse_url
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 
 

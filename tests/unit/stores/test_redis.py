@@ -9,7 +9,7 @@ from redis.exceptions import ResponseError
 
 from kvctl.stores import redis
 from kvctl.stores.base import StoreRecord
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 
 
 @pytest.mark.parametrize(

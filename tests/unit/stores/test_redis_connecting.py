@@ -12,7 +12,7 @@ from redis import exceptions as failures
 from kvctl.stores import redis_clients
 from kvctl.stores.connect_errors import PERMISSION_HINT
 from kvctl.stores.redis_errors import is_bad_certificate, unavailable_error
-from kvctl.stores.url import LOGIN_HINT, parse_url
+from kvctl.text.store_url import LOGIN_HINT, parse_url
 from kvctl_node.errors import UnavailableError
 from tests.unit.stores.test_rejections import cluster_error
 

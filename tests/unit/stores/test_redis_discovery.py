@@ -13,7 +13,7 @@ from redis import exceptions as failures
 from kvctl.stores import redis_clients, redis_discovery
 from kvctl.stores.connect_errors import PERMISSION_HINT
 from kvctl.stores.redis_discovery import discover
-from kvctl.stores.url import LOGIN_HINT, parse_url
+from kvctl.text.store_url import LOGIN_HINT, parse_url
 from kvctl_node.errors import UnavailableError
 
 

@@ -12,7 +12,7 @@ from redis import exceptions as failures
 
 from kvctl.stores.etcd import EtcdStore, is_rejection
 from kvctl.stores.redis import is_indeterminate
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 
 READ_TIMEOUT = failures.TimeoutError("Timeout reading from 127.0.0.1:1")
 CONNECTION_REFUSED = failures.ConnectionError(

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from kvctl.stores import tls
-from kvctl.stores.url import parse_url
+from kvctl.text.store_url import parse_url
 from kvctl_node.errors import InvalidRequestError
 from tests.unit.stores.handshake import shake_hands
 

@@ -4,7 +4,7 @@
     etcd://[USER:PASSWORD@]HOST:PORT[,HOST:PORT...]
     cassandra://[USER@]HOST[,HOST...][:PORT][/KEYSPACE][?dc=NAME&level=LEVEL]
 
-`rediss://` and `etcds://` add TLS, whose settings are in the query (see `tls`).
+`rediss://` and `etcds://` add TLS, whose settings are in the query (see `kvctl.stores.tls`).
 
 An IPv6 address is written in brackets: `cassandra://[::1]:9042`.
 

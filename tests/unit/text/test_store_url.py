@@ -9,7 +9,7 @@ import pytest
 
 from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import Plan
-from kvctl.stores.url import (
+from kvctl.text.store_url import (
     StoreUrl,
     is_store_url,
     parse_url,
