@@ -371,7 +371,7 @@ class SimulatedHosts:
             return
         host.storage.fail_next_commit |= crash_point is CrashMoment.COMMIT_FAILS
         try:
-            self._complete(host, node, crash_point)
+            self._complete(host, node, now, crash_point)
         except StorageError as error:
             self.kill(host.name, f"ended: {error.message}")
             return
@@ -380,16 +380,21 @@ class SimulatedHosts:
         else:
             self._schedule_wakeup(host, node, now)
 
-    def _complete(self, host: Host, node: Node, crash_point: CrashMoment | None) -> None:
+    def _complete(
+        self, host: Host, node: Node, now: Instant, crash_point: CrashMoment | None
+    ) -> None:
         """Finish a turn: commit, and then send the node's output.
 
         If `crash_point` is set, the node may crash before it has sent everything.
         """
         if node.tracer.active:
-            now = self.host_time(host)
-            node.tracer.commit(now, host.storage.commit, lambda: now)
+            local = self.host_time(host)
+            node.tracer.commit(local, host.storage.commit, lambda: local)
         else:
             host.storage.commit()
+        if node.meter.has_work:
+            # A pending report waits for the next turn, because a wakeup would change every seed.
+            node.meter.end_turn(now.monotonic_s, now.wall_ms)
         if crash_point is CrashMoment.AMID_SENDING:
             destinations = self.rng.randrange(
                 1 + len(node.outbox.to_peers) + len(node.outbox.to_clients)

@@ -147,7 +147,10 @@ def merge_keeps_one_sibling(patch: pytest.MonkeyPatch) -> None:
 def response_sent_before_commit(patch: pytest.MonkeyPatch) -> None:
     """Send a turn's messages before its writes are durable."""
 
-    def complete(self: SimulatedHosts, host: Host, node: Node, death: CrashMoment | None) -> None:
+    def complete(
+        self: SimulatedHosts, host: Host, node: Node, now: Any, death: CrashMoment | None
+    ) -> None:
+        node.meter.end_turn(now.monotonic_s, now.wall_ms)
         self.flush(host, node)
         host.storage.commit()
 

@@ -17,6 +17,6 @@ Suggested reading order:
 9. `forwarding`, `forward_filter`: passing a request to a replica, which detects duplicates.
 10. `linearizable`: the Paxos rounds that replace steps 5 to 8 for linearizable keys.
 
-`tracer`, `storage_tracer`, `fact_recorder` and `recent_operations` record request activity on
-demand.
+`request_meter` counts every response to a client. `tracer`, `storage_tracer`, `fact_recorder` and
+`recent_operations` record request activity on demand.
 """

@@ -17,6 +17,7 @@ import msgspec
 from kvctl_node.config import ClusterConfig
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.recent_operations import RequestSubject
+from kvctl_node.coordinator.request_meter import RequestMeter, counted_operation
 from kvctl_node.coordinator.scan_digests import DigestBackoff
 from kvctl_node.coordinator.tracer import RequestTracer
 from kvctl_node.errors import FailureKind, StoreError
@@ -54,6 +55,10 @@ class Origin(msgspec.Struct, frozen=True, gc=False):
 
     client: bytes
     request_id: int
+    operation: str = ""
+    """The operation that the response counts as, or "" if this node does not count it."""
+    received_s: float = 0.0
+    """Monotonic time at which the client's request arrived, which a restart does not reset."""
     forwarded_by: str = ""
     forward_id: int = 0
     stored: bool = False
@@ -63,6 +68,13 @@ class Origin(msgspec.Struct, frozen=True, gc=False):
     """
     applied: tuple[MintedVersion, int] | None = None
     """If that put is an update, the version and the result that it produced."""
+
+
+def client_origin(
+    client: bytes, request: ClientPut | ClientGet | ClientScan, received: Instant
+) -> Origin:
+    """Return the origin of a request that came directly from a client. HOT PATH."""
+    return Origin(client, request.id, counted_operation(request), received.monotonic_s)
 
 
 Reply = (
@@ -90,15 +102,21 @@ def _as_indeterminate(failed: Failed) -> Failed:
     )
 
 
-def send_response(outbox: Outbox, origin: Origin, reply: ClientReply) -> None:
-    """Send a response to the client, or to the node that forwarded the request."""
+def send_response(here: CoordinatingNode, origin: Origin, reply: ClientReply) -> None:
+    """Send a response to the client and count it, or send it to the forwarding node."""
     if origin.stored and isinstance(reply, Failed):
         reply = _as_indeterminate(reply)
     if origin.forwarded_by:
         assert isinstance(reply, PutDone | GetDone | Failed)
-        outbox.send(origin.forwarded_by, ForwardReply(origin.forward_id, reply))
+        here.outbox.send(origin.forwarded_by, ForwardReply(origin.forward_id, reply))
+        return
+    here.outbox.reply(origin.client, reply)
+    if not origin.operation:
+        return
+    if type(reply) is Failed:
+        here.meter.on_failed(origin.operation, origin.received_s, reply)
     else:
-        outbox.reply(origin.client, reply)
+        here.meter.on_served(origin.operation, origin.received_s)
 
 
 class CoordinatingNode:
@@ -130,6 +148,7 @@ class CoordinatingNode:
         self.outbox = outbox
         self.tracer = tracer
         """The request tracer. Coordinators notify it only while it is active."""
+        self.meter = RequestMeter(outbox)
         self.digest_backoff = DigestBackoff()
 
 
@@ -246,7 +265,7 @@ class RequestCoordinator(ABC):
         assert not self.answered, "a request must be answered only once"
         self.answered = True
         here = self.here
-        send_response(here.outbox, self.origin, reply)
+        send_response(here, self.origin, reply)
         if here.tracer.active:
             here.tracer.on_response(self, reply)
 

@@ -30,6 +30,7 @@ from kvctl_node.coordinator.base import (
     Reply,
     RequestCoordinator,
     UnfinishedRequest,
+    client_origin,
 )
 from kvctl_node.coordinator.in_flight import RequestsInFlight
 from kvctl_node.coordinator.recent_operations import RequestSubject
@@ -168,7 +169,7 @@ class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
 
     @abstractmethod
     def _respond_to_all(self, acked: tuple[str, ...]) -> None:
-        """Respond to every request that has not been detached."""
+        """Respond to every request that has not been detached, and count the responses."""
 
     # ------------------------------------------------------------ detached requests
 
@@ -221,7 +222,7 @@ class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
     def unfinished_requests(self) -> list[UnfinishedRequest]:
         client = self.origin.client
         return [
-            (self._prepare_restart(request), Origin(client, request.id))
+            (self._prepare_restart(request), client_origin(client, request, self.began))
             for index, request in enumerate(self._requests)
             if index not in self._detached
         ]

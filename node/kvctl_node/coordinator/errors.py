@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
+from kvctl_node.protocol.client_messages import FailureCause
 
 UNREACHABLE_HINT: Final = (
     "run `kvctl status` to check for down nodes and `kvctl faults` for network faults"
@@ -59,6 +60,11 @@ REPORTS: Final = Wording("R", "reported their versions", "no report from")
 WRITES: Final = Wording("W", "acknowledged", "no acknowledgment from")
 REPAIRS: Final = Wording("", "confirmed the result", "no confirmation from")
 VOTES: Final = Wording("", "available", "no response from")
+
+
+def shortfall_cause(*, timed_out: bool) -> FailureCause:
+    """Return the cause for a quorum that timed out or is out of reach."""
+    return FailureCause.REPLICA_TIMEOUT if timed_out else FailureCause.NO_QUORUM
 
 
 def describe_shortfall(

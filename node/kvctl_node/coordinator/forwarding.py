@@ -22,7 +22,13 @@ from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.ports import Instant
-from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientUpdate, Failed
+from kvctl_node.protocol.client_messages import (
+    ClientGet,
+    ClientPut,
+    ClientUpdate,
+    Failed,
+    FailureCause,
+)
 from kvctl_node.protocol.peer_messages import Forward, ForwardReply, ReplicaRefused
 
 REPLY_ALLOWANCE_MS: Final = 250
@@ -61,7 +67,9 @@ class ForwardedRequest(RequestCoordinator):
         targets = self._first_primary() if self._is_linearizable else self._candidates()
         if not targets:
             message = f"{here.name} cannot reach any replica of the key; nothing was stored"
-            self.fail(FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT)
+            self.fail(
+                FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT, cause=FailureCause.NO_QUORUM
+            )
             return
         target = self._target = self._rng.choice(targets)
         watch = self._detector.members.get(target)

@@ -36,6 +36,7 @@ from kvctl_node.coordinator.errors import (
     describe_reachable,
     describe_shortfall,
     find_rebuilding,
+    shortfall_cause,
 )
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.read_repair import ReadRepair
@@ -44,7 +45,7 @@ from kvctl_node.coordinator.recent_operations import RequestSubject
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Instant, Record
-from kvctl_node.protocol.client_messages import ClientGet, Failed, GetDone, RepairMode
+from kvctl_node.protocol.client_messages import ClientGet, Failed, FailureCause, GetDone, RepairMode
 from kvctl_node.protocol.peer_messages import (
     ReplicaGet,
     ReplicaGetReply,
@@ -96,7 +97,9 @@ class GetCoordinator(RequestCoordinator):
         quorum = self._quorum = plan.quorum(needed)
         if self._r > len(plan.by_node):
             reason = f"read quorum not met: {describe_reachable(plan)}, R={self._r} required"
-            self.fail(FailureKind.UNAVAILABLE, reason, UNREACHABLE_HINT)
+            self.fail(
+                FailureKind.UNAVAILABLE, reason, UNREACHABLE_HINT, cause=FailureCause.NO_QUORUM
+            )
             return
         own = here.name
         local, is_authoritative = here.replica.read_for_quorum(self._partition, request.key)
@@ -214,7 +217,10 @@ class GetCoordinator(RequestCoordinator):
             )
         shortfall = describe_shortfall(quorum, self._plan, wording, timed_out=self.timed_out)
         message = f"read quorum not met: {shortfall}{reason}"
-        self.respond(Failed(self.origin.request_id, FailureKind.UNAVAILABLE, message, hint))
+        cause = shortfall_cause(timed_out=self.timed_out)
+        self.respond(
+            Failed(self.origin.request_id, FailureKind.UNAVAILABLE, message, hint, cause=cause)
+        )
 
     # ------------------------------------------------------------ read repair
 

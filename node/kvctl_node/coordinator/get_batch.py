@@ -9,7 +9,7 @@ import msgspec
 
 from kvctl_node.causality.dvvset import EXPIRY_TAG
 from kvctl_node.causality.expiry import hide_expired
-from kvctl_node.coordinator.base import CoordinatingNode, Origin
+from kvctl_node.coordinator.base import CoordinatingNode, client_origin
 from kvctl_node.coordinator.batch import (
     BatchEntry,
     BatchGrouper,
@@ -72,12 +72,13 @@ class GetBatch(RequestBatch[ClientGet, Record]):
                 if index not in detached
             ],
         )
+        self.here.meter.on_served("get", self.began.monotonic_s, self.size)
 
     def _create_coordinator(self, index: int) -> GetCoordinator:
         request = self._requests[index]
         r = self._pin_quorum(self.here.quorum.reads[request.r].level, self._defaults.r)
         request = msgspec.structs.replace(request, r=r, mode=self._default_mode)
-        origin = Origin(self.origin.client, request.id)
+        origin = client_origin(self.origin.client, request, self.began)
         coordinator = GetCoordinator(
             self.here, request, self._partitions[index], self.plan, origin, self.began
         )

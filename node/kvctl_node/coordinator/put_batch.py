@@ -11,7 +11,7 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.causality.idempotency import fingerprint_log
-from kvctl_node.coordinator.base import CoordinatingNode, Origin
+from kvctl_node.coordinator.base import CoordinatingNode, client_origin
 from kvctl_node.coordinator.batch import (
     BatchEntry,
     BatchGrouper,
@@ -125,7 +125,16 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
                 replies[-1] = PutsDone(shared_ids, done)
             shared_ids.append(request.id)
         self.here.outbox.reply_all(self.origin.client, replies)
+        self._count_responses()
         self._record_write_events(acked)
+
+    def _count_responses(self) -> None:
+        meter, received_s, requests = self.here.meter, self.began.monotonic_s, self._requests
+        deletes = sum(1 for request in requests if request.value is None)
+        if deletes:
+            deletes -= sum(requests[index].value is None for index in self._detached)
+            meter.on_served("del", received_s, deletes)
+        meter.on_served("put", received_s, self.size - deletes)
 
     def _record_write_events(self, acked: tuple[str, ...]) -> None:
         """Record events for the writes that are watched or sampled, and count the rest."""
@@ -167,7 +176,7 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
         request = self._requests[index]
         w = self._pin_quorum(self.here.quorum.writes[request.w].level, self._defaults.w)
         request = msgspec.structs.replace(request, w=w, mode=self._default_mode)
-        origin = Origin(self.origin.client, request.id)
+        origin = client_origin(self.origin.client, request, self.began)
         coordinator = PutCoordinator(
             self.here, request, self._partitions[index], self.plan, origin, self.began
         )

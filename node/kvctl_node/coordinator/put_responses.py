@@ -23,6 +23,7 @@ from kvctl_node.coordinator.errors import (
     describe_reachable,
     describe_required,
     describe_shortfall,
+    shortfall_cause,
 )
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
@@ -33,6 +34,7 @@ from kvctl_node.protocol.client_messages import (
     ClientReply,
     ClientUpdate,
     Failed,
+    FailureCause,
     PutDone,
     PutKind,
     UpdateOperation,
@@ -138,6 +140,7 @@ def too_few_reachable(request_id: int, plan: ReplicaPlan, w: int) -> Failed:
             f"write quorum not met: {describe_reachable(read_plan)}, "
             f"{describe_required(read_plan, 'W', w)}; nothing was stored",
             UNREACHABLE_HINT,
+            cause=FailureCause.NO_QUORUM,
         )
     short = next(group for group in plan.pending_groups if group.is_short)
     location = f" in data center {short.dc}" if short.dc else ""
@@ -148,19 +151,20 @@ def too_few_reachable(request_id: int, plan: ReplicaPlan, w: int) -> Failed:
         f"old and the new replicas, and one set has only {len(short.nodes)} of {short.needed} "
         f"required replicas reachable{location}; nothing was stored",
         "run `kvctl node changes` to see the membership change in progress",
+        cause=FailureCause.NO_QUORUM,
     )
 
 
 def storage_backpressure(request_id: int, here: CoordinatingNode) -> Failed:
     """Return the `overloaded` failure for a coordinator whose storage is not accepting writes."""
     if here.storage.has_space():
-        cause = "too many memtables are waiting to be flushed"
+        cause, reason = FailureCause.OTHER, "too many memtables are waiting to be flushed"
         hint = "retry at a lower write rate; if this persists, run `kvctl status`"
     else:
-        cause = "its disk is full"
+        cause, reason = FailureCause.DISK_FULL, "its disk is full"
         hint = "free some disk space; if the fault was injected, run `kvctl heal`"
-    message = f"{here.name} is not accepting writes: {cause}"
-    return Failed(request_id, FailureKind.OVERLOADED, message, hint)
+    message = f"{here.name} is not accepting writes: {reason}"
+    return Failed(request_id, FailureKind.OVERLOADED, message, hint, cause=cause)
 
 
 def prior_read_failed(
@@ -177,7 +181,8 @@ def prior_read_failed(
         purpose = "before overwriting it"
     shortfall = describe_shortfall(reads, plan.read_plan, READS, timed_out=timed_out)
     message = f"cannot read the key {purpose}: {shortfall}; nothing was stored"
-    return Failed(request_id, FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT)
+    cause = shortfall_cause(timed_out=timed_out)
+    return Failed(request_id, FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT, cause=cause)
 
 
 def note_sufficient_w(
@@ -208,6 +213,7 @@ def expired_after_read(request_id: int) -> Failed:
         FailureKind.UNAVAILABLE,
         "the deadline passed while the key was read before the write; nothing was stored",
         "retry the request",
+        cause=FailureCause.DEADLINE_EXCEEDED,
     )
 
 
@@ -228,7 +234,9 @@ def too_few_acknowledged(
     """Return the failure for a put that was stored but missed its write quorum."""
     shortfall = describe_shortfall(stored, plan, WRITES, timed_out=timed_out)
     return _indeterminate(
-        request_id, f"write quorum not met: {shortfall}; the write may still take effect"
+        request_id,
+        f"write quorum not met: {shortfall}; the write may still take effect",
+        shortfall_cause(timed_out=timed_out),
     )
 
 
@@ -241,7 +249,9 @@ def too_few_reports(
     """
     shortfall = describe_shortfall(reads, plan.read_plan, REPORTS, timed_out=timed_out)
     return _indeterminate(
-        request_id, f"the write was stored, but older versions may remain as siblings: {shortfall}"
+        request_id,
+        f"the write was stored, but older versions may remain as siblings: {shortfall}",
+        shortfall_cause(timed_out=timed_out),
     )
 
 
@@ -281,6 +291,8 @@ def replication_failure(
     return too_few_reports(request_id, reads, plan, timed_out=timed_out)
 
 
-def _indeterminate(request_id: int, message: str) -> Failed:
+def _indeterminate(
+    request_id: int, message: str, cause: FailureCause = FailureCause.OTHER
+) -> Failed:
     """Return an `indeterminate` failure. The client adds the hint on whether a retry is safe."""
-    return Failed(request_id, FailureKind.INDETERMINATE, message)
+    return Failed(request_id, FailureKind.INDETERMINATE, message, cause=cause)

@@ -17,7 +17,13 @@ import msgspec
 
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel
-from kvctl_node.coordinator.base import CoordinatingNode, Origin, RequestCoordinator, send_response
+from kvctl_node.coordinator.base import (
+    CoordinatingNode,
+    Origin,
+    RequestCoordinator,
+    client_origin,
+    send_response,
+)
 from kvctl_node.coordinator.forward_filter import ForwardFilter
 from kvctl_node.coordinator.forwarding import ForwardedRequest
 from kvctl_node.coordinator.get import GetCoordinator
@@ -96,9 +102,9 @@ class RequestRouter:
         for request in unbatched:
             rejection = self._validator.validate(request, now)
             if rejection is None:
-                self._route(request, Origin(client, request.id), now)
+                self._route(request, client_origin(client, request, now), now)
             else:
-                self._here.outbox.reply(client, rejection)
+                self.reject(client, request, rejection, now)
 
     def on_unbatched_put(self, client: bytes, request: ClientPut, now: Instant) -> None:
         """Coordinate a conditional put or an update, which are never batched."""
@@ -120,10 +126,20 @@ class RequestRouter:
         """Coordinate one page of a scan."""
         rejection = self._validator.validate(request, now)
         if rejection is not None:
-            self._here.outbox.reply(client, rejection)
+            self.reject(client, request, rejection, now)
             return
-        scan = ScanCoordinator(self._here, request, Origin(client, request.id), now)
+        scan = ScanCoordinator(self._here, request, client_origin(client, request, now), now)
         self._in_flight.begin(scan, now)
+
+    def reject(
+        self,
+        client: bytes,
+        request: ClientPut | ClientGet | ClientScan,
+        failed: Failed,
+        now: Instant,
+    ) -> None:
+        """Respond to a client's request with a failure, without coordinating it."""
+        send_response(self._here, client_origin(client, request, now), failed)
 
     def _can_batch(self, requests: Sequence[ClientPut | ClientGet]) -> bool:
         """Return whether batching is possible.
@@ -149,7 +165,7 @@ class RequestRouter:
         here = self._here
         partition = here.ring.map.partition_of(request.key)
         if type(request) is ClientGet and (failed := self._check_size(request, partition)):
-            send_response(here.outbox, origin, failed)
+            send_response(here, origin, failed)
             return
         if self._linearizable and request.key.startswith(self._linearizable):
             self._route_linearizable(request, partition, origin, now)
@@ -216,7 +232,7 @@ class RequestRouter:
             here.outbox.send(origin.forwarded_by, rejected)
         elif isinstance(request, ClientPut) and not request.may_forward:
             message = f"{here.name} is not a replica of the key; nothing was stored"
-            send_response(here.outbox, origin, Failed(request.id, FailureKind.NOT_OWNER, message))
+            send_response(here, origin, Failed(request.id, FailureKind.NOT_OWNER, message))
         else:
             forwarded = ForwardedRequest(
                 here, request, plan, origin, now, self._detector, self._rng
@@ -242,7 +258,7 @@ class RequestRouter:
                 "the key's replicas changed while the request was in flight",
                 "retry the request",
             )
-            send_response(here.outbox, origin, failed)
+            send_response(here, origin, failed)
         else:
             self._restart(request, origin, now)
 
@@ -257,7 +273,7 @@ class RequestRouter:
         If its deadline passed while the node was stalled, fail the request instead.
         """
         if now.wall_ms > request.deadline_ms:
-            send_response(self._here.outbox, origin, deadline_exceeded(request, now))
+            send_response(self._here, origin, deadline_exceeded(request, now))
         else:
             self._route(request, origin, now)
 
@@ -274,4 +290,5 @@ class RequestRouter:
         if rejection is not None:
             outbox.send(sender, ForwardReply(message.id, rejection))
         else:
-            self._route(request, Origin(b"", request.id, sender, message.id), now)
+            origin = Origin(b"", request.id, forwarded_by=sender, forward_id=message.id)
+            self._route(request, origin, now)

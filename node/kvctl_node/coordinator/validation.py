@@ -23,6 +23,7 @@ from kvctl_node.protocol.client_messages import (
     ClientScan,
     ClientUpdate,
     Failed,
+    FailureCause,
     PutKind,
     RepairMode,
     UpdateOperation,
@@ -193,6 +194,7 @@ def deadline_exceeded(request: AnyRequest, now: Instant) -> Failed:
         f"the request arrived {late_ms} ms after its deadline and was not executed",
         "retry; the node may have stalled, or the client and node clocks may differ",
         now.wall_ms,
+        cause=FailureCause.DEADLINE_EXCEEDED,
     )
 
 
@@ -214,6 +216,7 @@ def _client_clock_ahead(request: ClientPut, now: Instant) -> Failed:
         f"the client's clock is {ahead_ms} ms ahead of the cluster's; the request was not executed",
         "correct the clock on the client machine",
         now.wall_ms,
+        cause=FailureCause.CLOCK_SKEW,
     )
 
 

@@ -23,7 +23,13 @@ from typing import get_args
 from kvctl_node.config.forced_removals import describe_block
 from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.errors import FailureKind
-from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, Failed
+from kvctl_node.protocol.client_messages import (
+    ClientGet,
+    ClientPut,
+    ClientScan,
+    Failed,
+    FailureCause,
+)
 from kvctl_node.protocol.consensus_messages import MapMessage
 from kvctl_node.protocol.peer_messages import (
     Forward,
@@ -141,6 +147,7 @@ def admission_rejection(
     request: DATA_REQUESTS, name: str, refusal: Refusal, block_hint: str = ""
 ) -> Failed:
     """Return the definite failure for a data request that node `name` cannot serve."""
+    cause = FailureCause.NOT_SERVING
     if refusal is Refusal.BLOCKED:
         message, hint = describe_block(name), block_hint
     elif refusal in (Refusal.REMOVED, Refusal.NOT_JOINED):
@@ -148,6 +155,7 @@ def admission_rejection(
         message = f"{name} {standing} the cluster"
         hint = "send the request to a current member of the cluster"
     elif refusal is Refusal.DISPUTED_CLOCK:
+        cause = FailureCause.CLOCK_SKEW
         message = f"{name}'s clock differs from its peers', and no majority has agreed on the time"
         hint = "correct the clocks, or run `kvctl status` and start the nodes that are down"
     else:
@@ -159,4 +167,4 @@ def admission_rejection(
             "send the request through another node, or run `kvctl status` to check for down "
             f"nodes; {name} needs to reach {needed}"
         )
-    return Failed(request.id, FailureKind.UNAVAILABLE, message, hint)
+    return Failed(request.id, FailureKind.UNAVAILABLE, message, hint, cause=cause)

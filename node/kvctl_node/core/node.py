@@ -5,7 +5,8 @@
 1. Pass the input to `turn`.
 2. Commit the storage, through `tracer.commit` while tracing is active. If the commit fails, discard
    the outbox and stop permanently.
-3. Send the contents of `outbox`, and clear it.
+3. Call `meter.end_turn` if `meter.has_work`.
+4. Send the contents of `outbox`, and clear it.
 
 The node's only sources of time and randomness are the `Instant` passed to each call and a single
 `random.Random`.
@@ -96,6 +97,8 @@ class Node:
         self._key_queues = parts.requests.proposers.queues
         self.tracer = parts.requests.tracer
         """The request tracer, which records spans while it is `active`."""
+        self.meter = parts.requests.meter
+        """The counts of the responses to clients."""
         self._fence = EpochFence(parts.ring, parts.consensus)
         self.timers = Timers(parts, self._on_peer_lost)
         self.drain = Drain(parts)
@@ -494,9 +497,9 @@ class Node:
             self.drain.reject(client, requests)
             return
         if self._refusal is not None:
-            requests = self._reject_data_requests(client, requests, self._refusal)
+            requests = self._reject_data_requests(client, requests, self._refusal, now)
         elif self._clock.is_disputed:
-            requests = self._reject_data_requests(client, requests, Refusal.DISPUTED_CLOCK)
+            requests = self._reject_data_requests(client, requests, Refusal.DISPUTED_CLOCK, now)
         puts: list[ClientPut] = []
         gets: list[ClientGet] = []
         for request in requests:
@@ -515,7 +518,7 @@ class Node:
             self._router.on_client_requests(client, gets, now)
 
     def _reject_data_requests(
-        self, client: bytes, requests: list[ClientRequest], refusal: Refusal
+        self, client: bytes, requests: list[ClientRequest], refusal: Refusal, now: Instant
     ) -> list[ClientRequest]:
         """Reject the requests that need the node's data, and return the remaining requests."""
         others: list[ClientRequest] = []
@@ -526,7 +529,8 @@ class Node:
             hint = block_hint(self._config.names, self._removals, running=running)
         for request in requests:
             if isinstance(request, DATA_REQUESTS):
-                self.outbox.reply(client, admission_rejection(request, name, refusal, hint))
+                failed = admission_rejection(request, name, refusal, hint)
+                self._router.reject(client, request, failed, now)
             else:
                 others.append(request)
         return others
@@ -544,6 +548,7 @@ class Node:
             in_flight=self._in_flight.unanswered,
             stale_requests=parts.replica_service.stale_requests,
         )
+        snapshot.requests = self.meter.snapshot()
         snapshot.refused_messages = self.rejected_messages
         snapshot.management_requests = self.admin.requests_served
         snapshot.members = self.liveness_view(now)

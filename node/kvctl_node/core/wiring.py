@@ -71,6 +71,7 @@ class RequestParts:
         planner_class = DcReplicaPlanner if here.ring.dc_by_node else ReplicaPlanner
         planner = planner_class(here.ring, here.liveness, here.quorum)
         self.tracer = here.tracer
+        self.meter = here.meter
         self.in_flight = RequestsInFlight(backpressure_limit=here.limits.requests_in_flight_max)
         validator = RequestValidator(here, self.in_flight, membership.expiry, membership.data_types)
         self.proposers = Proposers(acceptor, self.in_flight, rng)

@@ -394,7 +394,7 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
 
 
 class FailureCause(IntEnum):
-    """A specific cause within a `FailureKind`, for the callers that treat it specially."""
+    """A specific cause within a `FailureKind`, for special handling and for the event log."""
 
     OTHER = 0
     """The node names no specific cause."""
@@ -404,6 +404,20 @@ class FailureCause(IntEnum):
     """The page would succeed without `ClientScan.complete`."""
     UNKNOWN_COMMAND = 3
     """The node's release does not have the admin command."""
+    NO_QUORUM = 4
+    """Too few replicas were available."""
+    REPLICA_TIMEOUT = 5
+    """Too few replicas responded in time."""
+    DEADLINE_EXCEEDED = 6
+    """The request's deadline passed before the node could execute it."""
+    DISK_FULL = 7
+    """The coordinator's disk is full."""
+    CONTENTION = 8
+    """Other requests for the same linearizable key used up the request's time."""
+    CLOCK_SKEW = 9
+    """The clock of the client or the node disagrees with the cluster's."""
+    NOT_SERVING = 10
+    """The node is not a member, is blocked by a force-removal, or must first catch up."""
 
 
 _OLD_CAUSES = {

@@ -106,6 +106,8 @@ class EventLoop:
         except StorageError:
             outbox.clear()
             raise
+        if core.meter.has_work:
+            core.meter.end_turn(self._clock.now().monotonic_s, now.wall_ms)
         if outbox.skipped_writes:
             outbox.report_skipped_writes(self._turn_started.monotonic_s)
         if outbox.events:
@@ -124,8 +126,9 @@ class EventLoop:
         self._transport.remove_unix_sockets()
         self._drain()
         outbox, now = self._core.outbox, self._clock.now()
-        if outbox.skipped_writes:
-            outbox.report_skipped_writes(math.inf)
+        outbox.report_skipped_writes(math.inf)
+        self._core.meter.report_failures()
+        if outbox.events:
             self._event_log.write(outbox.events, now)
             outbox.clear()
         # Close before the slow sync. A request that arrives in between gets no response.
@@ -170,6 +173,8 @@ class EventLoop:
             wait_s = self._core.timers.next_poll_s - self._turn_started.monotonic_s
         if self._core.outbox.skipped_writes:
             wait_s = min(wait_s, self._core.outbox.skip_report_s - self._turn_started.monotonic_s)
+        if self._core.meter.has_work:
+            wait_s = min(wait_s, self._core.meter.next_report_s - self._turn_started.monotonic_s)
         if wait_s <= 0.0:
             return 0
         # Round up, because a poll that returns just before the timer would cause busy polling.

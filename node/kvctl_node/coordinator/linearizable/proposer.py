@@ -423,7 +423,7 @@ class Proposer(RequestCoordinator):
     def _fail(self, failed: Failed) -> None:
         """Finish with a definite failure, or an indeterminate one if the write was proposed."""
         if self._may_be_applied:
-            failed = responses.outcome_unknown(failed.id, failed.message)
+            failed = responses.outcome_unknown(failed.id, failed.message, failed.cause)
         self.reject(failed)
 
     def respond(self, reply: ClientReply) -> None:

@@ -9,12 +9,23 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.dvvset import encode_context, encode_object
 from kvctl_node.causality.register import ACTOR, Proposal, decode_proposal
 from kvctl_node.coordinator.base import CoordinatingNode
-from kvctl_node.coordinator.errors import UNREACHABLE_HINT, VOTES, describe_shortfall
+from kvctl_node.coordinator.errors import (
+    UNREACHABLE_HINT,
+    VOTES,
+    describe_shortfall,
+    shortfall_cause,
+)
 from kvctl_node.coordinator.put_responses import failure_kind_of
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind, StoreError
-from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate, Failed, PutDone
+from kvctl_node.protocol.client_messages import (
+    ClientPut,
+    ClientUpdate,
+    Failed,
+    FailureCause,
+    PutDone,
+)
 
 _UNKNOWN_HINT = "read the key to check whether the write was applied before you repeat it"
 
@@ -62,7 +73,8 @@ def no_majority(request_id: int, quorum: Quorum, plan: ReplicaPlan) -> Failed:
     """Return the failure for a round that too few replicas took part in."""
     shortfall = describe_shortfall(quorum, plan, VOTES, timed_out=not quorum.is_missed)
     message = f"no quorum for a linearizable key: {shortfall}"
-    return Failed(request_id, FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT)
+    cause = shortfall_cause(timed_out=not quorum.is_missed)
+    return Failed(request_id, FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT, cause=cause)
 
 
 def contended(request_id: int, *, busy: bool = False) -> Failed:
@@ -73,6 +85,7 @@ def contended(request_id: int, *, busy: bool = False) -> Failed:
         "timed out waiting for other requests for the same linearizable key",
         "retry the request, or use a longer timeout",
         busy=busy,
+        cause=FailureCause.CONTENTION,
     )
 
 
@@ -84,13 +97,14 @@ def may_not_vote(request_id: int, node: str) -> Failed:
         f"{node} cannot coordinate a linearizable key until it has caught up with all the key's "
         "other replicas",
         UNREACHABLE_HINT,
+        cause=FailureCause.NOT_SERVING,
     )
 
 
-def outcome_unknown(request_id: int, reason: str) -> Failed:
+def outcome_unknown(request_id: int, reason: str, cause: int = FailureCause.OTHER) -> Failed:
     """Return the failure for a write that was proposed, but is not known to have been chosen."""
     message = f"{reason}; the write may or may not take effect"
-    return Failed(request_id, FailureKind.INDETERMINATE, message, _UNKNOWN_HINT)
+    return Failed(request_id, FailureKind.INDETERMINATE, message, _UNKNOWN_HINT, cause=cause)
 
 
 def not_current(request_id: int) -> Failed:

@@ -12,6 +12,7 @@ import msgspec
 import zmq
 
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
+from kvctl_node.coordinator.request_meter import RequestMeter
 from kvctl_node.coordinator.tracer import RequestTracer
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.cluster_clock import ClusterClock
@@ -108,6 +109,7 @@ class EchoNode:
     def __init__(self, trace: list[str]) -> None:
         self.trace = trace
         self.outbox = Outbox()
+        self.meter = RequestMeter(self.outbox)
         self.timers = SimpleNamespace(poll_requested=False, has_polled=True, next_poll_s=0.0)
         self.timers.next_s = lambda: self.due_s
         self.tracer = RequestTracer("n1", self.outbox, ClusterClock(skew_ms=1000), Mock())
