@@ -20,6 +20,7 @@
   records, and `key_conflict` converts the versions for display.
 * `happened_before`: the causal order of events.
 * `event_format`: groups of related events, and sentences that describe them.
+* `interventions`: the faults and recoveries that were injected.
 * `diagrams`: space-time and sequence diagrams.
 
 Nothing here reads a clock or draws on a terminal. Logic that only the dashboard needs is in

@@ -54,6 +54,7 @@ _KVCTL_ENTRY_PREFIXES = (
     "deferred-",
     "gateway-errors",
     "gateway-faults",
+    "operator.jsonl",
 )
 """The prefixes of the other files that kvctl creates in a cluster directory.
 
@@ -89,6 +90,8 @@ class ClusterDirectory:
         """The lock file for commands that inject or heal network faults."""
         self.foreground_path = path / "foreground"
         """The file whose deletion ends `kvctl up --fg`."""
+        self.operator_log_path = path / "operator.jsonl"
+        """The log of the kills, pauses and other actions on the cluster's nodes."""
 
     def node(self, name: str) -> Path:
         """Return a node's data directory."""

@@ -8,6 +8,7 @@
 * `foreground_marker`: tells `kvctl up --fg` that its cluster was stopped.
 * `ports`: chooses and checks ports.
 * `logs` and `log_tail`: read the nodes' logs and events across rotations.
+* `operator_log`: records what kvctl did to the nodes.
 * `signal_deferral`: postpones signals until a critical section ends.
 * `polling`: the loop that waits for a condition.
 """

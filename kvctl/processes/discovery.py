@@ -12,7 +12,7 @@ from __future__ import annotations
 import io
 import os
 import signal
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum
 from pathlib import Path
 from typing import NamedTuple
@@ -175,6 +175,14 @@ def send_signal(identity: ProcessIdentity, number: signal.Signals) -> bool:
     return True
 
 
+def _signal_each(identities: Sequence[ProcessIdentity], number: signal.Signals) -> None:
+    for identity in identities:
+        send_signal(identity, number)
+
+
+SignalSender = Callable[[Sequence[ProcessIdentity], signal.Signals], None]
+
+
 def wait_for_state(
     identities: Iterable[ProcessIdentity], target: ProcessState, *, timeout_s: float
 ) -> list[ProcessIdentity]:
@@ -188,28 +196,31 @@ def wait_for_state(
 
 
 def terminate_processes(
-    identities: Sequence[ProcessIdentity], *, grace_s: float = GRACE_S
+    identities: Sequence[ProcessIdentity],
+    *,
+    grace_s: float = GRACE_S,
+    send: SignalSender = _signal_each,
 ) -> list[ProcessIdentity]:
     """Stop processes with SIGTERM, and wait for them to exit.
 
     Paused processes are resumed, because a stopped process cannot handle SIGTERM. Any process that
-    outlasts the grace period gets SIGKILL.
+    outlasts the grace period gets SIGKILL. `send` sends the SIGTERM and the SIGKILL.
 
     Returns the processes that needed SIGKILL. Raises `KvctlError` if a process survives SIGKILL
     because it is stuck in the kernel.
     """
-    for identity in identities:
-        send_signal(identity, signal.SIGTERM)
-        send_signal(identity, signal.SIGCONT)
+    send(identities, signal.SIGTERM)
+    _signal_each(identities, signal.SIGCONT)
     survivors = wait_for_state(identities, ProcessState.GONE, timeout_s=grace_s)
-    kill_processes(survivors)
+    kill_processes(survivors, send=send)
     return survivors
 
 
-def kill_processes(identities: Sequence[ProcessIdentity]) -> None:
+def kill_processes(
+    identities: Sequence[ProcessIdentity], *, send: SignalSender = _signal_each
+) -> None:
     """Send SIGKILL to the processes and wait for them. Raises `KvctlError` if one survives."""
-    for identity in identities:
-        send_signal(identity, signal.SIGKILL)
+    send(identities, signal.SIGKILL)
     survivors = wait_for_state(identities, ProcessState.GONE, timeout_s=10.0)
     if survivors:
         pids = ", ".join(str(identity.pid) for identity in survivors)

@@ -26,11 +26,13 @@ from typing import Protocol
 import msgspec
 
 from kvctl.engine.node_selectors import select_nodes
+from kvctl.engine.operator_events import OperatorAction
 from kvctl.errors import ContradictionError, KvctlError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import (
     ProcessIdentity,
     ProcessState,
+    SignalSender,
     kill_processes,
     process_state,
     send_signal,
@@ -49,6 +51,12 @@ DOWN = "down"
 """The actions that a timer can run."""
 _SIGNAL_TIMEOUT_S = 10.0
 _TIMER_POLL_S = 0.5
+_ACTIONS = {
+    signal.SIGTERM: OperatorAction.STOP,
+    signal.SIGKILL: OperatorAction.KILL,
+    signal.SIGSTOP: OperatorAction.PAUSE,
+    signal.SIGCONT: OperatorAction.RESUME,
+}
 
 Names = tuple[str, ...]
 
@@ -74,6 +82,9 @@ class Supervised(Protocol):
     def record_desired_state(self, names: Iterable[str], desired: str) -> None:
         """Record whether nodes should be `RUNNING` or `STOPPED`, and cancel their actions."""
 
+    def log_action(self, action: OperatorAction, names: Sequence[str], at_ms: int) -> None:
+        """Add an action to the cluster's events. A failure to do so must not raise an error."""
+
     def scheduled_actions(self) -> dict[str, ScheduledAction]:
         """Return the action of each node that has one."""
 
@@ -91,7 +102,8 @@ def terminate_nodes(
     names = select_nodes(cluster.config, selectors)
     cluster.record_desired_state(names, desired_state)
     processes = cluster.processes(names)
-    forced = terminate_processes(list(processes.values()), grace_s=grace_s)
+    send = _logging_sender(cluster, processes)
+    forced = terminate_processes(list(processes.values()), grace_s=grace_s, send=send)
     return tuple(processes), tuple(name for name in processes if processes[name] in forced)
 
 
@@ -102,7 +114,7 @@ def kill_nodes(cluster: Supervised, selectors: Sequence[str]) -> Names:
     """
     processes = cluster.processes(select_nodes(cluster.config, selectors))
     cluster.record_desired_state(processes, RUNNING)
-    kill_processes(list(processes.values()))
+    kill_processes(list(processes.values()), send=_logging_sender(cluster, processes))
     return tuple(processes)
 
 
@@ -123,13 +135,33 @@ def set_paused(cluster: Supervised, selectors: Sequence[str], *, paused: bool) -
     changed = {name: one for name, one in processes.items() if process_state(one) is not target}
     if changed:
         cluster.record_desired_state(changed, RUNNING)
-    for identity in changed.values():
-        send_signal(identity, signal.SIGSTOP if paused else signal.SIGCONT)
+    send = _logging_sender(cluster, changed)
+    send(list(changed.values()), signal.SIGSTOP if paused else signal.SIGCONT)
     late = wait_for_state(changed.values(), target, timeout_s=_SIGNAL_TIMEOUT_S)
     for name, identity in changed.items():
         if identity in late:
             raise KvctlError(f"{name} (process {identity.pid}) did not {verb}")
     return tuple(changed)
+
+
+def _logging_sender(cluster: Supervised, processes: Mapping[str, ProcessIdentity]) -> SignalSender:
+    """Return a function that signals some of these nodes, and logs the signals that it delivered.
+
+    The time is taken first, so that an action precedes the other nodes' reactions to it.
+    """
+    names = {identity: name for name, identity in processes.items()}
+
+    def send(identities: Sequence[ProcessIdentity], number: signal.Signals) -> None:
+        at_ms = time.time_ns() // 1_000_000
+        signaled = []
+        try:
+            for identity in identities:
+                if send_signal(identity, number):
+                    signaled.append(names[identity])
+        finally:
+            cluster.log_action(_ACTIONS[number], signaled, at_ms)
+
+    return send
 
 
 def reject_paused(names: Sequence[str], processes: Mapping[str, ProcessIdentity]) -> None:

@@ -42,6 +42,7 @@ from kvctl.analysis.cluster_view.snapshot import (
     Rates,
     RingChange,
 )
+from kvctl.engine.operator_events import OPERATOR
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow, OperationRow, is_notable
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
@@ -372,15 +373,21 @@ def _could_only_deliver(view: ClusterView, response: NodeResponse, target: str) 
 
 
 def _on_event(view: ClusterView, event: NodeEvent) -> ClusterView:
+    if event.node == OPERATOR:
+        return view if event in view.events else _with_event(view, event)
     node = view.nodes.get(event.node)
     position = EventPosition(event.generation, event.seq)
     if node is None or (node.last_event is not None and position <= node.last_event):
         return view
+    nodes = {**view.nodes, event.node: replace(node, last_event=position)}
+    return _with_event(replace(view, nodes=nodes), event)
+
+
+def _with_event(view: ClusterView, event: NodeEvent) -> ClusterView:
     is_kept = event.kind not in KEY_EVENTS  # per-key events would crowd out rarer ones
     return replace(
         view,
         at_ms=max(view.at_ms, event.at_ms),
-        nodes={**view.nodes, event.node: replace(node, last_event=position)},
         events=(*view.events[-(EVENTS_MAX - 1) :], event) if is_kept else view.events,
         fault_onsets=_apply_fault_event(view.fault_onsets, event),
     )

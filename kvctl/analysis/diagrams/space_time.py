@@ -21,6 +21,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kvctl.analysis.event_format import format_event
 from kvctl.analysis.happened_before import event_key, find_causes
+from kvctl.engine.operator_events import OPERATOR
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import natural_order
 from kvctl.text.width import cell_width, fit_to_width, stabilize_width
@@ -39,7 +40,7 @@ REPORTER, SUBJECT, LIFELINE, LINK, CROSSING = "●◇│╌┼"
 def column_nodes(members: Iterable[str], events: Iterable[NodeEvent]) -> tuple[str, ...]:
     """Return the current members, followed by former members that still appear in `events`."""
     known = dict.fromkeys(members)
-    former = {event.node for event in events} - known.keys()
+    former = {event.node for event in events} - {*known, OPERATOR}
     return (*known, *sorted(former, key=natural_order))
 
 

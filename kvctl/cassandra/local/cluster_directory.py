@@ -13,7 +13,7 @@ Process IDs are not stored, because `processes` finds processes by their command
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from enum import StrEnum
 from pathlib import Path
@@ -29,6 +29,7 @@ from kvctl.cassandra.local.processes import (
     spawn,
 )
 from kvctl.engine.caller import Caller
+from kvctl.engine.operator_events import OperatorAction
 from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory, write_private_file
 from kvctl.processes.discovery import ProcessIdentity
@@ -178,6 +179,9 @@ class LocalCluster:
             node = self.state.nodes[name]
             node.stopped, node.scheduled = desired == STOPPED, None
         self.save()
+
+    def log_action(self, action: OperatorAction, names: Sequence[str], at_ms: int) -> None:
+        """Do nothing, because this engine has no events."""
 
     def scheduled_actions(self) -> dict[str, ScheduledAction]:
         return {name: node.scheduled for name, node in self.state.nodes.items() if node.scheduled}

@@ -39,6 +39,7 @@ from kvctl.cluster.processes.readiness import wait_until_ready
 from kvctl.cluster.processes.spawn import fork_nodes, spawn_node
 from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
 from kvctl.cluster.state.locked_state import LockedState
+from kvctl.engine.operator_events import OperatorAction
 from kvctl.errors import HomeError, KvctlError, NodeStartError
 from kvctl.processes.discovery import GRACE_S, ProcessIdentity, ProcessState, process_state
 from kvctl.processes.ports import check_ports
@@ -141,6 +142,7 @@ def _start_missing(
         upgrade_data(state, down)
     check_ports([state.config.node(name) for name in down])
     state.record_desired_state(names, RUNNING)
+    at_ms = time.time_ns() // 1_000_000
     try:
         cluster_id, node_runs = (
             state.config.cluster_id,
@@ -161,6 +163,7 @@ def _start_missing(
                 for name, identity in processes.items()
             }
         )
+        state.log_action(OperatorAction.START, [name for name in down if name in processes], at_ms)
     return down
 
 
@@ -249,9 +252,11 @@ def wipe_nodes(
     if to_restart:
         stop_nodes(state, to_restart, desired_state=RUNNING)
     save_overruled_disks(state, names)
+    at_ms = time.time_ns() // 1_000_000
     for name in names:
         record_identity(state, name)
         _delete_data(state, name)
+        state.log_action(OperatorAction.WIPE, [name], at_ms)
     if to_restart:
         start_nodes(state, to_restart, timeout_s=timeout_s)
     return names

@@ -39,6 +39,7 @@ from kvctl.processes.discovery import (
     process_state,
     send_signal,
 )
+from kvctl.processes.operator_log import erase_log
 from kvctl.processes.polling import poll
 from kvctl.processes.ports import find_ports
 from kvctl.processes.supervisor import RUNNING
@@ -64,6 +65,7 @@ def erase_cluster(state: LockedState, quorum: QuorumConfig | None) -> None:
         for name in state.config.names:
             _empty_directory(state, name)
         _erase_lost_found(state)
+        erase_log(state.directory.operator_log_path)
         state.record_removals({})
     config = replace(state.config, members_changed=False)
     if quorum is not None:

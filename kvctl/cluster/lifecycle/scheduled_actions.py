@@ -67,6 +67,7 @@ def run_action(state: LockedState, action_id: str) -> bool:
     """
     if state.run.expiry is not None and state.run.expiry.id == action_id:
         return True
+    state.is_scheduled = True
     if to_start := due_nodes(state, action_id, START):
         nodes.start_nodes(state, list(to_start))
     resume_due_nodes(state, action_id)

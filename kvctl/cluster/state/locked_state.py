@@ -21,6 +21,7 @@ from kvctl.cluster.processes.spawn import restart_background_processes, spawn_ba
 from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry
 from kvctl.engine.caller import Caller
 from kvctl.engine.node_selectors import select_nodes
+from kvctl.engine.operator_events import OperatorAction
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.discovery import (
     NodeProcess,
@@ -30,12 +31,14 @@ from kvctl.processes.discovery import (
     process_state,
     running_nodes,
 )
+from kvctl.processes.operator_log import append_action
 from kvctl.processes.polling import poll
 from kvctl.processes.supervisor import ScheduledAction
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.forced_removals import Removals
 from kvctl_node.config.loader import read_removals
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import ConfigError, OpenFilesError
 
 _REQUEST_TIMEOUT_S = 0.5
@@ -58,6 +61,8 @@ class LockedState:
         self.run = self._registry.read(directory.name).for_cluster(config.cluster_id)
         self.snapshots: Snapshots = {}
         """The status snapshots from the most recent query."""
+        self.is_scheduled = False
+        """Whether the lock's holder is the timer of a `--for` option."""
 
     def save(self, config: ClusterConfig) -> None:
         """Save a configuration durably, which may permanently lock out earlier kvctl releases.
@@ -173,6 +178,23 @@ class LockedState:
     def record_desired_state(self, names: Iterable[str], desired: str) -> None:
         """Record whether the nodes should be running, and cancel their scheduled actions."""
         self.update_nodes(names, wanted=desired, deferred=None)
+
+    def log_action(self, action: OperatorAction, names: Sequence[str], at_ms: int) -> None:
+        """Append an action to the operator log, or warn the caller if that fails.
+
+        The startup of a new or reset cluster is not logged, because it recovers from nothing.
+        """
+        path = self.directory.operator_log_path
+        is_new = is_missing(path) and not any(node.generation for node in self.run.nodes.values())
+        if not names or (action.is_recovery and is_new):
+            return
+        try:
+            append_action(path, action, names, at_ms=at_ms, scheduled=self.is_scheduled)
+        except OSError as error:
+            self.caller.warn(
+                f"cannot write {path}: {error.strerror}; `kvctl events` will not show this "
+                f"{action.name.lower()}"
+            )
 
     def scheduled_actions(self) -> dict[str, ScheduledAction]:
         """Return the action of each node that has one."""

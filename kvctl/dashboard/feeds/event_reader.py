@@ -17,6 +17,7 @@ from operator import attrgetter
 import zmq
 
 from kvctl.client.sockets import NodeSockets, Socket
+from kvctl.engine.operator_events import OPERATOR
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.log_tail import LogTail
 from kvctl_node.config import NodeSpec
@@ -37,21 +38,23 @@ class EventReader:
         self.saw_writes = False
         """Whether the last `read` skipped events about individual writes."""
         self._directory = directory
-        self._files: dict[str, LogTail] = {}
+        self._files: dict[str, LogTail] = {OPERATOR: LogTail(directory.operator_log_path)}
         self._latest: dict[tuple[str, str], NodeEvent] = {}
         """The latest event by node and source."""
 
     def follow(self, names: Collection[str]) -> None:
-        """Read the files of exactly these nodes from now on."""
-        for name in self._files.keys() - names:
+        """Read the operator log and the files of exactly these nodes from now on."""
+        sources = {OPERATOR, *names}
+        for name in self._files.keys() - sources:
             self._files.pop(name).close()
-        self._latest = {key: event for key, event in self._latest.items() if key[0] in names}
+        self._latest = {key: event for key, event in self._latest.items() if key[0] in sources}
         for name in names:
             self._files.setdefault(name, LogTail(self._directory.node(name) / EVENT_FILE))
 
     def close(self) -> None:
         """Close all files."""
-        self.follow(())
+        for file in self._files.values():
+            file.close()
 
     def read(self, subscriptions: Mapping[str, Socket]) -> list[NodeEvent]:
         """Return each node's most recent events since the previous call, merged by time."""

@@ -1,0 +1,44 @@
+"""The events that record what kvctl did to a node, which the node itself cannot report.
+
+    {"at": 1763878461123, "node": "(operator)", "generation": 0, "seq": 3,
+     "kind": "operator_killed", "clock": {}, "member": "n2", "scheduled": false}
+
+An action on several nodes has one event for each, all with the same time. `scheduled` is true if
+the action ended a fault that was injected with `--for`.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from kvctl_node.protocol.events import NodeEvent
+
+OPERATOR = "(operator)"
+"""The `node` of these events. It is not a valid node name."""
+
+
+class OperatorAction(Enum):
+    """An action on a node. The name is its command, and the value is the kind of its event."""
+
+    KILL = "operator_killed"
+    STOP = "operator_stopped"
+    START = "operator_started"
+    PAUSE = "operator_paused"
+    RESUME = "operator_resumed"
+    WIPE = "operator_wiped"
+
+    @property
+    def past_tense(self) -> str:
+        return self.value.removeprefix("operator_")
+
+    @property
+    def is_recovery(self) -> bool:
+        return self in (OperatorAction.START, OperatorAction.RESUME)
+
+    def event(self, member: str, *, at_ms: int, seq: int, scheduled: bool = False) -> NodeEvent:
+        """Return the event that records this action on `member`."""
+        fields = {"member": member, "scheduled": scheduled}
+        return NodeEvent(at_ms, OPERATOR, 0, seq, self.value, fields)
+
+
+OPERATOR_KINDS = {action.value: action for action in OperatorAction}
