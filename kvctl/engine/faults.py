@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
 from msgspec import UNSET
 
+from kvctl.engine.capabilities import UnsupportedError
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, Link, LinkFault
 
@@ -42,6 +43,18 @@ class FaultOptions(NamedTuple):
             # Use 100% loss for the selected messages, because a cut would drop all messages.
             return self._replace(drop=False, loss=1.0)
         return self
+
+
+def require_supported(
+    options: FaultOptions, supported: Collection[str], engine: str, hint: str
+) -> None:
+    """Raise `UnsupportedError` if `options` sets any field other than the `supported` ones.
+
+    An engine lists what it implements, so that a new option is never silently ignored.
+    """
+    for name, value in options._asdict().items():
+        if name not in supported and value != options._field_defaults[name]:
+            raise UnsupportedError(f"{engine} does not support `{name}` in this fault", hint=hint)
 
 
 def disk_effect(*, full: bool, delay_ms: int, for_s: float | None = None) -> FaultOptions:

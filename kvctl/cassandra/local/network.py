@@ -23,8 +23,7 @@ from kvctl.cassandra.local.processes import (
     with_role,
 )
 from kvctl.cassandra.local.proxy import NetworkPlan, ProxyStatus
-from kvctl.engine.capabilities import UnsupportedError
-from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault
+from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault, require_supported
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
 from kvctl.errors import ClusterNotFoundError, NodeStartError, WaitTimeoutError
@@ -36,6 +35,10 @@ from kvctl_node.protocol.link_fault import CLIENT, FAULTS_MAX, LinkFault
 from kvctl_node.runtime.faults.shared_counts import SharedCounts
 
 _APPLY_TIMEOUT_S = 60.0
+_SUPPORTED_OPTIONS = ("drop", "delay_ms", "jitter_ms", "reset", "for_s")
+"""The fields of `FaultOptions` that the proxy implements."""
+_COUNTED_OPTIONS = (*_SUPPORTED_OPTIONS, "first", "loss")
+"""The same for `--first` on client links, where the proxy can tell the statements apart."""
 
 
 class ProxiedNetwork:
@@ -108,14 +111,12 @@ class ProxiedNetwork:
         config = self._cluster.config
         links = selector.resolve(config.names, node_groups(config))
         is_counted = options.first and all(CLIENT in link for link in links)
-        if (
-            options.duplicate
-            or options.messages
-            or ((options.loss or options.first) and not is_counted)
-        ):
-            raise UnsupportedError(
-                "the Cassandra engine does not support faults on individual messages"
-            )
+        require_supported(
+            options,
+            _COUNTED_OPTIONS if is_counted else _SUPPORTED_OPTIONS,
+            "the Cassandra engine",
+            hint="use --drop or --delay; client links also support --reset and --first",
+        )
         with self._edit() as plan:
             if len(plan.faults) >= FAULTS_MAX:
                 raise InvalidRequestError(

@@ -16,7 +16,7 @@ from kvctl.cluster.monitoring.wait import parse_condition
 from kvctl.cluster.repair import hints_document
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.faults import FaultOptions, Healed, Injected
+from kvctl.engine.faults import FaultOptions, Healed, Injected, require_supported
 from kvctl.engine.key_copies import KeyCopies
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
@@ -222,11 +222,13 @@ class LabEngine(Engine):
 
     def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
         pairs = links.resolve(self.config.names, node_groups(self.config))
-        if options.reset or any(CLIENT in pair for pair in pairs):
+        if any(CLIENT in pair for pair in pairs):
             raise self.unsupported("faults on client links")
-        if not (options.drop or options.loss == 1) or options.first or options.duplicate:
-            error = self.unsupported("dropping only some messages or duplicating messages")
-            error.hint = "use --drop or --loss 100% to drop all messages on the link"
+        hint = "use --drop or --loss 100% to drop all messages on the link"
+        require_supported(options, ("drop", "loss", "messages"), self.label, hint)
+        if not (options.drop or options.loss == 1):
+            error = self.unsupported("dropping only some messages")
+            error.hint = hint
             raise error
         words = (f"{sender}>{receiver}" for sender, receiver in pairs)
         self._driver.step("cut", *words, options={"--kind": options.messages})
