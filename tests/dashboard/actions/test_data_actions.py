@@ -236,7 +236,6 @@ def test_a_set_that_lines_cannot_represent_is_not_editable(
         editable_content(store.client.get("tags"))
 
 
-@pytest.mark.ci
 def test_a_failure_stops_a_batch_and_the_keys_before_it_can_be_restored(
     store: SimulatedStore,
 ) -> None:

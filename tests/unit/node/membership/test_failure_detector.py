@@ -77,6 +77,9 @@ def test_down_survives_late_observer_heartbeat_and_clears_on_contact() -> None:
     watcher.observe("n3", {"n2": 1})
     assert watcher.evaluate(4.7)["n2"] == DOWN
     assert watcher.detector.observers_of("n2") == ("n1", "n3")
+    # The detector searches for an observer again only if the evidence changes. n4 has been silent
+    # for more than two windows, so its report causes a search in which it cannot count.
+    watcher.observe("n4", {"n2": 1})
     assert watcher.evaluate(9)["n2"] == DOWN, "one late heartbeat from n3 is tolerated"
     assert watcher.evaluate(12.7)["n2"] == SUSPECT, "n3's suspicion expires after two windows"
     watcher.heartbeat(13, "n2", "n3")
@@ -84,6 +87,42 @@ def test_down_survives_late_observer_heartbeat_and_clears_on_contact() -> None:
         "only direct contact marks a node up"
     )
     assert watcher.evaluate(13)["n2"] == UP
+
+
+def test_a_silent_observer_counts_again_after_its_next_heartbeat() -> None:
+    watcher = Watcher()
+    watcher.observe("n3", {"n2": 1})
+    assert watcher.evaluate(5)["n2"] == SUSPECT
+    watcher.heartbeat(6, "n3")
+    assert watcher.evaluate(6)["n2"] == DOWN
+
+
+def test_a_departed_observer_no_longer_keeps_a_member_down() -> None:
+    watcher = Watcher()
+    watcher.heartbeat(5, "n3")
+    watcher.observe("n3", {"n2": 1})
+    assert watcher.evaluate(5)["n2"] == DOWN
+    watcher.detector.set_members(["n2", "n4"], at(6))
+    watcher.detector.evaluate(["n2"], ALL, at(6))
+    assert watcher.detector.members["n2"].belief == SUSPECT
+
+
+def test_a_member_is_not_its_own_second_observer() -> None:
+    watcher = Watcher()
+    watcher.heartbeat(5, "n3")
+    watcher.observe("n2", {"n2": 1})
+    watcher.observe("n3", {"n2": 1})
+    assert watcher.evaluate(5)["n2"] == DOWN
+    watcher.observe("n3", {})
+    assert watcher.evaluate(6)["n2"] == SUSPECT
+
+
+def test_a_longer_timeout_delays_new_suspicions_but_withdraws_none() -> None:
+    watcher = Watcher()
+    watcher.heartbeat(2, "n3", "n4")
+    assert watcher.evaluate(5) == {"n2": SUSPECT, "n3": UP, "n4": UP}
+    watcher.detector.multiplier = 3
+    assert watcher.evaluate(7) == {"n2": SUSPECT, "n3": UP, "n4": UP}
 
 
 def test_paused_node_suspects_no_peer_for_one_window() -> None:
