@@ -1024,12 +1024,12 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl.demos.play": {"perform": "run_scenario", "perform_in_lab": "run_scenario_in_lab"},
     "kvctl.demos.runner": {
         "Audience": "ScenarioReporter",
-        "NOT_RUN": "INCONCLUSIVE_CODES",
+        "NOT_RUN": "kvctl.demos.exit_codes:INCONCLUSIVE_CODES",
         "REPEAT_PAUSE_S": "RETRY_DELAY_S",
         "Runner": "ScenarioRunner",
         "explained": "explain_failure",
     },
-    "kvctl.demos.scenario": {"REFUSED_COMMANDS": "FORBIDDEN_COMMANDS"},
+    "kvctl.demos.scenario": {"REFUSED_COMMANDS": "kvctl.demos.step:FORBIDDEN_COMMANDS"},
     "kvctl.demos.transcript": {"brief": "format_brief"},
     "kvctl.demos.variables": {"names_in": "variable_names"},
     "kvctl.engine.change_request": {

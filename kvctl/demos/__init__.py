@@ -5,10 +5,12 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 
 * `cli`: those two commands.
 * `scenario`: the file format and its validation.
+* `step`: the fields of one step.
 * `step_commands`: whether a command injects a fault, runs a program or never exits.
 * `shell_syntax`: finds shell operators, which have no effect in a step.
 * `library`: the bundled scenarios, and the course's programming exercises in `exercises/`.
 * `assertions`: checks on a command's output.
+* `exit_codes`: the check of a command's exit code.
 * `comparisons`: how a check compares two values.
 * `output_selectors`: the path syntax that selects a value from the output.
 * `variables`: `$name` substitution.

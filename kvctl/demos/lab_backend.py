@@ -17,7 +17,8 @@ from kvctl.cli.parsing import Command
 from kvctl.cli.registry import COMMANDS
 from kvctl.demos.command_executor import CommandResult, run_on_engine
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
-from kvctl.demos.scenario import Scenario, ScenarioCluster, Step
+from kvctl.demos.scenario import Scenario, ScenarioCluster
+from kvctl.demos.step import Step
 from kvctl.demos.step_commands import is_endless, runs_program
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import UnsupportedError

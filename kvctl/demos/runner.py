@@ -16,8 +16,6 @@ import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
-from os.path import exists
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -26,8 +24,10 @@ from kvctl.demos.assertions import evaluate_check
 from kvctl.demos.child_process import describe_timeout
 from kvctl.demos.command_executor import CommandResult, Execute, recorded_document
 from kvctl.demos.dashboard_views import parse_view
+from kvctl.demos.exit_codes import check_exit_code, implicit_assertion, path_advice
 from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, select
-from kvctl.demos.scenario import DIRECTORY, Scenario, Step
+from kvctl.demos.scenario import DIRECTORY, Scenario
+from kvctl.demos.step import Step
 from kvctl.demos.step_commands import injects_fault, is_endless, runs_program
 from kvctl.demos.transcript import build_transcript, format_brief, input_note
 from kvctl.demos.variables import Variables
@@ -36,13 +36,9 @@ from kvctl.processes.signal_deferral import defer_signals
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import recording
 from kvctl.text.durations import format_duration
-from kvctl.text.escaping import escape_unprintable, shell_join, shell_quote
+from kvctl.text.escaping import shell_join, shell_quote
 
 RETRY_DELAY_S = 0.1
-INCONCLUSIVE_CODES = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, ExitCode.TIMED_OUT)
-"""Exit codes that reveal nothing about the store, because the command was invalid or did not run.
-"""
-READING_COMMANDS = ("get", "scan", "dump", "conflicts")
 FALLBACK_TIMEOUT_S = 60.0
 """The default timeout of a command that might otherwise block the run forever."""
 _UNDO_COMMANDS = (
@@ -54,18 +50,6 @@ _UNDO_COMMANDS = (
     ("exec",),  # A program may undo anything.
 )
 _FAULT_ID = re.compile(r"f[0-9]+")
-_EXIT_LABELS: dict[int, str] = {
-    ExitCode.DONE: "success",
-    ExitCode.NO: "negative result",
-    ExitCode.USAGE: "usage error",
-    ExitCode.UNAVAILABLE: "unavailable",
-    ExitCode.INDETERMINATE: "outcome unknown",
-    ExitCode.UNREACHABLE: "cluster unreachable",
-    ExitCode.CONFLICT: "unresolved siblings",
-    ExitCode.UNDECIDED: "inconclusive",
-    ExitCode.FAILED: "kvctl failed",
-    ExitCode.TIMED_OUT: "timed out",
-}
 _CHECK_LABELS = {Verdict.HOLDS: "passed", Verdict.NO: "failed", Verdict.UNDECIDED: "inconclusive"}
 
 
@@ -246,9 +230,7 @@ class ScenarioRunner:
             self._show(attempt.command_result, arguments, show)
         if step.timed:
             self._reporter.on_notes([f"took {format_duration(elapsed_s)}"])
-        explicit = [
-            item for item in attempt.results if item.claim != _implicit_assertion(arguments)
-        ]
+        explicit = [item for item in attempt.results if item.claim != implicit_assertion(arguments)]
         for result in explicit if attempt.passed else attempt.results:
             self._results.append(result)
             self._reporter.on_result(result)
@@ -298,7 +280,7 @@ class ScenarioRunner:
         if step.extract:
             text = outcome.stdout.decode("utf-8", "replace") + outcome.stderr
             document |= extract_fields(text, step.extract)
-        results = [_check_exit_code(number, step, arguments, outcome)]
+        results = [check_exit_code(number, step, arguments, outcome)]
         bindings: dict[str, Any] = {}
         if outcome.problem and injects_fault(arguments):
             for name, selector in step.selectors.items():
@@ -306,7 +288,7 @@ class ScenarioRunner:
                     bindings[name] = select(document, self._variables.expand(selector))
             return _Attempt(outcome, results, bindings)
         if results[0].verdict is not Verdict.HOLDS:
-            advice = _path_advice(self._scenario.directory, arguments, outcome.stderr)
+            advice = path_advice(self._scenario.directory, arguments, outcome.stderr)
             results[0] = replace(results[0], problem=results[0].problem + advice)
             return _Attempt(outcome, results, bindings)
         for name, selector in step.selectors.items():
@@ -316,7 +298,7 @@ class ScenarioRunner:
                 reason = f"cannot set variable {name!r}: {error.message}"
                 results.append(
                     CheckResult(
-                        number, _implicit_assertion(arguments), Verdict.UNDECIDED, None, reason
+                        number, implicit_assertion(arguments), Verdict.UNDECIDED, None, reason
                     )
                 )
                 return _Attempt(outcome, results, bindings)
@@ -360,52 +342,3 @@ def check_label(result: CheckResult) -> str:
 def explain_failure(result: CheckResult) -> str:
     """Describe the expected and actual values of a check that did not pass."""
     return result.problem + ("" if result.found is None else f", got {format_brief(result.found)}")
-
-
-def _implicit_assertion(arguments: Sequence[str]) -> str:
-    """Return the text of the assertion implied by a step without `exit`: the command succeeds."""
-    count = 3 if "--" in arguments[:2] else 2
-    return f"`{shell_join('kvctl', *arguments[:count])}` succeeds"
-
-
-def _check_exit_code(
-    number: int, step: Step, arguments: Sequence[str], result: CommandResult
-) -> CheckResult:
-    """Compare a command's exit code with the step's `exit`, which defaults to 0."""
-    expected = ExitCode.DONE if step.exit is None else step.exit
-    claim = _implicit_assertion(arguments)
-    if step.exit is not None:
-        claim = f"`{arguments[0]}` exits with code {_format_exit_code(expected, arguments, result)}"
-    if result.problem:
-        return CheckResult(number, claim, Verdict.UNDECIDED, None, result.problem)
-    if result.code == expected:
-        return CheckResult(number, claim, Verdict.HOLDS, result.code)
-    is_unavailable_read = arguments[0] in READING_COMMANDS and result.code == ExitCode.UNAVAILABLE
-    did_not_run = result.code in INCONCLUSIVE_CODES and not result.is_from_program
-    is_inconclusive = step.exit is None or did_not_run or is_unavailable_read
-    actual = _format_exit_code(result.code, arguments, result)
-    problem = f"expected exit code {int(expected)}, got {actual}"
-    verdict = Verdict.UNDECIDED if is_inconclusive else Verdict.NO
-    return CheckResult(number, claim, verdict, None, problem)
-
-
-def _path_advice(directory: str, arguments: Sequence[str], error: str) -> str:
-    """Return advice if an error names a file that exists only beside the scenario, or else ""."""
-    for argument in arguments[1:]:
-        path = argument.partition("=")[2] if argument.startswith("--") else argument
-        is_only_beside = exists(Path(directory, path)) and not exists(path)  # noqa: PTH110 - `Path.exists` can raise
-        if path and is_only_beside and Path(path).name in error:
-            name = escape_unprintable(path)
-            return (
-                "; steps run in the current directory, so use "
-                f"`${DIRECTORY}/{name}` for the file beside the scenario"
-            )
-    return ""
-
-
-def _format_exit_code(code: int, arguments: Sequence[str], result: CommandResult) -> str:
-    if result.is_from_program:
-        return str(int(code))
-    is_missing_key = code == ExitCode.NO and arguments[0] == "get"
-    label = "key not found" if is_missing_key else _EXIT_LABELS.get(code)
-    return f"{int(code)} ({label})" if label else str(int(code))

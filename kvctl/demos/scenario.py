@@ -28,29 +28,22 @@ to an existing cluster.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
-from itertools import chain, takewhile
 from pathlib import Path
 
 import msgspec
 
 from kvctl.cli.app import check_options
-from kvctl.cli.guesses.commands import hint_for_command
 from kvctl.cli.registry import COMMANDS
-from kvctl.demos.assertions import Check
-from kvctl.demos.dashboard_views import parse_view
-from kvctl.demos.output_selectors import validate_pattern, validate_selector
 from kvctl.demos.shell_syntax import find_shell_operator
-from kvctl.demos.step_commands import is_endless, runs_program
-from kvctl.demos.variables import NAME, Variables, variable_names
+from kvctl.demos.step import SHELL_HINT, Step, lower_first
+from kvctl.demos.step_commands import is_endless
+from kvctl.demos.variables import check_name, check_variables_defined
 from kvctl.engine.node_selectors import nodes_by_dc
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
-from kvctl.text.command_hints import wants_json
-from kvctl.text.durations import parse_duration
 from kvctl.text.escaping import escape_unprintable
-from kvctl.text.shell_split import split_posix
 from kvctl_node.config import ClusterConfig, LimitsConfig, RepairConfig, StorageConfig, TimingConfig
 from kvctl_node.config.loader import load_config
 from kvctl_node.config.parsing import (
@@ -64,32 +57,8 @@ from kvctl_node.errors import ConfigError, StoreError
 
 STEPS_MAX = 200
 SCENARIO_BYTES_MAX = 1024 * 1024
-LINES_MAX = 100_000
-COUNTER = "n"
 DIRECTORY = "scenario_dir"
 """The predefined variable that holds the directory of the scenario file."""
-FORBIDDEN_COMMANDS = tuple(name for name in COMMANDS if COMMANDS[name].step_kind == "forbidden")
-RECORDED_COMMANDS = (
-    *(
-        "get",
-        "put",
-        "del",
-        "resolve",
-        "where",
-        "inspect",
-        "ring",
-        "status",
-        "gossip",
-        "events",
-        "scan",
-        "bench",
-    ),
-    *("partition", "isolate", "link", "clock", "disk", "faults"),
-    *("hints", "merkle", "repair", "node"),
-)
-"""Commands that support `check_json`, because they report their results to `Output.record`."""
-
-_SHELL_HINT = "use `exec -- sh -c 'SCRIPT'` for shell syntax"
 _SECTIONS = ("storage", "limits", "timing", "repair")
 _HEADER = re.compile(r"^[ \t]*\[\[[ \t]*(step|finally)[ \t]*\]\]", re.MULTILINE)
 _ERROR_PATH = re.compile(r" - at `\$\.(step|finally)\[(\d+)\](.*)`$")
@@ -97,156 +66,6 @@ _ERROR_PATH = re.compile(r" - at `\$\.(step|finally)\[(\d+)\](.*)`$")
 
 class ScenarioError(ConfigError):
     """A scenario file cannot be read, or contains an error."""
-
-
-class Lines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Generates lines to pass to the command's standard input."""
-
-    count: int
-    """Number of lines, from 1 to 100,000."""
-    line: str
-    """Template for each line. `$n` is the line number, starting at 1."""
-
-    def render(self, variables: Variables) -> bytes:
-        return b"".join(
-            Variables(variables | {COUNTER: number}).expand(self.line).encode() + b"\n"
-            for number in range(1, self.count + 1)
-        )
-
-
-class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A step has narration, a command with optional checks, or both."""
-
-    say: str = ""
-    """Narration to print before the command runs."""
-    run: str = ""
-    """Command to run, starting with `kvctl`. For shell syntax, use `kvctl exec -- sh -c`."""
-    exit: int | None = None
-    """Expected exit code. If omitted, a nonzero exit code makes the run inconclusive."""
-    extract: dict[str, str] = {}
-    """Fields to extract from text output, as `name = "regular expression"` pairs."""
-    let: dict[str, str] = {}
-    """Variables to set from the output, as `name = "selector"` pairs."""
-    check: list[Check] = []
-    """Assertions about the output. If one fails, the scenario fails."""
-    require: list[Check] = []
-    """Preconditions for the checks. If one is not met, the run is inconclusive."""
-    within: str = ""
-    """How long to retry the command until the step passes, such as `10s` (default: no retries)."""
-    show: list[str] | None = None
-    """Selectors for JSON fields to summarize in place of the output. `[]` hides the output."""
-    input: Lines | None = None
-    """Lines to send to the command's standard input."""
-    engine: str | None = None
-    """Set to `cassandra` to run the command on a second temporary cluster, of Cassandra nodes."""
-    check_json: bool = False
-    """Whether selectors use the command's JSON fields, although it prints its normal output."""
-    save_context: str = ""
-    """Variable to set to the causal context that a `get` or `put` with `-o json` prints."""
-    timed: bool = False
-    """Whether to show how long the command took, including the time to start it and connect."""
-    dashboard: str = ""
-    """View that `--dashboard` shows until the next narration, and optionally a node to select, such
-    as `vnodes n5` (default: chosen by each command)."""
-    slow_motion: bool = False
-    """Whether `--dashboard` keeps the cluster in slow motion from this step until the next one."""
-    timeout: str = ""
-    """Time limit for each attempt, such as `30s`. Reaching it makes the run inconclusive."""
-
-    @property
-    def selectors(self) -> dict[str, str]:
-        """The selector of each variable that the step sets."""
-        return self.let | ({self.save_context: "context"} if self.save_context else {})
-
-    @property
-    def arguments(self) -> list[str]:
-        """The unexpanded arguments after `kvctl`. Raises `ConfigError` if `run` is invalid."""
-        try:
-            tokens = split_posix(self.run)
-        except ValueError as error:
-            raise ConfigError(
-                f"cannot parse command {self.run!r}: {_lower_first(str(error))}"
-            ) from error
-        if tokens[:1] != ["kvctl"] or len(tokens) < 2:
-            raise ConfigError(
-                f"{self.run!r} is not a kvctl command",
-                hint="write the full command, such as `kvctl get $cart`",
-            )
-        return tokens[1:]
-
-    @property
-    def within_s(self) -> float:
-        """The retry period in seconds, or 0 if the command runs only once."""
-        return parse_duration(self.within, option="within") if self.within else 0.0
-
-    @property
-    def timeout_s(self) -> float | None:
-        """The time limit in seconds, or None if the step sets none."""
-        return parse_duration(self.timeout, option="timeout") if self.timeout else None
-
-    def validate(self, known: set[str]) -> None:
-        """Add the step's variables to `known`, or raise `ConfigError` if the step is invalid."""
-        if self.engine not in (None, "cassandra"):
-            raise ConfigError(
-                f"unknown engine {self.engine!r}",
-                hint="use `cassandra`, or omit `engine` to use the scenario's main cluster",
-            )
-        if not self.run:
-            if not self.say:
-                raise ConfigError("a step must have `say` or `run`")
-            if self.let or self.check or self.require or self.exit is not None:
-                raise ConfigError(
-                    "a step with `let`, `check`, `require` or `exit` must also have `run`"
-                )
-        else:
-            _check_command(self)
-        self._check_output_fields()
-        checks = (*self.check, *self.require)
-        _check_variables_defined((self.say, self.run, self.dashboard), known)
-        if self.dashboard:
-            parse_view(self.dashboard)
-        templates = [
-            *self.let.values(),
-            *(self.show or ()),
-            *chain(*(check.templates() for check in checks)),
-        ]
-        _check_variables_defined(templates, known | self.selectors.keys())
-        for name, selector in self.selectors.items():
-            _check_name(name, "variable")
-            validate_selector(selector.replace("$", ""))
-        for name, pattern in self.extract.items():
-            _check_name(name, "field")
-            validate_pattern(pattern)
-        for selector in self.show or ():
-            validate_selector(selector.replace("$", ""))
-        for check in checks:
-            check.validate()
-        if self.input is not None:
-            _check_variables_defined((self.input.line,), known | {COUNTER})
-            if not 1 <= self.input.count <= LINES_MAX:
-                raise ConfigError(f"`input.count` must be between 1 and {LINES_MAX}")
-        _ = self.within_s, self.timeout_s  # Accessing the properties validates the durations.
-        known.update(self.selectors)
-
-    def _check_output_fields(self) -> None:
-        """Raise `ConfigError` if a field needs a kind of output that the command lacks."""
-        command = self.arguments[0] if self.run else ""
-        prints_json = bool(command) and wants_json(self.arguments)
-        if self.extract and (not command or prints_json or self.check_json):
-            raise ConfigError(
-                "`extract` needs text output",
-                hint="run a command without -o json or `check_json`, or use `let`",
-            )
-        if self.check_json and (prints_json or command not in RECORDED_COMMANDS):
-            raise ConfigError(
-                "`check_json` does not apply to this command",
-                hint=f"use it without -o json, on one of: {', '.join(RECORDED_COMMANDS)}",
-            )
-        if self.save_context and not (prints_json and command in ("get", "put")):
-            raise ConfigError(
-                "`save_context` needs a causal context",
-                hint="run a command such as `kvctl get KEY -o json`",
-            )
 
 
 class ScenarioCluster(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -388,8 +207,8 @@ def parse_scenario(text: str, *, source: str, name: str = "", folder: Path = Pat
             scenario = msgspec.structs.replace(scenario, cluster=cluster)
         scenario.cluster.to_config()
         for key in scenario.keys:
-            _check_name(key, "key")
-        _check_variables_defined((scenario.conclusion,), _all_variables(scenario))
+            check_name(key, "key")
+        check_variables_defined((scenario.conclusion,), _all_variables(scenario))
     except ConfigError as error:
         raise ScenarioError(f"{source}: {error.message}", hint=error.hint) from error
     return msgspec.structs.replace(scenario, name=name or source, directory=str(folder.absolute()))
@@ -437,7 +256,7 @@ def _warn_of_shell_syntax(
             warn(
                 f"{source}, {_step_location(section, index, text)}: {operator!r} is passed to the "
                 "command as text, because steps do not run in a shell",
-                f"{_SHELL_HINT}, or quote the argument if you mean the text",
+                f"{SHELL_HINT}, or quote the argument if you mean the text",
             )
 
 
@@ -465,33 +284,6 @@ def _check_steps(
             ) from error
 
 
-def _check_command(step: Step) -> None:
-    arguments = step.arguments
-    if arguments[0] in FORBIDDEN_COMMANDS:
-        raise ConfigError(
-            f"`kvctl {arguments[0]}` is not allowed in a scenario",
-            hint="remove this step; a scenario cannot create or shut down its cluster, "
-            "run another scenario, or run indefinitely",
-        )
-    if arguments[0].startswith(("-", "$")):
-        raise ConfigError(
-            f"expected a command name after `kvctl`, got {arguments[0]!r}",
-            hint="put options and variables after the command name",
-        )
-    if arguments[0] not in COMMANDS:
-        raise ConfigError(f"unknown command {arguments[0]!r}", hint=hint_for_command(arguments[0]))
-    for argument in takewhile(lambda word: word != "--", arguments):
-        if argument in ("-c", "--cluster") or argument.startswith("--cluster="):
-            hint = "pass -c to `kvctl run` instead"
-            if runs_program(arguments):
-                hint = f"put -- before the program and its options, or {hint}"
-            elif find_shell_operator(step.run):
-                hint = _SHELL_HINT
-            raise ConfigError(
-                f"{argument} is not allowed in a step: all steps run on the same cluster", hint=hint
-            )
-
-
 def _check_ends(step: Step) -> None:
     """Raise `ConfigError` if the step could never pass, because its command would not exit.
 
@@ -512,24 +304,6 @@ def _check_options(step: Step) -> None:
     check_options(step.arguments if step.run else ["version"])
 
 
-def _check_variables_defined(texts: Iterable[str], known: set[str]) -> None:
-    for text in texts:
-        for name in variable_names(text):
-            if name not in known:
-                hint = f'define it in an earlier step with `let = {{ {name} = "SELECTOR" }}`'
-                if known:
-                    hint += f", or use one of: {', '.join(sorted(known))}"
-                raise ConfigError(f"undefined variable ${name}", hint=hint)
-
-
-def _check_name(name: str, what: str) -> None:
-    if not NAME.match(name):
-        raise ConfigError(
-            f"invalid {what} name {name!r}",
-            hint="use lowercase letters, digits and underscores, starting with a letter",
-        )
-
-
 def _all_variables(scenario: Scenario) -> set[str]:
     selected = (name for step in scenario.steps for name in step.selectors)
     return {DIRECTORY, *scenario.keys, *selected}
@@ -539,15 +313,11 @@ def _locate_error(message: str, text: str, source: str) -> str:
     """Rewrite a msgspec error message to give the step and line instead of a JSON path."""
     match = _ERROR_PATH.search(message)
     if match is None:
-        return f"{source}: {_lower_first(simplify_reason(message))}"
+        return f"{source}: {lower_first(simplify_reason(message))}"
     location = _step_location(match[1], int(match[2]), text)
     field = match[3].lstrip(".")
-    sentence = _lower_first(simplify_reason(message[: match.start()]))
+    sentence = lower_first(simplify_reason(message[: match.start()]))
     return f"{source}, {location}: {f'{field}: ' if field else ''}{sentence}"
-
-
-def _lower_first(sentence: str) -> str:
-    return sentence[:1].lower() + sentence[1:]
 
 
 def _step_location(section: str, index: int, text: str) -> str:

@@ -8,6 +8,7 @@ variable inside a longer string is converted to text.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import Any
 
 from kvctl_node.errors import ConfigError
@@ -28,6 +29,24 @@ def variable_names(text: str) -> list[str]:
         if match["name"]:
             names.append(match["name"])
     return names
+
+
+def check_variables_defined(texts: Iterable[str], known: set[str]) -> None:
+    for text in texts:
+        for name in variable_names(text):
+            if name not in known:
+                hint = f'define it in an earlier step with `let = {{ {name} = "SELECTOR" }}`'
+                if known:
+                    hint += f", or use one of: {', '.join(sorted(known))}"
+                raise ConfigError(f"undefined variable ${name}", hint=hint)
+
+
+def check_name(name: str, what: str) -> None:
+    if not NAME.match(name):
+        raise ConfigError(
+            f"invalid {what} name {name!r}",
+            hint="use lowercase letters, digits and underscores, starting with a letter",
+        )
 
 
 class Variables(dict[str, Any]):

@@ -9,7 +9,8 @@ from kvctl.demos.command_executor import recorded_document, run_in_process, run_
 from kvctl.demos.lab_backend import create_lab_run, create_lab_runner
 from kvctl.demos.library import load_bundled_scenario, scenario_names
 from kvctl.demos.runner import ScenarioReporter
-from kvctl.demos.scenario import ScenarioCluster, Step
+from kvctl.demos.scenario import ScenarioCluster
+from kvctl.demos.step import Step
 from kvctl.lab.engine.cluster import LabEngine
 from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import parse_settings

@@ -27,7 +27,8 @@ from kvctl.cli.registry import COMMANDS
 from kvctl.cluster.config.explain import explain, explain_levels
 from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl.demos.assertions import Check
-from kvctl.demos.scenario import Lines, Scenario, ScenarioCluster, Step
+from kvctl.demos.scenario import Scenario, ScenarioCluster
+from kvctl.demos.step import Lines, Step
 from kvctl.engine.config_diff import APPLIED_AT_START
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
