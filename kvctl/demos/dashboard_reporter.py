@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from itertools import pairwise, takewhile
 
+from msgspec.structs import replace
 from rich.text import Text
 from textual.app import App
 
@@ -206,10 +207,11 @@ def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -
     runner = ScenarioRunner(scenario, execute, reporter, keys=fixture.keys, pause=story.pause)
     try:
         app = create_live_app(fixture.cluster, read_only=True, narration=story)
-        return run_with_app(app, runner, story, reporter)
+        result = run_with_app(app, runner, story, reporter)
     finally:
         reporter.release()
-        if fixture.needs_cleanup:
-            is_cleaning_up = True
-            for problem in runner.clean_up():
-                out.warn(problem)
+        is_cleaning_up = True
+        failures = runner.clean_up() if fixture.needs_cleanup else []
+        for failure in failures:
+            out.warn(failure.message)
+    return replace(result, cleanup_failures=failures)

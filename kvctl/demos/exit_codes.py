@@ -17,6 +17,7 @@ INCONCLUSIVE_CODES = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, Exi
 """Exit codes that reveal nothing about the store, because the command was invalid or did not run.
 """
 READING_COMMANDS = ("get", "scan", "dump", "conflicts")
+NOT_STARTED = "the program could not be started"
 _EXIT_LABELS: dict[int, str] = {
     ExitCode.DONE: "success",
     ExitCode.NO: "negative result",
@@ -47,6 +48,8 @@ def check_exit_code(
         claim = f"`{arguments[0]}` exits with code {_format_exit_code(expected, arguments, result)}"
     if result.problem:
         return CheckResult(number, claim, Verdict.UNDECIDED, None, result.problem)
+    if failed_to_start(arguments, result):
+        return CheckResult(number, claim, Verdict.UNDECIDED, None, NOT_STARTED)
     if result.code == expected:
         return CheckResult(number, claim, Verdict.HOLDS, result.code)
     is_unavailable_read = arguments[0] in READING_COMMANDS and result.code == ExitCode.UNAVAILABLE
@@ -56,6 +59,11 @@ def check_exit_code(
     problem = f"expected exit code {int(expected)}, got {actual}"
     verdict = Verdict.UNDECIDED if is_inconclusive else Verdict.NO
     return CheckResult(number, claim, verdict, None, problem)
+
+
+def failed_to_start(arguments: Sequence[str], result: CommandResult) -> bool:
+    """Return True if `exec` exited with an error of its own instead of running its program."""
+    return arguments[0] == "exec" and result.code != ExitCode.DONE and not result.is_from_program
 
 
 def path_advice(directory: str, arguments: Sequence[str], error: str) -> str:

@@ -8,6 +8,8 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import partial
 
+from msgspec.structs import replace
+
 from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.demos.cluster_fixture import (
     ClusterFixture,
@@ -113,10 +115,10 @@ def _run_on_console(
     try:
         result = runner.run()
     finally:
-        if needs_cleanup:
-            for problem in runner.clean_up():
-                out.warn(problem)
+        failures = runner.clean_up() if needs_cleanup else []
+        for failure in failures:
+            out.warn(failure.message)
     if not out.is_json:
         interactive = by_step or (out.is_terminal and sys.stdin.isatty())
         reporter.print_verdict(result, runner.conclusion(), scenario.quiz, interactive=interactive)
-    return result
+    return replace(result, cleanup_failures=failures)

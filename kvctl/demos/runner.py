@@ -24,7 +24,13 @@ from kvctl.demos.assertions import evaluate_check
 from kvctl.demos.child_process import describe_timeout
 from kvctl.demos.command_executor import CommandResult, Execute, recorded_document
 from kvctl.demos.dashboard_views import parse_view
-from kvctl.demos.exit_codes import check_exit_code, implicit_assertion, path_advice
+from kvctl.demos.exit_codes import (
+    NOT_STARTED,
+    check_exit_code,
+    failed_to_start,
+    implicit_assertion,
+    path_advice,
+)
 from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, select
 from kvctl.demos.scenario import DIRECTORY, Scenario
 from kvctl.demos.step import Step
@@ -33,7 +39,7 @@ from kvctl.demos.transcript import build_transcript, format_brief, input_note
 from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
 from kvctl.processes.signal_deferral import defer_signals
-from kvctl.schemas.demos import CheckResult, Result, Verdict
+from kvctl.schemas.demos import CheckResult, CleanupFailure, Result, Verdict
 from kvctl.terminal.output import recording
 from kvctl.text.durations import format_duration
 from kvctl.text.escaping import shell_join, shell_quote
@@ -157,8 +163,8 @@ class ScenarioRunner:
         holds = self._verdict()[0] is Verdict.HOLDS
         return self._variables.expand(self._scenario.conclusion) if holds else ""
 
-    def clean_up(self) -> list[str]:
-        """Run the `[[finally]]` steps, and return a message for each one that failed.
+    def clean_up(self) -> list[CleanupFailure]:
+        """Run the `[[finally]]` steps, and return those that failed.
 
         All steps run before any is reported, so neither a signal nor a closed terminal stops them.
         A program therefore always has a timeout.
@@ -171,18 +177,16 @@ class ScenarioRunner:
                     timeout_s = FALLBACK_TIMEOUT_S
                 result = self._run_command(self._execute, arguments, stdin, timeout_s)
                 executed.append((step, arguments, stdin, result))
-        problems = []
+        failures = []
         for step, arguments, stdin, result in executed:
             line = shell_join("kvctl", *arguments)
             self._reporter.on_command(line, 0.0)
             if stdin:
                 self._reporter.on_notes([input_note(stdin)])
             self._show(result, arguments, None)
-            if result.problem:
-                problems.append(f"cleanup command `{line}` failed: {result.problem}")
-            elif result.code != (step.exit or ExitCode.DONE):
-                problems.append(f"cleanup command `{line}` exited with code {result.code}")
-        return problems
+            if problem := _cleanup_problem(step, arguments, result):
+                failures.append(CleanupFailure(line, problem))
+        return failures
 
     def _cleanup_steps(self) -> Iterator[tuple[Step, list[str], bytes]]:
         """Yield each `[[finally]]` step that is still needed, with its arguments and input.
@@ -322,6 +326,15 @@ class ScenarioRunner:
             return Verdict.UNDECIDED, "the scenario has no checks, so nothing was tested"
         count = len(self._results)
         return Verdict.HOLDS, "1 check passed" if count == 1 else f"all {count} checks passed"
+
+
+def _cleanup_problem(step: Step, arguments: Sequence[str], result: CommandResult) -> str:
+    """Describe how a `[[finally]]` step failed, or return "" if it succeeded."""
+    if result.problem:
+        return f"failed: {result.problem}"
+    if failed_to_start(arguments, result):
+        return f"failed: {NOT_STARTED}"
+    return "" if result.code == (step.exit or ExitCode.DONE) else f"exited with code {result.code}"
 
 
 def _is_undo(arguments: Sequence[str]) -> bool:

@@ -223,7 +223,7 @@ def load_scenario(
     """Load a scenario file. Raise `ScenarioError` if it is unreadable or invalid.
 
     Set `runs_cleanup` if the `[[finally]]` steps will run. `warn` receives a message and a hint for
-    each step that contains shell syntax.
+    each step that contains shell syntax or a field without effect.
     """
     try:
         with path.open("rb") as file:
@@ -245,7 +245,20 @@ def load_scenario(
         _check_steps(section, steps, text, str(path), _check_options)
         if section == "step" or runs_cleanup:
             _check_steps(section, steps, text, str(path), _check_ends)
+    _warn_of_cleanup_checks(scenario.finally_, text, str(path), warn)
     return scenario
+
+
+def _warn_of_cleanup_checks(
+    steps: list[Step], text: str, source: str, warn: Callable[[str, str], None]
+) -> None:
+    for index, step in enumerate(steps):
+        for field in step.fields_set("check", "require", "within"):
+            warn(
+                f"{source}, {_step_location('finally', index, text)}: "
+                f"`{field}` has no effect in [[finally]]",
+                "move it to a [[step]]; cleanup runs only with -c, and never affects the verdict",
+            )
 
 
 def _warn_of_shell_syntax(

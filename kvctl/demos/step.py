@@ -130,6 +130,11 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """The time limit in seconds, or None if the step sets none."""
         return parse_duration(self.timeout, option="timeout") if self.timeout else None
 
+    def fields_set(self, *names: str) -> list[str]:
+        """Return those of the named fields that do not have their default values."""
+        default = Step()
+        return [name for name in names if getattr(self, name) != getattr(default, name)]
+
     def validate(self, known: set[str]) -> None:
         """Add the step's variables to `known`, or raise `ConfigError` if the step is invalid."""
         if self.engine not in (None, "cassandra"):

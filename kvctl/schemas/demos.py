@@ -44,6 +44,18 @@ class CheckResult(msgspec.Struct, frozen=True):
     """Why the check did not pass; empty if it passed."""
 
 
+class CleanupFailure(msgspec.Struct, frozen=True):
+    """A cleanup command that failed after a demo or scenario."""
+
+    command: str
+    problem: str
+    """How the command failed, such as `exited with code 3`."""
+
+    @property
+    def message(self) -> str:
+        return f"cleanup command `{self.command}` {self.problem}"
+
+
 class Result(msgspec.Struct, frozen=True):
     """The result of a demo or scenario."""
 
@@ -56,3 +68,5 @@ class Result(msgspec.Struct, frozen=True):
     checks: list[CheckResult]
     seconds: float
     """Elapsed time in seconds."""
+    cleanup_failures: list[CleanupFailure] = []
+    """Cleanup commands that failed, which do not affect the verdict. Only `-c` runs any."""

@@ -67,6 +67,24 @@ def test_only_a_program_that_ran_can_fail_a_scenario(
     assert run(three_nodes, path).code == code
 
 
+def test_a_missing_program_does_not_have_the_expected_exit_code(
+    three_nodes: Cluster, tmp_path: Path
+) -> None:
+    assert run(three_nodes, write_scenario(tmp_path, step("exec -- ./missing", exit=2))).code == 7
+
+
+def test_failed_cleanup_is_listed_and_keeps_the_verdict(
+    three_nodes: Cluster, tmp_path: Path
+) -> None:
+    path = write_scenario(tmp_path, step("version", exit=0), cleanup=["start n9", "heal"])
+    arguments = ["run", str(path), "-c", three_nodes.name, "-o", "json"]
+    result = run_in_process(three_nodes.name, arguments, b"")
+    assert result.code == 0
+    assert result.document(arguments)["cleanup_failures"] == [
+        {"command": "kvctl start n9", "problem": "exited with code 2"}
+    ]
+
+
 def test_a_variable_reaches_a_script_as_data(three_nodes: Cluster, tmp_path: Path) -> None:
     text = {"count": 1, "line": "'; exit 1; \" `false` $$(false) *"}
     path = write_scenario(

@@ -13,7 +13,7 @@ from kvctl.demos.command_executor import CommandResult
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import ScenarioError, parse_scenario
 from kvctl.errors import ExitCode
-from kvctl.schemas.demos import Result, Verdict
+from kvctl.schemas.demos import CleanupFailure, Result, Verdict
 
 READ = """
 title = "t"
@@ -253,7 +253,7 @@ def test_cleanup_runs_after_a_failed_check() -> None:
     )
     runner = make_runner(CLEANUP, executor)
     assert runner.run().verdict is Verdict.NO
-    assert runner.clean_up() == ["cleanup command `kvctl start --all` exited with code 124"]
+    assert runner.clean_up() == [CleanupFailure("kvctl start --all", "exited with code 124")]
     assert executor.lines[2:] == ["heal f1", "start --all"]
 
 

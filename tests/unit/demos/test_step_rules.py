@@ -65,6 +65,17 @@ def test_endless_cleanup_is_rejected_only_if_it_would_run(tmp_path: Path) -> Non
     assert result.code == 2 and "finally 1" in result.stderr
 
 
+@pytest.mark.parametrize("field", ["check", "require", "within"])
+def test_a_field_that_cleanup_ignores_causes_a_warning(tmp_path: Path, field: str) -> None:
+    value = "'1s'" if field == "within" else "[{claim='false', value='exit', equals=9}]"
+    path = write_scenario(tmp_path, step("get k", exit=1, within="1s"), cleanup=["heal"])
+    path.write_text(f"{path.read_text()}\n{field} = {value}")
+    warn = Mock()
+    load_scenario(path, warn=warn)
+    [warning] = warn.mock_calls
+    assert f"finally 1 (line 7): `{field}` has no effect" in warning.args[0]
+
+
 def test_a_command_that_could_block_forever_gets_a_timeout(tmp_path: Path) -> None:
     steps = step("get k", let={"flag": "stdout"}), step("logs $flag"), step("watch", exit=2)
     execute = Mock(return_value=CommandResult(0, b"-f", ""))
