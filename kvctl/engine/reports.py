@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from kvctl.schemas.cluster import NodeDocument, StatusDocument, UnavailableKeyspace, UpDocument
-from kvctl_node.config import ClusterConfig
+from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot
@@ -35,6 +35,40 @@ class NodeStatus(NodeDocument, frozen=True, kw_only=True):
 
     snapshot: NodeSnapshot | None = None
     """The status that the node reported, or None if it did not respond."""
+
+
+def build_node_status(
+    spec: NodeSpec,
+    state: str,
+    snapshot: NodeSnapshot | None = None,
+    *,
+    default_share: float = 0.0,
+    pid: int | None = None,
+    endpoint: str = "",
+    reason: str = "",
+    transport: str = "",
+) -> NodeStatus:
+    """Return the status of a real or simulated node.
+
+    Without a snapshot, the node's counts are unknown, and its share is `default_share`.
+    """
+    return NodeStatus(
+        id=spec.name,
+        node=spec.name,
+        state=state,
+        pid=pid,
+        endpoint=endpoint,
+        zone=spec.zone,
+        dc=spec.dc,
+        capacity=spec.capacity,
+        share=snapshot.share if snapshot else default_share,
+        keys=snapshot.keys if snapshot else None,
+        hints=snapshot.hints if snapshot else None,
+        conflicts=snapshot.conflicts if snapshot else None,
+        reason=reason,
+        transport=transport,
+        snapshot=snapshot,
+    )
 
 
 class ClusterStatus(StatusDocument, kw_only=True):

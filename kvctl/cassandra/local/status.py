@@ -23,6 +23,7 @@ from kvctl.engine.reports import (
     UNRESPONSIVE,
     ClusterStatus,
     NodeStatus,
+    build_node_status,
 )
 from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.processes.presence import ELSEWHERE
@@ -85,19 +86,11 @@ def _offline_status(cluster: LocalCluster, chosen: str | None) -> ClusterStatus:
 
 
 def _unreachable_node(spec: NodeSpec, share: float) -> NodeStatus:
-    return NodeStatus(
-        id=spec.name,
-        node=spec.name,
-        state=UNRESPONSIVE,
-        pid=None,
+    return build_node_status(
+        spec,
+        UNRESPONSIVE,
+        default_share=share,
         endpoint=f"tcp://{HOST}:{spec.client_port}",
-        zone=spec.zone,
-        dc=spec.dc,
-        capacity=spec.capacity,
-        share=share,
-        keys=None,
-        hints=None,
-        conflicts=None,
         reason="cannot connect over CQL",
     )
 

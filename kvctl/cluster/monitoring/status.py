@@ -38,6 +38,7 @@ from kvctl.engine.reports import (
     UP,
     ClusterStatus,
     NodeStatus,
+    build_node_status,
 )
 from kvctl.engine.status_warnings import LOSS_WARNINGS
 from kvctl.paths import ClusterDirectory
@@ -128,22 +129,15 @@ def run_health_check(
         notes += [streaming.get(name, "") if snapshot else ""]
         if name in outdated:
             notes.append(_OTHER_VERSION.format(outdated[name].version))
-        return NodeStatus(
-            id=name,
-            node=name,
-            state=health,
+        return build_node_status(
+            spec,
+            health,
+            snapshot,
+            default_share=shares.get(name, 0.0),
             pid=process.pid if process is not None and state is not ProcessState.GONE else None,
             endpoint=spec.client_endpoint,
-            zone=spec.zone,
-            dc=spec.dc,
-            capacity=spec.capacity,
-            share=snapshot.share if snapshot else shares.get(name, 0.0),
-            keys=snapshot.keys if snapshot else None,
-            hints=snapshot.hints if snapshot else None,
-            conflicts=snapshot.conflicts if snapshot else None,
             reason="; ".join(filter(None, notes)),
             transport=transports.get(name, "") if snapshot else "",
-            snapshot=snapshot,
         )
 
     return ClusterStatus(

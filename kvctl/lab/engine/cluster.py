@@ -21,7 +21,17 @@ from kvctl.engine.key_copies import KeyCopies
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
 from kvctl.engine.protocols import Membership, NodeLogs, Ring
-from kvctl.engine.reports import DEAD, JOINING, LEAVING, PAUSED, UP, ClusterStatus, NodeStatus, Rows
+from kvctl.engine.reports import (
+    DEAD,
+    JOINING,
+    LEAVING,
+    PAUSED,
+    UP,
+    ClusterStatus,
+    NodeStatus,
+    Rows,
+    build_node_status,
+)
 from kvctl.errors import WaitTimeoutError
 from kvctl.lab.engine.client import LabClient
 from kvctl.lab.engine.membership import LabMembership
@@ -320,18 +330,4 @@ def _node_status(spec: NodeSpec, snapshot: NodeSnapshot | None, host: Host) -> N
     state = DEAD if host.node is None else PAUSED
     if snapshot is not None:
         state = snapshot.state if snapshot.state in (JOINING, LEAVING) else UP
-    return NodeStatus(
-        id=spec.name,
-        node=spec.name,
-        state=state,
-        pid=None,
-        endpoint="",
-        zone=spec.zone,
-        dc=spec.dc,
-        capacity=spec.capacity,
-        share=snapshot.share if snapshot else 0.0,
-        keys=snapshot.keys if snapshot else None,
-        hints=snapshot.hints if snapshot else None,
-        conflicts=snapshot.conflicts if snapshot else None,
-        snapshot=snapshot,
-    )
+    return build_node_status(spec, state, snapshot)
