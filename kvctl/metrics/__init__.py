@@ -2,6 +2,7 @@
 
 * `exposition`: formats the cluster status as OpenMetrics or Prometheus text.
 * `server`: serves that text over HTTP.
+* `grafana`: builds the Grafana dashboard.
 * `alerts.yml`: Prometheus alerting rules.
-* `grafana.json`: the Grafana dashboard template, which contains only the node state panel.
+* `grafana.json`: the dashboard's settings and variables.
 """

@@ -13,7 +13,7 @@ they encounter an unknown type. Sources: the OpenMetrics 1.0 specification, and 
 "Exposition formats", version 0.0.4.
 
 The prometheus-client package also writes these formats, but importing it would slow down every run
-of `kvctl metrics`, and it would replace only the last 60 lines of this file.
+of `kvctl metrics`, and it would replace only the last part of this file.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from kvctl.engine.reports import NODE_STATES, ClusterStatus, NodeStatus
+from kvctl_node.protocol.request_counts import LATENCY_BOUNDS_S, OPERATIONS, RequestCounts
 from kvctl_node.protocol.status import NodeSnapshot
 
 GAUGE = "gauge"
@@ -40,7 +41,19 @@ class TextFormat(StrEnum):
 
 Labels = tuple[tuple[str, str], ...]
 """Label names and values, excluding the `cluster` label."""
-MetricValues = float | Mapping[Labels, float] | None
+
+
+class Histogram(NamedTuple):
+    """The value of a histogram for one label set."""
+
+    buckets: dict[float, int]
+    """The cumulative count for each finite upper bound."""
+    observations: int
+    total: float
+
+
+Value = float | Histogram
+MetricValues = float | Mapping[Labels, Value] | None
 """A single value, one value per label set, or None if the node does not report the metric."""
 Reader = Callable[[NodeSnapshot], MetricValues]
 
@@ -74,6 +87,37 @@ def _traffic_reader(field: str) -> Reader:
     return read
 
 
+def _counts_by_operation(node: NodeSnapshot) -> dict[str, RequestCounts]:
+    """Return the counts of every operation, or of none if the node's release does not count.
+
+    Unused operations are included, because `rate` misses the first increase of a new series.
+    """
+    if node.requests is None:
+        return {}
+    return dict.fromkeys(OPERATIONS, RequestCounts()) | node.requests
+
+
+def _requests(node: NodeSnapshot) -> MetricValues:
+    return {
+        (("operation", operation), ("outcome", outcome)): getattr(counts, outcome)
+        for operation, counts in _counts_by_operation(node).items()
+        for outcome in ("ok", "rejected", "unknown")
+    }
+
+
+def _request_durations(node: NodeSnapshot) -> MetricValues:
+    """Return the latency histograms, with every other bound (1, 2, 5) to limit the series."""
+    histograms: dict[Labels, Value] = {}
+    for operation, counts in _counts_by_operation(node).items():
+        buckets = {
+            LATENCY_BOUNDS_S[index]: sum(counts.latency_buckets[: index + 1])
+            for index in range(0, len(LATENCY_BOUNDS_S), 2)
+        }
+        labels = (("operation", operation),)
+        histograms[labels] = Histogram(buckets, counts.ok, counts.latency_sum_s)
+    return histograms
+
+
 def _accepts_writes(node: NodeSnapshot) -> MetricValues:
     """Return whether the node's storage accepts writes, and the node serves requests at all."""
     return node.accepts_writes and not (node.blocked or node.screening or node.clock_disputed)
@@ -89,6 +133,8 @@ def _bytes_sent_by_peer(node: NodeSnapshot) -> MetricValues:
 
 
 _TABLE = """
+requests                 counter Client request attempts answered, by operation and outcome.
+request_duration_seconds histogram Latency of successful client requests, by operation.
 keys                     gauge   Estimated number of keys stored on the node.
 hints                    gauge   Number of hints pending delivery to other nodes.
 conflicts                gauge   Number of keys with siblings.
@@ -132,6 +178,8 @@ handshakes_refused       counter Connections rejected for lack of an authorized 
 """
 """The name (without the `kvctl_` prefix), type and help text of each node metric."""
 _SOURCES: dict[str, str | Reader] = {
+    "requests": _requests,
+    "request_duration_seconds": _request_durations,
     "requests_in_flight": "in_flight",
     "accepts_writes": _accepts_writes,
     "peer_reachable": _peer_reachability,
@@ -183,9 +231,7 @@ def format_metrics(status: ClusterStatus, text_format: TextFormat = TextFormat.O
             legacy_kind = GAUGE if kind == STATESET else kind
             lines += [f"# HELP {sample_name} {help_text}", f"# TYPE {sample_name} {legacy_kind}"]
         for labels, value in samples:
-            pairs = (("cluster", status.cluster), *labels)
-            text = ",".join(f'{label}="{_escape(label_value)}"' for label, label_value in pairs)
-            lines.append(f"{sample_name}{{{text}}} {_format_number(value)}")
+            lines += _sample_lines(sample_name, (("cluster", status.cluster), *labels), value)
     if is_open_metrics:
         lines.append("# EOF")
     return "\n".join(lines) + "\n"
@@ -193,11 +239,11 @@ def format_metrics(status: ClusterStatus, text_format: TextFormat = TextFormat.O
 
 def _metric_families(
     status: ClusterStatus,
-) -> Iterator[tuple[str, str, str, list[tuple[Labels, float]]]]:
+) -> Iterator[tuple[str, str, str, list[tuple[Labels, Value]]]]:
     """Yield the name, type, help text and samples of each metric that has samples."""
     quorum = status.quorum
     nodes: list[tuple[Labels, NodeStatus]] = [((("node", node.id),), node) for node in status.nodes]
-    cluster_samples: dict[str, list[tuple[Labels, float]]] = {
+    cluster_samples: dict[str, list[tuple[Labels, Value]]] = {
         "kvctl_node_state": [
             ((*node_labels, ("kvctl_node_state", state)), node.state == state)
             for node_labels, node in nodes
@@ -212,7 +258,7 @@ def _metric_families(
     for name, (kind, help_text) in CLUSTER_METRICS.items():
         yield name, kind, help_text, cluster_samples[name]
     for metric in NODE_METRICS:
-        samples: list[tuple[Labels, float]] = []
+        samples: list[tuple[Labels, Value]] = []
         for node_labels, node in nodes:
             reading = None if node.snapshot is None else metric.read(node.snapshot)
             if reading is None:
@@ -221,6 +267,21 @@ def _metric_families(
             samples += [((*node_labels, *labels), value) for labels, value in values.items()]
         if samples:
             yield metric.name, metric.kind, metric.help, samples
+
+
+def _sample_lines(name: str, labels: Labels, value: Value) -> Iterator[str]:
+    if not isinstance(value, Histogram):
+        yield _sample_line(name, labels, value)
+        return
+    for bound, count in (*value.buckets.items(), ("+Inf", value.observations)):
+        yield _sample_line(f"{name}_bucket", (*labels, ("le", str(bound))), count)
+    yield _sample_line(f"{name}_count", labels, value.observations)
+    yield _sample_line(f"{name}_sum", labels, value.total)
+
+
+def _sample_line(name: str, labels: Labels, value: float) -> str:
+    text = ",".join(f'{label}="{_escape(label_value)}"' for label, label_value in labels)
+    return f"{name}{{{text}}} {_format_number(value)}"
 
 
 def _escape(value: str) -> str:

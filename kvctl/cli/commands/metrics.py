@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from errno import EADDRNOTAVAIL
 from functools import partial
 from math import inf
@@ -15,31 +14,14 @@ from kvctl.cli.options import check_mutually_exclusive
 from kvctl.cli.registration import command
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import PortTakenError
-from kvctl.metrics.exposition import (
-    CLUSTER_METRICS,
-    COUNTER,
-    NODE_METRICS,
-    TextFormat,
-    format_metrics,
-)
+from kvctl.metrics.exposition import TextFormat, format_metrics
+from kvctl.metrics.grafana import grafana_dashboard
 from kvctl.metrics.server import CONNECTIONS_MAX, ScrapeServer, parse_address
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.runtime.fd_limits import client_fd_budget, reserve_connection_fds
 
 METRICS_TIMEOUT_S = 1.0
 _ASSETS_DIR = Path(__file__).parents[2] / "metrics"
-_FEATURED_METRICS = (
-    "kvctl_keys",
-    "kvctl_messages_received",
-    "kvctl_cpu_seconds",
-    "kvctl_hints",
-    "kvctl_conflicts",
-    "kvctl_resident_bytes",
-)
-"""The metrics whose panels come first in the Grafana dashboard."""
-_UNITS = {"bytes": "bytes", "seconds": "s", "ratio": "percentunit"}
-_RATE_UNITS = {"bytes": "Bps", "seconds": "percentunit"}
-"""Grafana units for counter rates. CPU seconds per second is a fraction of one core."""
 
 
 @command("metrics", needs=Capability.METRICS)
@@ -98,34 +80,3 @@ def _serve(run: Invocation, address: str) -> None:
         url = f"http://{url_host}:{server.server_address[1]}/metrics"
         run.out.note(f"serving metrics at {url}; press Ctrl-C to stop")
         server.serve_forever(poll_interval=0.1)
-
-
-def grafana_dashboard() -> str:
-    """Return an importable Grafana dashboard as JSON, with one panel per metric."""
-    dashboard = json.loads((_ASSETS_DIR / "grafana.json").read_bytes())
-    panels = dashboard["panels"]
-    [state] = panels
-    definitions = {name: (description, False) for name, (_, description) in CLUSTER_METRICS.items()}
-    definitions |= {metric.name: (metric.help, metric.kind == COUNTER) for metric in NODE_METRICS}
-    del definitions["kvctl_node_state"]
-    for name in dict.fromkeys((*_FEATURED_METRICS, *definitions)):
-        description, is_counter = definitions[name]
-        suffix, selector = name.rpartition("_")[2], '{cluster=~"$cluster"}'
-        row, column = divmod(len(panels), 3)
-        target = {
-            "expr": f"rate({name}_total{selector}[$__rate_interval])"
-            if is_counter
-            else name + selector,
-            "legendFormat": "{{node}} {{peer}} {{socket}} {{reason}} {{parameter}}",
-        }
-        unit = _RATE_UNITS.get(suffix, "ops") if is_counter else _UNITS.get(suffix, "short")
-        panel = {
-            "id": len(panels) + 1,
-            "title": name.removeprefix("kvctl_").replace("_", " "),
-            "description": description,
-            "gridPos": {**state["gridPos"], "x": column * 8, "y": row * 7},
-            "fieldConfig": {"defaults": {"unit": unit}, "overrides": []},
-            "targets": [{**state["targets"][0], **target}],
-        }
-        panels.append({**state, **panel})
-    return json.dumps(dashboard, indent=2) + "\n"

@@ -50,7 +50,7 @@ DEFAULT_AUTO_GROUPS = (PINGS, GOSSIP, MAP)
 """The message groups that are delivered automatically until a `hold` step names them."""
 REDUNDANT_EVENTS = KEY_EVENTS | {
     *("sibling_created", "siblings_settled", "copies_brought_home", "merkle_built"),
-    *("peer_reachable", "peer_unreachable", "map_chain_read"),
+    *("peer_reachable", "peer_unreachable", "map_chain_read", "requests_failed"),
 }
 """Node events that are left out of the journal because other entries cover them."""
 KEYS_LISTED_MAX = 3

@@ -25,8 +25,9 @@ pytestmark = [
 ]
 ALL = "n1 n2 n3"
 NO_QUORUM, PARTITION = "KvctlWriteQuorumUnreachable", "KvctlNetworkPartition"
+ERROR_RATIO = "KvctlHighErrorRatio"
 Alerts = Mapping[str, str]
-"""The nodes for which each alert fires."""
+"""The nodes for which each alert fires, or "" for an alert about the whole cluster."""
 Check = Callable[[str, str, int, Alerts], None]
 
 
@@ -36,7 +37,7 @@ def metrics(sides: str = ALL, **fields_of_n1: object) -> str:
     for side in map(str.split, sides.split("/")):
         for name in side:
             peers = {peer: {"reachable": peer in side} for peer in nodes if peer != name}
-            fields = {"peers": peers, **(fields_of_n1 if name == "n1" else {})}
+            fields = {"peers": peers, "requests": {}, **(fields_of_n1 if name == "n1" else {})}
             nodes[name] = node_status(name, "up", snapshot=msgspec.convert(fields, NodeSnapshot))
     quorum = QuorumConfig(3, 2, 2)
     return format_metrics(
@@ -51,6 +52,10 @@ CASES = {
     "isolated node": (metrics("n1 / n2 n3"), 1, {NO_QUORUM: "n1", PARTITION: ALL}),
     "dead node": (metrics("n1 n2"), 1, {"KvctlNodeNotUp": "n3"}),
     "dead majority": (metrics("n1"), 1, {"KvctlNodeNotUp": "n2 n3", NO_QUORUM: "n1"}),
+    "rejections": (metrics(requests={"get": {"ok": 94, "rejected": 6}}), 1, {ERROR_RATIO: ""}),
+    "unknown outcomes": (metrics(requests={"put": {"unknown": 6}}), 1, {ERROR_RATIO: ""}),
+    "rare failures": (metrics(requests={"get": {"ok": 96}, "put": {"rejected": 4}}), 1, {}),
+    "past failures": (metrics(requests={"get": {"rejected": 6}}), 6, {}),
     "full disk": (metrics(accepts_writes=False), 1, {"KvctlNodeTakesNoWrites": "n1"}),
     "corruption": (metrics(storage={"corrupt_records": 1}), 0, {"KvctlDamagedRecords": "n1"}),
     "recent hints": (metrics(hints=1), 14, {}),
@@ -76,6 +81,11 @@ def scraped_series(instance: str, before: str, after: str, minutes: int) -> list
     ]
 
 
+def with_target_node_label(text: str) -> str:
+    """Relabel metrics as Prometheus does if the scrape target has its own `node` label."""
+    return text.replace(',node="', ',exported_node="').replace("} ", ',node="host"} ')
+
+
 @pytest.fixture
 def check_alerts(kvctl: Command, tmp_path: Path) -> Check:
     """A function that asserts which alerts fire some minutes after the metrics have changed.
@@ -85,13 +95,14 @@ def check_alerts(kvctl: Command, tmp_path: Path) -> Check:
     (tmp_path / "rules.yml").write_text(kvctl("metrics", "--alerts").text)
 
     def check(before: str, after: str, minutes: int, expected: Alerts) -> None:
+        label = "exported_node" if "exported_node" in before else "node"
         firing = {
-            "expr": 'count by (alertname, node) (ALERTS{alertstate="firing"})',
+            "expr": f'count by (alertname, {label}) (ALERTS{{alertstate="firing"}})',
             "eval_time": f"{minutes + 1}m",
             "exp_samples": [
-                {"labels": f'{{alertname="{alert}",node="{node}"}}', "value": 1}
+                {"labels": f'{{alertname="{alert}",{matcher}}}', "value": 1}
                 for alert, nodes in expected.items()
-                for node in nodes.split()
+                for matcher in [f'{label}="{node}"' for node in nodes.split()] or [""]
             ],
         }
         series = scraped_series("failing", before, after, minutes)
@@ -109,6 +120,23 @@ def test_a_failure_fires_exactly_its_alerts(check_alerts: Check, case: str) -> N
     check_alerts(metrics(), *CASES[case])
 
 
+@pytest.mark.parametrize("case", ["healthy", "isolated node", "dead majority", "rejections"])
+def test_alerts_fire_if_the_target_has_a_node_label(check_alerts: Check, case: str) -> None:
+    after, minutes, alerts = CASES[case]
+    check_alerts(with_target_node_label(metrics()), with_target_node_label(after), minutes, alerts)
+
+
+def test_promtool_accepts_the_grafana_queries(kvctl: Command, tmp_path: Path) -> None:
+    rules = [
+        {"record": f"panel{panel['id']}{target['refId']}", "expr": target["expr"]}
+        for panel in kvctl("metrics", "--grafana").document["panels"]
+        for target in panel["targets"]
+    ]
+    text = json.dumps({"groups": [{"name": "panels", "rules": rules}]})
+    (tmp_path / "panels.yml").write_text(text.replace("$__rate_interval", "1m"))
+    subprocess.run(["promtool", "check", "rules", tmp_path / "panels.yml"], check=True)
+
+
 def test_every_rule_fires_in_some_case(kvctl: Command) -> None:
     rules = re.findall(r"alert: (\w+)", kvctl("metrics", "--alerts").text)
     assert set(rules) == {alert for _, _, alerts in CASES.values() for alert in alerts}
@@ -124,4 +152,4 @@ def test_a_total_partition_of_real_nodes_fires_alerts(kvctl: Command, check_aler
         after = kvctl("metrics").text
     finally:
         kvctl("down", "--purge")
-    check_alerts(before, after, 1, {NO_QUORUM: ALL, PARTITION: ALL})
+    check_alerts(before, after, 1, {NO_QUORUM: ALL, PARTITION: ALL, ERROR_RATIO: ""})

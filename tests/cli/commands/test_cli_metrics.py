@@ -39,6 +39,15 @@ SNAPSHOT = msgspec.convert(
     {
         "node": "n1",
         "keys": 3,
+        "requests": {
+            "put": {
+                "ok": 10,
+                "rejected": 5,
+                "unknown": 2,
+                "latency_buckets": [1, 2, 3, *[0] * 28, 4],
+                "latency_sum_s": 50.5,
+            }
+        },
         "storage": {"row_cache_hits": 0},
         "peers": {"n2": {"reachable": False, "heard_ms": None}},
         "transport": {
@@ -58,9 +67,8 @@ STATUS = ClusterStatus(
         for name, state, snapshot in (("n1", "up", SNAPSHOT), ("n2", "dead", None))
     ),
 )
-SAMPLES = {
-    f"{metric.name}_total" if metric.kind == COUNTER else metric.name for metric in NODE_METRICS
-}
+SUFFIXES = {COUNTER: "_total", "histogram": "_bucket"}
+SAMPLES = {metric.name + SUFFIXES.get(metric.kind, "") for metric in NODE_METRICS}
 SAMPLES |= set(CLUSTER_METRICS)
 
 
@@ -105,6 +113,24 @@ def test_format_is_negotiated_from_the_accept_header(accept: str, form: TextForm
     assert negotiate_format(accept) is form
 
 
+def test_requests_are_exported_by_outcome_with_cumulative_latency_buckets() -> None:
+    text = format_metrics(STATUS)
+    outcomes = re.findall(r'operation="(\w+)",outcome="(\w+)"} (\d+)', text)
+    assert ("scan", "rejected", "0") in outcomes
+    used = [sample for sample in outcomes if sample[2] != "0"]
+    assert used == [("put", "ok", "10"), ("put", "rejected", "5"), ("put", "unknown", "2")]
+    buckets = dict(re.findall(r'"put",le="(.*)"} (\d+)', text))
+    assert [buckets[le] for le in ("0.0001", "0.0002", "10.0", "+Inf")] == ["1", "6", "6", "10"]
+    assert re.findall(r'_(count|sum){.*"put"} (.*)', text) == [("count", "10"), ("sum", "50.5")]
+
+
+@pytest.mark.parametrize(("fields", "is_known"), [({}, False), ({"requests": {}}, True)])
+def test_only_an_older_node_has_no_request_samples(fields: object, is_known: bool) -> None:
+    node = node_status("n1", "up", snapshot=msgspec.convert(fields, NodeSnapshot))
+    text = format_metrics(msgspec.structs.replace(STATUS, nodes=(node,)))
+    assert ("kvctl_requests_total" in text) == ("kvctl_request_duration" in text) == is_known
+
+
 def test_non_local_listen_address_is_rejected(kvctl: Command) -> None:
     make_cluster()
     outcome = kvctl("metrics", "--listen", "a..b:0")
@@ -115,6 +141,8 @@ def test_every_metric_has_a_panel_and_panels_do_not_overlap(kvctl: Command) -> N
     panels = kvctl("metrics", "--grafana").document["panels"]
     queries = " ".join(panel["targets"][0]["expr"] for panel in panels)
     assert set(re.findall(r"kvctl_\w+", queries)) == SAMPLES
+    top_row = [panel["title"] for panel in panels if panel["gridPos"]["y"] == 0]
+    assert top_row == ["successful requests", "failed attempts", "request latency"]
     assert len({panel["id"] for panel in panels}) == len(panels)
     for first, second in combinations([panel["gridPos"] for panel in panels], 2):
         assert (
