@@ -2,6 +2,10 @@
 
 * `runner`: `run_bench` starts the clients and aggregates their results into a `BenchReport`.
 * `workload`: the requests that one client sends, and the verification of every response.
+* `freshness`: decides whether a stale response is wrong or permitted.
+* `meter`: counts one client's requests by outcome. `write_times` finds the longest write outage.
+* `progress`: the figures of each interval of a run. `interval_table` formats them.
+* `control`: lets a parent process observe and stop a benchmark.
 * `schedule`: when the requests are due, if the rate is fixed.
 * `read_back`: the final check for lost keys.
 * `cleanup`: deletes the keys that benchmarks wrote, and no others.

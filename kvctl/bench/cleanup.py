@@ -14,12 +14,12 @@ from __future__ import annotations
 import re
 import zlib
 from collections.abc import Iterable, Sequence
+from typing import Protocol
 
 from kvctl.bench.bulk_writes import write_all
 from kvctl.bench.workload import KEY_PREFIX, PADDING, VALUE_BYTES_MIN, key_checksum
-from kvctl.client import GetResult, KeyValueClient
-from kvctl.client.batch_protocols import KeyRecord
-from kvctl.stores.client_adapter import StoreClient
+from kvctl.client import GetResult
+from kvctl.client.batch_protocols import BatchClient, KeyRecord
 from kvctl_node.errors import StoreError
 
 _KEY = re.compile(
@@ -28,7 +28,13 @@ _KEY = re.compile(
 _RANDOM_RUN_MIN = 0x10000
 
 
-def remove_keys(client: KeyValueClient | StoreClient, run: int | None = None) -> int:
+class CleanupClient(BatchClient, Protocol):
+    """Any `KeyValueClient`, or the client of an external store."""
+
+    def scan(self, prefix: str, *, keys_only: bool = False) -> Iterable[KeyRecord]: ...
+
+
+def remove_keys(client: CleanupClient, run: int | None = None) -> int:
     """Delete the keys of one run, or of all runs if `run` is None, and return their number.
 
     Raise the error of the first delete that failed.
@@ -42,7 +48,7 @@ def remove_keys(client: KeyValueClient | StoreClient, run: int | None = None) ->
     return len(keys)
 
 
-def _delete(client: KeyValueClient | StoreClient, keys: Sequence[bytes]) -> None:
+def _delete(client: BatchClient, keys: Sequence[bytes]) -> None:
     def delete_round(round_keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         with client.batch() as batch:
             deletes = {key: batch.delete(key) for key in round_keys}

@@ -12,6 +12,7 @@ benchmark client pays that cost on every request.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable, Mapping
 from math import exp, floor, log
 
 LATENCY_S_MIN = 1e-6
@@ -20,7 +21,15 @@ BUCKETS_PER_E = 100
 
 
 class LatencyHistogram(Counter[int]):
-    """The number of samples in each bucket. Use `update` to merge another histogram."""
+    """The number of samples in each bucket."""
+
+    @classmethod
+    def merged(cls, histograms: Iterable[Mapping[int, int]]) -> LatencyHistogram:
+        """Return a histogram of the samples of all `histograms`."""
+        total = cls()
+        for histogram in histograms:
+            total.update(histogram)
+        return total
 
     def record(self, latency_s: float) -> None:
         """Add one sample. HOT PATH."""
@@ -35,3 +44,8 @@ class LatencyHistogram(Counter[int]):
             if seen >= rank:
                 return exp((bucket + 0.5) / BUCKETS_PER_E)
         return None
+
+    def percentile_ms(self, percent: float) -> float | None:
+        """Return `percentile_s` in milliseconds, rounded for a report."""
+        latency_s = self.percentile_s(percent)
+        return None if latency_s is None else round(latency_s * 1000, 4)

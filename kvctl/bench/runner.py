@@ -16,28 +16,30 @@ A run deletes its keys when it ends (see `cleanup`).
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from random import SystemRandom
 from typing import Any, Protocol, runtime_checkable
 
 from msgspec.structs import replace
 
 from kvctl.bench.cleanup import remove_keys
+from kvctl.bench.control import serving_parent
 from kvctl.bench.echo_baseline import Baseline, measure_echo, wait_for_compaction
 from kvctl.bench.histogram import LatencyHistogram
+from kvctl.bench.meter import ERROR_SAMPLES, Measurement
+from kvctl.bench.progress import RunningBench, reporting_intervals
 from kvctl.bench.read_back import BenchClient
 from kvctl.bench.worker import WorkerConfig, run_workers
-from kvctl.bench.workload import Measurement, WorkloadClient, WorkloadOptions
+from kvctl.bench.workload import WorkloadClient, WorkloadOptions
+from kvctl.bench.write_times import longest_gap_ms
 from kvctl.client import Client
-from kvctl.schemas.reports import BenchDocument
-from kvctl.stores.client_adapter import StoreClient
-from kvctl.stores.target import RequestOptions
-from kvctl.text.store_url import StoreUrl
+from kvctl.schemas.reports import BenchDocument, BenchInterval
 from kvctl_node.errors import StoreError
 from kvctl_node.runtime.fd_limits import ensure_fd_limit
 
 _FILES_PER_CLIENT = 6
-"""File descriptors for a worker's pipes, including those open only while it starts."""
+"""File descriptors for a worker's pipes and sockets, including those open only while it starts."""
 _FILES = 64
 WARM_UP_S_MAX = 1.0
 WARM_UP_SHARE = 0.1
@@ -82,19 +84,24 @@ class SimulatedStore(Protocol):
 class LocalStore(Protocol):
     """An engine that runs an external store, which a benchmark uses as it does a `--target`."""
 
-    def bench_target(self, options: RequestOptions) -> tuple[StoreUrl, RequestOptions]:
-        """Return the store's URL, and `options` with the cluster's defaults."""
+    def bench_config(self, config: WorkerConfig) -> WorkerConfig:
+        """Return `config` with the store's URL and the cluster's defaults."""
 
 
 def run_bench(
-    config: WorkerConfig, *, clients: int = 1, baseline: bool = False, keep: bool = False
+    config: WorkerConfig,
+    *,
+    clients: int = 1,
+    baseline: bool = False,
+    keep: bool = False,
+    on_interval: Callable[[BenchInterval], None] | None = None,
 ) -> BenchReport:
     """Benchmark a running store for the configured duration, after preloading and warm-up.
 
     `clients` is the number of client processes; a single client runs in this process. With
     `baseline`, a bare echo is measured on the idle cluster before and after the run and averaged,
     because a host's speed drifts. The keys are deleted afterward unless `keep` is set or the run
-    was interrupted.
+    was interrupted. If the options have an interval, a thread calls `on_interval` after each one.
 
     Raise `InvalidRequestError` if an option is invalid, and `KvctlError` if a subprocess fails.
     Client errors propagate if the cluster is unreachable.
@@ -106,8 +113,7 @@ def run_bench(
         config = replace(config, options=options)
         client.describe()  # Fail early if the cluster is unreachable.
         echo = _measure_baseline(client, config) if baseline else None
-        measurements = _measure(client, config, clients)
-        report = aggregate(options, measurements)
+        report = _measure(client, config, clients, on_interval)
         if report.interrupted:
             return report
         try:
@@ -136,59 +142,82 @@ def _resolve_options(
     )
 
 
-def _measure_baseline(client: Client | StoreClient, config: WorkerConfig) -> Baseline:
+def _measure_baseline(client: BenchClient, config: WorkerConfig) -> Baseline:
     if isinstance(client, Client):
         wait_for_compaction(client)
     return measure_echo(min(ECHO_S_MAX, config.options.seconds * ECHO_SHARE))
 
 
-def _measure(client: BenchClient, config: WorkerConfig, clients: int) -> list[Measurement]:
-    """Run the workload and return each client's measurement.
+def _measure(
+    client: BenchClient,
+    config: WorkerConfig,
+    clients: int,
+    on_interval: Callable[[BenchInterval], None] | None,
+) -> BenchReport:
+    """Run the workload, in this process for a single client, or else in one process per client."""
+    options = config.options
+    intervals: list[BenchInterval] = []
 
-    A single client runs in this process. With several clients, each gets its own process.
-    """
+    def add_interval(interval: BenchInterval) -> None:
+        intervals.append(interval)
+        if on_interval is not None:
+            on_interval(interval)
+
+    @contextmanager
+    def observe(bench: RunningBench) -> Iterator[None]:
+        with serving_parent(bench, options.run), ExitStack() as stack:
+            if options.interval_s:
+                stack.enter_context(reporting_intervals(bench, options.interval_s, add_interval))
+            yield
+
     if clients == 1:
-        workload = WorkloadClient(client, config.options, 1)
-        workload.preload()
-        return [workload.run()]
-    numbers = range(1, clients + 1)
-    return run_workers([replace(config, number=number) for number in numbers])
+        workload = WorkloadClient(client, options, 1)
+        with observe(workload.meter):
+            workload.preload()
+            measurements = [workload.run()]
+    else:
+        configs = [replace(config, number=number) for number in range(1, clients + 1)]
+        measurements = run_workers(configs, observe)
+    report = aggregate(options, measurements)
+    report.intervals = intervals if options.interval_s else None
+    return report
 
 
 def aggregate(options: WorkloadOptions, measurements: Sequence[Measurement]) -> BenchReport:
     """Combine the measurements of all clients into one report."""
-    histogram = LatencyHistogram()
-    for measurement in measurements:
-        histogram.update(measurement.histogram)
+    histogram = LatencyHistogram.merged(part.histogram for part in measurements)
     ops = sum(measurement.ops for measurement in measurements)
     seconds = max(measurement.seconds for measurement in measurements)
     samples = [sample for measurement in measurements for sample in measurement.samples]
+    lost = sum(part.lost for part in measurements)
+    is_loss_known = lost > 0 or all(part.was_read_back for part in measurements)
+    write_times = [part.write_times for part in measurements if part.write_times is not None]
+    has_writes = options.workload != "get" and seconds > 0
     return BenchReport(
         workload=options.workload,
         ops=ops,
         errors=sum(measurement.errors for measurement in measurements),
+        rejected=sum(part.rejected for part in measurements),
+        indeterminate=sum(part.indeterminate for part in measurements),
+        wrong=sum(part.wrong for part in measurements),
         missed=sum(part.missed for part in measurements) if options.rate else None,
-        lost=sum(part.lost for part in measurements) if options.verify else None,
+        lost=lost if is_loss_known else None,
         unchecked=sum(part.unchecked for part in measurements) if options.verify else None,
         seconds=round(seconds, 3),
         ops_per_s=round(ops / seconds, 1) if seconds else 0.0,
-        p50_ms=_percentile_ms(histogram, 50),
-        p95_ms=_percentile_ms(histogram, 95),
-        p99_ms=_percentile_ms(histogram, 99),
-        p999_ms=_percentile_ms(histogram, 99.9),
-        max_ms=_percentile_ms(histogram, 100),
+        p50_ms=histogram.percentile_ms(50),
+        p95_ms=histogram.percentile_ms(95),
+        p99_ms=histogram.percentile_ms(99),
+        p999_ms=histogram.percentile_ms(99.9),
+        max_ms=histogram.percentile_ms(100),
+        write_gap_ms=longest_gap_ms(write_times, seconds) if has_writes else None,
         in_flight=options.in_flight * len(measurements),
         clients=len(measurements),
         echo_per_s=None,
         echo_ms=None,
-        error_samples=tuple(samples[:5]),
+        error_samples=tuple(dict.fromkeys(samples))[:ERROR_SAMPLES],
         lost_example=max(part.lost_example for part in measurements),
         unreadable=sum(part.unreadable for part in measurements),
         unchecked_reason=max(part.unchecked_reason for part in measurements),
         interrupted=any(measurement.interrupted for measurement in measurements),
     )
-
-
-def _percentile_ms(histogram: LatencyHistogram, percent: float) -> float | None:
-    latency_s = histogram.percentile_s(percent)
-    return None if latency_s is None else round(latency_s * 1000, 4)

@@ -5,9 +5,9 @@ read may return. A value identifies its sequence number, key and run:
 
     4 bytes sequence | 4 bytes CRC-32 of run and key | padding
 
-A get must return a value that this run wrote to the key, no newer than the last value sent. If R +
-W > N, it must also be no older than the last value acknowledged, unless a sloppy quorum marks the
-response as `degraded`. A linearizable key must never be stale. Any other response is an error.
+A get must return a value that this run wrote to the key, no newer than the last value sent.
+Wherever the store guarantees it (see `freshness`), the value must also be no older than the last
+one acknowledged. Any other response is wrong.
 
 * `overwrite` puts cycle through the client's existing keys.
 * `blind` puts supersede nothing, so each uses a new key to avoid creating siblings. These keys are
@@ -36,20 +36,27 @@ from typing import Protocol, cast, runtime_checkable
 import msgspec
 
 from kvctl.bench.bulk_writes import write_all
-from kvctl.bench.histogram import LatencyHistogram
+from kvctl.bench.freshness import Freshness
+from kvctl.bench.meter import Measurement, Meter
 from kvctl.bench.read_back import INTERRUPTED, BenchClient, ReadBack
 from kvctl.bench.schedule import Schedule
 from kvctl.client.batch import Batch
 from kvctl.client.batch_protocols import KeyRecord, ReadWriteBatch, TimedRequest
 from kvctl.client.client import Client
-from kvctl_node.errors import InvalidRequestError, ProtocolError, StoreError
+from kvctl_node.errors import (
+    IndeterminateError,
+    InvalidRequestError,
+    ProtocolError,
+    StoreError,
+    UnavailableError,
+)
 from kvctl_node.protocol.client_messages import GetDone, PutDone
 
 KEY_PREFIX = "bench/"
 VALUE_BYTES_MIN = 8
 PADDING = b"."
 SECONDS_MAX = 86_400
-_ERROR_SAMPLES = 5
+INTERVAL_S_MIN = 0.1
 _SAMPLE_BATCH = 64
 """The number of keys to read that are sampled in one call, which is cheaper than one by one."""
 
@@ -73,6 +80,8 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Requests per second, or 0 for no limit. `run_bench` divides them among the clients."""
     verify: bool = False
     """Whether to read every key back after the measurement."""
+    interval_s: float | None = None
+    """The length of the intervals that `run_bench` reports during the run, if any."""
 
     @property
     def preloads(self) -> bool:
@@ -97,6 +106,11 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             raise InvalidRequestError("--time must be at most 24 hours")
         if not self.seconds > 0:
             raise InvalidRequestError(f"--time must be positive, not {self.seconds} seconds")
+        if self.interval_s is not None and not INTERVAL_S_MIN <= self.interval_s <= SECONDS_MAX:
+            raise InvalidRequestError(
+                "--interval must be between 100 milliseconds and 24 hours",
+                hint="use a duration such as `--interval 1s`",
+            )
         if self.value_bytes < VALUE_BYTES_MIN:
             raise InvalidRequestError(
                 f"--value-size {self.value_bytes} is too small: verifying a value requires at "
@@ -108,32 +122,6 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 hint=f"use at least {2 * self.in_flight} keys; the benchmark sends only one "
                 "request at a time for each key",
             )
-
-
-class Measurement(msgspec.Struct):
-    """The results of one client, in the form that a worker sends to its parent."""
-
-    ops: int = 0
-    """The number of verified responses within the measured interval.
-
-    With a rate, it counts the responses to the requests that were due in that interval.
-    """
-    errors: int = 0
-    """The number of failed requests and wrong responses, including those during warm-up."""
-    seconds: float = 0.0
-    histogram: dict[int, int] = {}
-    """The buckets of a `LatencyHistogram`."""
-    samples: list[str] = []
-    """The first few error messages."""
-    interrupted: bool = False
-    missed: int = 0
-    """The number of scheduled requests that were never sent, or that an interrupt abandoned."""
-    lost: int = 0
-    """The number of lost keys. This field and the following ones are the results of `ReadBack`."""
-    lost_example: str = ""
-    unchecked: int = 0
-    unreadable: int = 0
-    unchecked_reason: str = ""
 
 
 def key_checksum(key: bytes) -> bytes:
@@ -149,6 +137,10 @@ class _OwnedKey:
         self.checksum = key_checksum(key)
         self.sent = 0
         self.acked = 0
+        self.acknowledgment: object = None
+        """The raw reply to the last successful write."""
+        self.may_lag = False
+        """Whether an increment had a weakened quorum, so that any later total may omit it."""
         self.busy = False
         self.verified: bytes | None = None
         """The last stored object that passed verification. An identical response skips decoding."""
@@ -165,6 +157,15 @@ class _LinearizableKeys(Protocol):
     """The client of a store that can have linearizable keys."""
 
     def is_linearizable(self, key: bytes) -> bool: ...
+
+
+def _preload_error(error: StoreError) -> StoreError:
+    """Return an error of the same type, and thus with the same exit code, for a failed preload."""
+    hint = error.hint
+    if isinstance(error, UnavailableError | IndeterminateError):
+        # The store's hint is about retrying one request, with options that a benchmark lacks.
+        hint = "start the benchmark while the store accepts writes, and inject faults afterward"
+    return type(error)(f"cannot preload the benchmark keys: {error.message}", hint=hint)
 
 
 class WorkloadClient:
@@ -197,21 +198,11 @@ class WorkloadClient:
         self._is_linearizable = isinstance(client, _LinearizableKeys) and client.is_linearizable(
             self._prefix
         )
-        self._histogram = LatencyHistogram()
-        self._measured = Measurement()
-        self._scheduled: dict[bytes, float] = {}
-        """The scheduled time of each request in flight, by key. Empty without a rate."""
-        self._schedule: Schedule | None = None
-        self._answered = 0
-        """The number of the measurement's scheduled requests that have succeeded or failed."""
-        self._last_success_at = 0.0
-        self._measure_from = self._measure_until = float("inf")
-        quorum = client.describe().quorum
-        self._reads_see_acks = quorum.r + quorum.w > quorum.n
-        self._may_miss_when_degraded = quorum.mode == "sloppy"
+        self._freshness = Freshness(client.describe().quorum, self._is_linearizable)
+        self.meter = Meter(clock)
 
     def preload(self, *, retry: bool = True) -> None:
-        """Write every key, and raise `ProtocolError` if one cannot be written.
+        """Write every key, and raise the store's error if one cannot be written.
 
         Pass `retry=False` for a simulated cluster, which does not change while this waits.
         """
@@ -219,11 +210,11 @@ class WorkloadClient:
             return
         try:
             if error := write_all(self._by_key, self._preload_keys, retry=retry):
-                self._count_error(error.message)
+                raise _preload_error(error) from error
         except KeyboardInterrupt:
-            self._measured.interrupted = True  # This makes `run` return immediately.
-        for sample in self._measured.samples:
-            raise ProtocolError(f"cannot preload the benchmark keys: {sample}")
+            self.meter.measured.interrupted = True  # This makes `run` return immediately.
+        for sample in self.meter.measured.samples:
+            raise _preload_error(ProtocolError(sample))
 
     def _preload_keys(self, keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         """Write the keys, and return the failures instead of counting them as errors."""
@@ -252,42 +243,42 @@ class WorkloadClient:
 
     def run(self) -> Measurement:
         """Warm up, measure for the configured duration, and drain the requests in flight."""
-        measured = self._measured
-        self._measure_from = self._clock() + self._options.warm_up_s
-        self._measure_until = self._measure_from + self._options.seconds
-        if rate := self._options.rate:
-            phase = self._rng.random()  # This keeps the clients out of step.
-            self._schedule = Schedule(rate, self._measure_from, self._options.seconds, phase=phase)
+        measured = self.meter.measured
         if self._options.verify:
             measured.unchecked, measured.unchecked_reason = len(self._keys), INTERRUPTED
         try:
             if not measured.interrupted:
-                self._submit()
-                if self._options.verify:
+                self._measure()
+                if self._options.verify and self.meter.may_verify:
                     self._read_back()
         except KeyboardInterrupt:
             measured.interrupted = True
-        ended_at = self._measure_until
-        measured.seconds = self._options.seconds
-        if measured.interrupted:
-            ended_at = min(self._clock(), ended_at)
-            measured.seconds = max(ended_at - self._measure_from, 0.0)
-        if self._schedule is not None:
-            measured.missed = self._schedule.due_before(ended_at) - self._answered
-            measured.seconds = max(measured.seconds, self._last_success_at - self._measure_from)
-        measured.histogram = dict(self._histogram)
         return measured
+
+    def _measure(self) -> None:
+        meter, schedule = self.meter, None
+        meter.start(self._options.warm_up_s, self._options.seconds)
+        if rate := self._options.rate:
+            phase = self._rng.random()  # This keeps the clients out of step.
+            schedule = Schedule(rate, meter.from_s, lambda: meter.until_s, phase=phase)
+        try:
+            self._submit(schedule)
+        finally:
+            meter.finish()
+            if schedule is not None:
+                # A request that became due just as another thread stopped the run is extra.
+                meter.measured.missed = max(schedule.total - meter.answered, 0)
 
     # ------------------------------------------------------------ requests
 
-    def _submit(self) -> None:
+    def _submit(self, schedule: Schedule | None) -> None:
         """Keep requests in flight until the measurement ends."""
         reads, writes = self._reads(), self._writes()
         blind = self._writes_new_keys and not self._is_linearizable
         with self._client.batch(self._options.in_flight) as batch:
-            if self._schedule is not None:
+            if schedule is not None:
                 # The `wait` of an external store's batch takes a timeout too.
-                times = self._schedule.times(self._clock, cast("Batch", batch).wait)
+                times = schedule.times(self._clock, cast("Batch", batch).wait)
                 self._submit_on_schedule(batch, times, reads, writes, blind=blind)
             elif self._options.workload == "get":
                 batch.get_all(takewhile(self._has_time, reads), on_done=self._on_get)
@@ -318,26 +309,26 @@ class WorkloadClient:
         for number, due_s in enumerate(times):
             if workload == "incr":
                 owned = next(idle_keys)
-                self._scheduled[owned.key] = due_s
+                self.meter.scheduled[owned.key] = due_s
                 self._increment(batch, owned)
             elif workload == "get" or (workload == "mixed" and number % 2):
                 key = next(reads)
-                self._scheduled[key] = due_s
+                self.meter.scheduled[key] = due_s
                 batch.get(key, on_done=self._on_get)
             else:
                 key, value = next(writes)
-                self._scheduled[key] = due_s
+                self.meter.scheduled[key] = due_s
                 batch.put(key, value, blind=blind, on_done=self._on_put)
 
     def _read_back(self) -> None:
         """Look for the last write of every key, which the workload may never have read."""
-        measured = self._measured
+        measured = self.meter.measured
         stale: dict[bytes, str] = {}
 
         def lacks_write(pending: TimedRequest) -> bool:
             owned, reply = self._by_key[pending.key], cast("GetDone", pending.reply)
             if problem := self._verify_content(owned, reply, pending):
-                self._count_error(problem)
+                self.meter.count_error(problem)
                 return False
             if problem := self._verify_freshness(owned, reply):
                 stale[owned.key] = problem
@@ -349,15 +340,16 @@ class WorkloadClient:
         )
         try:
             check.run()
+            measured.was_read_back = True
         finally:
             measured.lost, measured.unchecked = len(check.lost), len(check.unchecked)
             measured.unreadable, measured.unchecked_reason = len(check.unreadable), check.reason
             measured.lost_example = check.lost[0].decode() if check.lost else ""
             for key in sorted(stale.keys() - set(check.lost)):
-                self._count_error(stale[key])
+                self.meter.count_error(stale[key])
 
     def _has_time(self, _: object) -> bool:
-        return self._clock() < self._measure_until
+        return self._clock() < self.meter.until_s
 
     def _reads(self) -> Iterator[bytes]:
         """Yield random idle keys, and mark each as busy."""
@@ -397,23 +389,21 @@ class WorkloadClient:
         owned, reply = self._by_key[pending.key], pending.reply
         owned.busy = False
         if pending.error is not None:
-            self._count(pending, pending.error.message)
+            self.meter.count_failure(pending, pending.error)
             return
         assert isinstance(reply, PutDone)
-        owned.acked += 1
-        total, problem = int(reply.result), ""
-        if not (owned.acked if self._must_be_fresh(reply.degraded) else 1) <= total <= owned.sent:
-            problem = (
+        owned.may_lag |= self._freshness.was_weakened(reply, owned.acknowledgment)
+        owned.acked, owned.acknowledgment = owned.acked + 1, reply
+        must_be_fresh = self._freshness.is_guaranteed(reply.degraded) and not owned.may_lag
+        total = int(reply.result)
+        if (owned.acked if must_be_fresh else 1) <= total <= owned.sent:
+            self.meter.count_success(pending, is_write=True)
+        else:
+            self.meter.count_failure(
+                pending,
                 f"wrong total: {owned.text} returned {total} after {owned.acked} of {owned.sent} "
-                "increments were acknowledged"
+                "increments were acknowledged",
             )
-        self._count(pending, problem)
-
-    def _must_be_fresh(self, degraded: bool) -> bool:
-        """Return whether a response must reflect every acknowledged write."""
-        return self._is_linearizable or (
-            self._reads_see_acks and not (degraded and self._may_miss_when_degraded)
-        )
 
     def _on_put(self, pending: TimedRequest) -> None:
         """Record the result of a put. A blind put is only counted, since its key is never read."""
@@ -421,19 +411,25 @@ class WorkloadClient:
         if owned is not None:
             owned.busy = False
             if pending.error is None:
-                owned.acked = owned.sent
-        self._count(pending, "" if pending.error is None else pending.error.message)
+                owned.acked, owned.acknowledgment = owned.sent, pending.reply
+        if pending.error is None:
+            self.meter.count_success(pending, is_write=True)
+        else:
+            self.meter.count_failure(pending, pending.error)
 
     def _on_get(self, pending: TimedRequest) -> None:
         owned = self._by_key[pending.key]
         owned.busy = False
         reply = pending.reply
-        if isinstance(reply, GetDone):
-            problem = self._verify_content(owned, reply, pending)
-            self._count(pending, problem or self._verify_freshness(owned, reply))
-        else:
+        if not isinstance(reply, GetDone):
             assert pending.error is not None
-            self._count(pending, pending.error.message)
+            self.meter.count_failure(pending, pending.error)
+            return
+        problem = self._verify_content(owned, reply, pending)
+        if problem := problem or self._verify_freshness(owned, reply):
+            self.meter.count_failure(pending, problem)
+        else:
+            self.meter.count_success(pending, is_write=False)
 
     def _verify_content(self, owned: _OwnedKey, reply: GetDone, pending: TimedRequest) -> str:
         """Return an error message if a get returned what the run has not written, or else ""."""
@@ -448,7 +444,7 @@ class WorkloadClient:
 
     def _verify_freshness(self, owned: _OwnedKey, reply: GetDone) -> str:
         """Return an error message if a get with valid content is too stale, or else ""."""
-        if owned.newest < owned.acked and self._must_be_fresh(reply.degraded):
+        if owned.newest < owned.acked and self._freshness.must_see(reply, owned.acknowledgment):
             return (
                 f"stale read: {owned.text} returned version {owned.newest} after version "
                 f"{owned.acked} was acknowledged"
@@ -474,26 +470,3 @@ class WorkloadClient:
         if value is None or value[4:] != owned.checksum + self._padding:
             return None
         return int.from_bytes(value[:4], "big")
-
-    def _count(self, pending: TimedRequest, problem: str) -> None:
-        if problem:
-            self._count_error(problem)
-        finished_at = pending.finished_at
-        if self._scheduled:
-            due_at = self._scheduled.pop(pending.key)
-            if due_at >= self._measure_from:
-                self._answered += 1
-                if not problem:
-                    self._measured.ops += 1
-                    self._last_success_at = finished_at
-                    self._histogram.record(finished_at - due_at)
-        elif not problem and finished_at >= self._measure_from:
-            # A response after the end adds no throughput, but its latency may reveal a stall.
-            self._histogram.record(finished_at - pending.started_at)
-            if finished_at <= self._measure_until:
-                self._measured.ops += 1
-
-    def _count_error(self, problem: str) -> None:
-        self._measured.errors += 1
-        if len(self._measured.samples) < _ERROR_SAMPLES:
-            self._measured.samples.append(problem)

@@ -7,6 +7,37 @@ from typing import Literal
 from kvctl.schemas.base import Document
 
 
+class BenchInterval(Document, kw_only=True):
+    """The requests that completed during one interval of `kvctl bench --interval`."""
+
+    elapsed_s: float
+    """Seconds from the start of the measurement to the end of the interval."""
+    seconds: float
+    """Duration of the interval in seconds."""
+    ops: int
+    """Number of successful operations."""
+    reads: int
+    """Number of successful reads."""
+    writes: int
+    """Number of successful writes."""
+    ops_per_s: float
+    """Successful operations per second."""
+    errors: int
+    """The sum of `rejected`, `indeterminate` and `wrong`."""
+    rejected: int
+    """Number of requests that failed and had no effect."""
+    indeterminate: int
+    """Number of requests whose outcome is unknown."""
+    wrong: int
+    """Number of responses that were incorrect, or staler than the quorums permit."""
+    p50_ms: float | None
+    """Latency percentile in milliseconds, or null if no operation succeeded."""
+    p99_ms: float | None
+    """Latency percentile in milliseconds, or null if no operation succeeded."""
+    max_ms: float | None
+    """The highest latency in milliseconds, or null if no operation succeeded."""
+
+
 class BenchDocument(Document, kw_only=True):
     """The output of `kvctl bench`."""
 
@@ -14,12 +45,19 @@ class BenchDocument(Document, kw_only=True):
     ops: int
     """Number of successful operations during the measurement."""
     errors: int
-    """Number of failed requests and wrong responses, including those during the warm-up."""
+    """The sum of `rejected`, `indeterminate` and `wrong`, all of which include the warm-up."""
+    rejected: int = 0
+    """Number of requests that failed and had no effect."""
+    indeterminate: int = 0
+    """Number of requests whose outcome is unknown."""
+    wrong: int = 0
+    """Number of responses that were incorrect, or staler than the quorums permit."""
     missed: int | None = None
     """Number of scheduled requests that were never sent, or that Ctrl-C abandoned. Null without
     `--rate`."""
     lost: int | None = None
-    """Number of keys whose last acknowledged write is on no replica. Null without `--verify`."""
+    """Number of keys whose last acknowledged write is on no replica. Null without `--verify`, or
+    if the run was interrupted before it found a loss."""
     unchecked: int | None = None
     """Number of keys whose last acknowledged write was neither found nor shown to be lost. Null
     without `--verify`."""
@@ -39,6 +77,9 @@ class BenchDocument(Document, kw_only=True):
     max_ms: float | None = None
     """The highest latency of a successful operation in milliseconds, or null if there was none.
     Like the percentiles, it is accurate to 1%."""
+    write_gap_ms: int | None = None
+    """The longest time in which no client's write succeeded, in milliseconds. Null if the workload
+    only reads, or if nothing was measured."""
     in_flight: int
     """Maximum number of requests in flight, summed over all clients."""
     clients: int
@@ -47,6 +88,9 @@ class BenchDocument(Document, kw_only=True):
     """Round trips per second of the TCP echo baseline. Null without `--yardstick`."""
     echo_ms: float | None
     """Median round-trip time of the TCP echo baseline. Null without `--yardstick`."""
+    intervals: list[BenchInterval] | None = None
+    """The figures of each interval. Null without `--interval`, and with `-o jsonl`, which prints
+    them before this summary."""
 
 
 class FaultHits(Document):

@@ -74,7 +74,7 @@ config-explain   config explain r=1 w=1
 config-set       config set r=2
 ls               ls
 doctor           doctor
-bench            bench --time 100ms --keys 9
+bench            bench --time 100ms --keys 9 --interval 1s
 nodes-acted-on   pause n3
 status           status --timeout 300ms
 nodes-acted-on   resume n3

@@ -8,6 +8,8 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from kvctl.cassandra.engine import CassandraEngine
 from kvctl.cassandra.hint_files import HintsDirectory
 from kvctl.cassandra.local import nodes as lifecycle
@@ -70,6 +72,7 @@ from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.link_fault import Link, LinkFault
 
 if TYPE_CHECKING:
+    from kvctl.bench.worker import WorkerConfig
     from kvctl.cassandra.client import CassandraClient
 
 PROCESS_CAPABILITIES = frozenset(
@@ -133,10 +136,12 @@ class LocalCassandraEngine(CassandraEngine):
         options = self._with_defaults(RequestOptions(dc=dc, level=level))
         return super().connect(timeout_s=timeout_s, dc=options.dc, level=options.level)
 
-    def bench_target(self, options: RequestOptions) -> tuple[StoreUrl, RequestOptions]:
-        """Return the URL and options with which a benchmark connects, as an application would."""
+    def bench_config(self, config: WorkerConfig) -> WorkerConfig:
+        """Return `config` with the URL and defaults with which an application would connect."""
         require_cassandra_driver()
-        return self.url._replace(direct_host=""), self._with_defaults(options)
+        options = self._with_defaults(RequestOptions(config.r, config.w, config.level, config.dc))
+        url = self.url._replace(direct_host="")
+        return msgspec.structs.replace(config, url=url, dc=options.dc, level=options.level)
 
     def _with_defaults(self, options: RequestOptions) -> RequestOptions:
         """Fill in the cluster's default data center and consistency level."""

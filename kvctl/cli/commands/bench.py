@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Annotated, Any, Literal
 
 from msgspec import Struct
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict
 
 from kvctl.bench.cleanup import remove_keys
+from kvctl.bench.interval_table import HEADER, format_interval
 from kvctl.bench.runner import BenchReport, LocalStore, SimulatedStore, run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
@@ -18,8 +19,8 @@ from kvctl.cli.registration import command
 from kvctl.cli.target_client import connect
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.stores.target import RequestOptions
-from kvctl.terminal.output import OutputFormat, Table
+from kvctl.schemas.reports import BenchInterval
+from kvctl.terminal.output import Output, OutputFormat, Table
 from kvctl.text.plural import pluralize
 from kvctl.text.store_url import EXTERNAL_TIMEOUT_S
 from kvctl_node.errors import InvalidRequestError
@@ -60,6 +61,25 @@ class BenchOptions(Struct, frozen=True):
         Between(1, 10_000_000),
     ] = 0
     verify: Annotated[bool, "Also read every key back at the end, and report lost writes."] = False
+    interval_s: Annotated[
+        Seconds | None, "--interval", "Time between progress rows (default: only a summary)."
+    ] = None
+
+
+class _IntervalPrinter:
+    """A printer of each interval as it ends. With `-o json`, the summary lists them instead."""
+
+    def __init__(self, out: Output) -> None:
+        self._out = out
+        self._needs_header = out.format is OutputFormat.TABLE
+
+    def __call__(self, interval: BenchInterval) -> None:
+        if self._needs_header:
+            self._out.line(HEADER)
+            self._needs_header = False
+        if self._out.format is not OutputFormat.JSON:
+            is_plain = self._out.format is OutputFormat.PLAIN
+            self._out.item(interval, format_interval(interval, plain=is_plain))
 
 
 @command("bench", needs=Capability.BENCH, unless="target", ignore_broken_pipe=True)
@@ -85,10 +105,16 @@ def bench(
     The keys start with `bench/`. To measure linearizable keys, create the cluster with
     `kvctl up --linearizable bench/`.
 
-    Every response is verified. An incorrect or stale value counts as an error, and the command then
-    exits with code 1. Press Ctrl-C to stop early and print the results so far.
+    Each error is `rejected` (the request had no effect), `indeterminate` (its outcome is unknown)
+    or `wrong` (the value is incorrect, or staler than the quorums permit). After any error, the
+    exit code is 1. Press Ctrl-C to stop early and print the results so far.
 
     The latency of successful requests is reported as p50, p95, p99, p99.9 (`p999_ms`) and maximum.
+    `write_gap_ms` is the longest time without a successful write.
+
+    With --interval, a row shows the requests that completed in each interval after the warm-up. A
+    request counts once, however many nodes the client tried. `-o jsonl` streams the rows before the
+    summary, and `-o json` lists them in it.
 
     By default, each client keeps a fixed number of requests in flight. With --rate, requests follow
     a fixed schedule, and latency is measured from each request's scheduled time. Requests that a
@@ -104,13 +130,14 @@ def bench(
     With --target or on a local Cassandra cluster, a key counts as lost if a read of all replicas
     misses the write, which on Cassandra requires `-r all`.
 
-    If the keys cannot be deleted afterward, the exit code is that of the failed delete, unless a
-    key was lost.
+    If the keys cannot be written at the start or deleted afterward, the exit code is that of the
+    failed request, unless a key was lost.
 
     Examples:
       kvctl bench                                    write for 10 seconds
       kvctl bench --workload get --time 5s
       kvctl bench --rate 500 --time 1m               apply a steady load
+      kvctl bench --rate 300 --interval 1s           watch the effect of a fault
       kvctl bench --clients 2 --in-flight 128 --yardstick -o json
       kvctl bench --cleanup                          delete keys left by earlier runs
       kvctl bench --target redis://localhost:6379    run the same load against Redis
@@ -134,15 +161,25 @@ def bench(
         report = run.engine.bench(order, clients=clients, baseline=yardstick, keep=keep)
     else:
         _announce_preload(run, options, clients)
-        report = run_bench(order, clients=clients, baseline=yardstick, keep=keep)
-    metrics = report.to_json()
-    rows = [
-        (name, _format_metric(run, value)) for name, value in metrics.items() if value is not None
-    ]
-    run.out.result(metrics, Table(("METRIC", ">VALUE"), rows))
+        printer = _IntervalPrinter(run.out)
+        report = run_bench(
+            order, clients=clients, baseline=yardstick, keep=keep, on_interval=printer
+        )
+    _print_summary(run, report)
     _warn_about_data(run, report)
     _warn_about_rate(run, report, what.rate)
     return _conclude(run, report)
+
+
+def _print_summary(run: Invocation, report: BenchReport) -> None:
+    document = report.to_json()
+    totals = document | {"intervals": None}
+    rows = [
+        (name, _format_metric(run, value)) for name, value in totals.items() if value is not None
+    ]
+    if report.intervals and run.out.format is OutputFormat.TABLE:
+        run.out.line("")
+    run.out.result(document, Table(("METRIC", ">VALUE"), rows), items=[totals])
 
 
 def _clean_up(run: Invocation, target: str, at: DcOptions) -> None:
@@ -156,9 +193,9 @@ def _clean_up(run: Invocation, target: str, at: DcOptions) -> None:
 
 def _for_local_store(run: Invocation, store: LocalStore, config: WorkerConfig) -> WorkerConfig:
     """Return `config` with the address and defaults of a store that kvctl runs."""
-    url, options = store.bench_target(RequestOptions(config.r, config.w, config.level, config.dc))
+    config = store.bench_config(config)
     run.out.note("local nodes are tuned to start quickly, so the results do not predict production")
-    return replace(config, url=url, dc=options.dc, level=options.level)
+    return config
 
 
 def _announce_preload(run: Invocation, options: WorkloadOptions, clients: int) -> None:

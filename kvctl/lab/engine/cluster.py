@@ -124,8 +124,8 @@ class LabEngine(Engine):
         self, worker: WorkerConfig, *, clients: int, baseline: bool, keep: bool
     ) -> BenchReport:
         load = worker.options
-        if clients > 1 or baseline or keep or load.rate or load.verify:
-            raise self.unsupported("--clients, --yardstick, --keep, --rate or --verify")
+        if clients > 1 or baseline or keep or load.rate or load.verify or load.interval_s:
+            raise self.unsupported("--clients, --yardstick, --keep, --rate, --verify or --interval")
         options = {"--workload": load.workload, "--in-flight": load.in_flight, "--keys": load.keys}
         self._driver.step("bench", options={**options, "--time": f"{load.seconds:g}s"})
         measured = self._driver.cluster.last_bench

@@ -12,7 +12,8 @@ from collections import Counter
 from msgspec.structs import replace
 
 from kvctl.analysis.event_format import describe_events
-from kvctl.bench.workload import Measurement, WorkloadOptions
+from kvctl.bench.meter import Measurement
+from kvctl.bench.workload import WorkloadOptions
 from kvctl.lab.assertions.client_request_log import ClientLog
 from kvctl.lab.steps.event_log import EntryKind, JournalEntry, Outages, message_entry
 from kvctl.lab.steps.in_flight import InFlightMessage, InFlightMessages

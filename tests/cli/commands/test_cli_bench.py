@@ -8,9 +8,10 @@ from unittest.mock import MagicMock, Mock
 import pytest
 from msgspec.structs import replace
 
-from kvctl.bench import read_back, worker
+from kvctl.bench import read_back
+from kvctl.bench.meter import Measurement
 from kvctl.bench.runner import BenchReport, aggregate
-from kvctl.bench.workload import Measurement, WorkloadOptions
+from kvctl.bench.workload import WorkloadOptions
 from kvctl.cli.commands import bench
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import UnavailableError
@@ -118,7 +119,7 @@ def test_verify_calls_a_key_of_an_external_store_lost_only_after_reading_all_rep
             write(store, key, value)
 
     monkeypatch.setattr(MemoryStore, "write", lossy_write)
-    monkeypatch.setattr(worker, "open_url", lambda *_: target)
+    monkeypatch.setattr("kvctl.stores.registry.open_url", lambda *_: target)
     monkeypatch.setattr(read_back, "RECOVERY_S_MAX", 0)
     options = "--target redis://store:1 --verify --time 10ms --keys 8 -o json"
     outcome = kvctl("bench", *options.split())

@@ -186,7 +186,8 @@ def test_an_interrupt_returns_the_measurement_so_far_and_checks_no_key(
 
     monkeypatch.setattr(time, "sleep", sleep)
     report = bench.run(verify=True)
-    assert (report.interrupted, report.errors, report.lost, report.unchecked) == (True, 0, 0, KEYS)
+    assert (report.interrupted, report.errors, report.unchecked) == (True, 0, KEYS)
+    assert report.lost is None
     assert 2 < report.seconds < 4
     assert report.ops_per_s == pytest.approx(10, abs=1)
     assert report.missed <= 1

@@ -15,7 +15,7 @@ import pytest
 from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
-from kvctl_node.errors import FailureKind, InvalidRequestError, ProtocolError
+from kvctl_node.errors import FailureKind, InvalidRequestError, OverloadedError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, GetDone, PutDone
 from tests.unit.client.scripted_node import ScriptedCluster, ScriptedNode
 
@@ -144,13 +144,13 @@ def test_preload_gives_up_if_no_write_succeeds(
 ) -> None:
     monkeypatch.setattr("kvctl.bench.bulk_writes.STALL_TIMEOUT_S", 0)
     cluster.reject(FailureKind.OVERLOADED, "the disk is full.")
-    with pytest.raises(ProtocolError, match="the disk is full"):
+    with pytest.raises(OverloadedError, match="the disk is full"):
         preloaded_workload(cluster)
 
 
 def test_preload_failure_aborts_the_run(cluster: ScriptedCluster) -> None:
     cluster.reject(FailureKind.UNAVAILABLE, "too few replicas.")
-    with pytest.raises(ProtocolError, match="too few replicas"):
+    with pytest.raises(UnavailableError, match="too few replicas"):
         preloaded_workload(cluster)
 
 

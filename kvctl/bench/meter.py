@@ -1,0 +1,163 @@
+"""One client's measurement: when it starts and ends, and how its requests turned out."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from math import inf
+
+import msgspec
+
+from kvctl.bench.histogram import LatencyHistogram
+from kvctl.bench.progress import Phase, Snapshot
+from kvctl.bench.write_times import WriteTimes
+from kvctl.client.batch_protocols import TimedRequest
+from kvctl.errors import ClusterUnreachableError
+from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
+
+ERROR_SAMPLES = 5
+_REJECTIONS = (UnavailableError, ClusterUnreachableError, InvalidRequestError)
+"""The errors which guarantee that a request had no effect."""
+
+
+class Measurement(msgspec.Struct):
+    """The results of one client, in the form that a worker sends to its parent."""
+
+    ops: int = 0
+    """The number of verified responses within the measured interval.
+
+    With a rate, it counts the responses to the requests that were due in that interval.
+    """
+    rejected: int = 0
+    indeterminate: int = 0
+    wrong: int = 0
+    seconds: float = 0.0
+    histogram: dict[int, int] = {}
+    """The buckets of a `LatencyHistogram`."""
+    write_times: WriteTimes | None = None
+    """None if the measurement never started."""
+    samples: list[str] = []
+    """The first few distinct error messages."""
+    interrupted: bool = False
+    missed: int = 0
+    """The number of scheduled requests that were never sent, or that an interrupt abandoned."""
+    was_read_back: bool = False
+    """Whether `ReadBack` ran to its end. The following fields are its results."""
+    lost: int = 0
+    lost_example: str = ""
+    unchecked: int = 0
+    unreadable: int = 0
+    unchecked_reason: str = ""
+
+    @property
+    def errors(self) -> int:
+        """The number of failed requests and wrong responses, including those during warm-up."""
+        return self.rejected + self.indeterminate + self.wrong
+
+
+class Meter:
+    """The counts of one client, which other threads can use as a `RunningBench`."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._lock = threading.Lock()
+        self.measured = Measurement()
+        """The results, which are complete after `finish`."""
+        self.from_s = self.until_s = inf
+        """The start and end of the measurement."""
+        self.may_verify = True
+        self.scheduled: dict[bytes, float] = {}
+        """The scheduled time of each request in flight, by key. Empty without a rate."""
+        self.answered = 0
+        """The number of the measurement's scheduled requests that have succeeded or failed."""
+        self._totals = Snapshot()
+        self._histogram = LatencyHistogram()
+        self._last_success_s = -inf
+        self._next_write_s = inf
+        """The time from which a write adds to `measured.write_times`."""
+
+    def start(self, warm_up_s: float, seconds: float) -> None:
+        """Begin the warm-up."""
+        with self._lock:
+            self.from_s = self._next_write_s = self._clock() + warm_up_s
+            self.until_s = min(self.until_s, self.from_s + seconds)
+            self.measured.write_times = WriteTimes(int(self.from_s * 1000))
+
+    def stop(self, *, verify: bool = True) -> bool:
+        """See `RunningBench.stop`."""
+        with self._lock:
+            now_s = self._clock()
+            was_measuring = self.from_s <= now_s < self.until_s
+            self.may_verify &= verify
+            self.until_s = min(self.until_s, now_s)
+            return was_measuring
+
+    def finish(self) -> None:
+        """Complete the results, once no further request will be counted."""
+        self.stop()
+        with self._lock:
+            self._totals.phase = Phase.ENDED
+            self._totals.elapsed_s = max(self._clock() - self.from_s, 0.0)
+        self.measured.seconds = max(max(self.until_s, self._last_success_s) - self.from_s, 0.0)
+        self.measured.histogram = dict(self._histogram)
+
+    def snapshot(self) -> Snapshot:
+        with self._lock:
+            totals = msgspec.structs.replace(self._totals, histogram=dict(self._histogram))
+            if totals.phase is not Phase.ENDED and (now_s := self._clock()) >= self.from_s:
+                totals.phase = Phase.MEASURING if now_s < self.until_s else Phase.DRAINING
+                totals.elapsed_s = now_s - self.from_s
+            return totals
+
+    def count_success(self, pending: TimedRequest, is_write: bool) -> None:
+        """Count a verified response. HOT PATH."""
+        finished_s = pending.finished_at
+        if is_write and finished_s >= self._next_write_s:
+            assert self.measured.write_times is not None
+            self._next_write_s = self.measured.write_times.record(finished_s)
+        if self.scheduled:
+            started_s = self.scheduled.pop(pending.key)
+            if started_s < self.from_s:
+                return
+            self.answered += 1
+            self.measured.ops += 1
+            self._last_success_s = finished_s
+        elif finished_s >= self.from_s:
+            started_s = pending.started_at
+            # A response after the end adds no throughput, but its latency may reveal a stall.
+            if finished_s <= self.until_s:
+                self.measured.ops += 1
+        else:
+            return
+        with self._lock:
+            self._histogram.record(finished_s - started_s)
+            if is_write:
+                self._totals.writes += 1
+            else:
+                self._totals.reads += 1
+
+    def count_failure(self, pending: TimedRequest, problem: StoreError | str) -> None:
+        """Count a request that failed with an error, or whose wrong response is described."""
+        if self.scheduled and self.scheduled.pop(pending.key) >= self.from_s:
+            self.answered += 1
+        self.count_error(problem)
+        if pending.finished_at >= self.from_s:
+            with self._lock:
+                _add_error(self._totals, problem)
+
+    def count_error(self, problem: StoreError | str) -> None:
+        """Count an error in the summary, but not in any interval."""
+        _add_error(self.measured, problem)
+        samples = self.measured.samples
+        message = problem if isinstance(problem, str) else problem.message
+        if len(samples) < ERROR_SAMPLES and message not in samples:
+            samples.append(message)
+
+
+def _add_error(counts: Measurement | Snapshot, problem: StoreError | str) -> None:
+    if isinstance(problem, str):
+        counts.wrong += 1
+    elif isinstance(problem, _REJECTIONS):
+        counts.rejected += 1
+    else:
+        counts.indeterminate += 1
