@@ -12,7 +12,7 @@ from typing import Annotated, Literal
 
 from msgspec import Struct
 
-from kvctl.cli.parameters import Between, Completer, Seconds, Ttl
+from kvctl.cli.parameters import Between, Completer, HelpSection, Seconds, Ttl
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.node_selectors import node_groups
 from kvctl.paths import choose_cluster, cluster_directory, cluster_names
@@ -149,11 +149,13 @@ IfRevision = Annotated[
     Capability.REVISIONS,
 ]
 IfValue = Annotated[bytes | None, "V", "Value that the key must have."]
+CASSANDRA_OPTIONS = HelpSection("Cassandra options")
 Keyspace = Annotated[
     str | None,
     "KEYSPACE",
     "Cassandra keyspace to describe (default: the one in the URL, or `kvctl`).",
     Capability.KEYSPACES,
+    CASSANDRA_OPTIONS,
 ]
 Explain = Annotated[bool, "Print an explanation of the output to stderr.", Capability.EXPLAIN]
 

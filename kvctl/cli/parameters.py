@@ -148,6 +148,12 @@ class IfRepeated(NamedTuple):
     hint: str
 
 
+class HelpSection(NamedTuple):
+    """A section of `--help` that lists an option after the command's main options."""
+
+    title: str
+
+
 class Parameter:
     """An option or positional argument of a command."""
 
@@ -188,6 +194,7 @@ class Parameter:
             (item.hint for item in metadata if isinstance(item, IfRepeated)),
             "specify it once, and repeat the command for other values",
         )
+        self.section = next((item.title for item in metadata if isinstance(item, HelpSection)), "")
         self._limits = next((item for item in metadata if isinstance(item, Between)), Between())
 
     def __str__(self) -> str:

@@ -19,11 +19,15 @@ from typer.main import get_command
 
 from kvctl.cli.parameters import Parameter, RawValues, Seconds
 from kvctl.cli.suggestions import equivalent_hint, hint_for_prefix_flag, usage_hint
+from kvctl.text.code_spans import protect_code_spans, restore_code
 from kvctl.text.dashes import find_substituted_dash
 from kvctl.text.durations import format_duration
 from kvctl_node.errors import InvalidRequestError
 
 HELP_WIDTH = 80
+_PARAGRAPH_WIDTH = HELP_WIDTH - 2
+_DESCRIPTION_WIDTH_MIN = HELP_WIDTH - 34
+"""The width that Typer leaves for the description of an option with a long name."""
 Rows = Sequence[tuple[str, str]]
 
 
@@ -34,6 +38,8 @@ class SectionedCommand(TyperCommand):
     """Like `texts`, but printed before every other section."""
     arguments: Rows = ()
     options_title = "Options"
+    option_sections: Mapping[str, str] = {}
+    """The title of the section that lists an option, by name, if it is not the main section."""
     lists: Mapping[str, Rows] = {}
     texts: Mapping[str, str] = {}
     """Sections after the options, by title. Their lines are printed without wrapping."""
@@ -43,8 +49,13 @@ class SectionedCommand(TyperCommand):
         _write_section(formatter, "Arguments", self.arguments)
         for title, rows in self.lists.items():
             _write_section(formatter, title, rows)
-        records = (parameter.get_help_record(ctx) for parameter in self.get_params(ctx))
-        _write_section(formatter, self.options_title, [record for record in records if record])
+        sections: dict[str, list[tuple[str, str]]] = {self.options_title: []}
+        for parameter in self.get_params(ctx):
+            if record := parameter.get_help_record(ctx):
+                title = self.option_sections.get(parameter.name or "", self.options_title)
+                sections.setdefault(title, []).append(record)
+        for title, rows in sections.items():
+            _write_section(formatter, title, rows)
         _write_texts(formatter, self.texts)
 
 
@@ -58,7 +69,9 @@ def _write_texts(formatter: Any, texts: Mapping[str, str]) -> None:
 def _write_section(formatter: Any, title: str, rows: Rows) -> None:
     if rows:
         with formatter.section(title):
-            formatter.write_dl(rows)
+            formatter.write_dl(
+                [(name, protect_code_spans(text, _DESCRIPTION_WIDTH_MIN)) for name, text in rows]
+            )
 
 
 def typer_command(parameters: Iterable[Parameter], **settings: Any) -> SectionedCommand:
@@ -86,6 +99,7 @@ def typer_command(parameters: Iterable[Parameter], **settings: Any) -> Sectioned
     built = get_command(app)
     assert isinstance(built, SectionedCommand)
     built.arguments = [(str(param), param.help) for param in parameters if not param.flags]
+    built.option_sections = {param.name: param.section for param in parameters if param.section}
     return built
 
 
@@ -115,7 +129,8 @@ def _typer_annotation(param: Parameter) -> Any:
 def render_help(path: str, command: SectionedCommand) -> str:
     """Return the `--help` text for a command. `path` is its full name, such as `node add`."""
     context = typer.Context(command, info_name=f"kvctl {path}".strip(), terminal_width=HELP_WIDTH)
-    return f"{command.get_help(context)}\n"
+    command.help = protect_code_spans(command.help or "", _PARAGRAPH_WIDTH)
+    return f"{restore_code(command.get_help(context))}\n"
 
 
 def read_options(

@@ -88,7 +88,7 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
       kvctl dashboard --slow-motion            watch hints and repair at work
       kvctl dashboard --record monday.kvrec    record the session
       kvctl dashboard --replay monday.kvrec    replay it; the arrow keys seek
-      kvctl dashboard --replay monday.kvrec --cast monday.cast    export for asciinema
+      kvctl dashboard --replay monday.kvrec --cast monday.cast
       kvctl dashboard --web                    view it in a local browser
     """
     check_mutually_exclusive(

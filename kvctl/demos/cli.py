@@ -80,7 +80,7 @@ def demo(
       kvctl demo                         list the demos
       kvctl demo partition --step        pause before each step
       kvctl demo partition --dashboard   watch the cluster as the demo runs
-      kvctl demo partition --lab         run it in the lab, where you can undo steps
+      kvctl demo partition --lab         run it in the lab, which can undo steps
       kvctl demo --all --step            run the demos in order, with quizzes
       kvctl demo --exercises course      get the exercises of `kvctl help learn`
       kvctl demo partition --show        print the scenario file

@@ -100,7 +100,7 @@ def open_lab(
       kvctl lab run.lab                         resume a saved run
       kvctl lab --script run.lab                run a script and print its events
       kvctl lab --script run.lab -o mermaid     print a sequence diagram
-      kvctl lab --script run.lab -o json        print the steps and the final state as JSON
+      kvctl lab --script run.lab -o json        print the steps and final state
       echo 'put cart apples' | kvctl lab        read steps from stdin
     """
     is_interactive = sys.stdin.isatty()
@@ -250,7 +250,7 @@ def puzzles_command(
       kvctl lab puzzles old-value               open the first puzzle
       kvctl lab puzzles old-value < run.lab     check a solution from a file
       kvctl lab puzzles old-value --hint        show the next hint
-      kvctl lab puzzles hw1.lab                 open a puzzle file (`kvctl help assignments`)
+      kvctl lab puzzles hw1.lab                 open a puzzle file
     """
     solved = PuzzleProgress()
     if not name:
@@ -404,8 +404,8 @@ def check_command(
     malformed, and 7 if there is no reference solution. See `kvctl help assignments`.
 
     Examples:
-      kvctl lab check hw1.lab                   check the solution in the puzzle file
-      kvctl lab check hw1.lab answer.lab        check a solution that is kept separately
+      kvctl lab check hw1.lab                   check the puzzle's own solution
+      kvctl lab check hw1.lab answer.lab        check a solution in another file
     """
     puzzle = find_puzzle(name)
     submissions = [EMPTY]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+from kvctl.text.code_spans import protect_code_spans
+
 _TABLE = re.compile(r"^(\|.+\|)\n\|[- |]+\|\n((?:\|.+\|\n)+)", re.MULTILINE)
 _CELL_BORDER = re.compile(r"(?<!\\)\|")
 _COLUMN_PADDING = 2
@@ -29,7 +31,10 @@ def _cells(line: str) -> list[str]:
 
 def _fits(rows: list[list[str]], width: int) -> bool:
     """Return whether the table is legible once its widest columns are narrowed to fit."""
-    columns = [[cell.replace("`", "") for cell in column] for column in zip(*rows, strict=False)]
+    columns = [
+        [protect_code_spans(cell, width).replace("`", "") for cell in column]
+        for column in zip(*rows, strict=False)
+    ]
     widths = [max(map(len, column)) for column in columns]
     room = width - _COLUMN_PADDING * (len(columns) + 1)
     if sum(widths) <= room:

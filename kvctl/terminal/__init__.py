@@ -5,6 +5,7 @@
 * `display`: finds the terminal's width and encoding.
 * `pager`: shows long text in the user's pager.
 * `progress`: shows a progress indicator on stderr.
-* `rich_render`: renders tables, progress bars and Markdown with Rich. It is imported lazily.
+* `rich_render`: renders tables and progress bars with Rich. It is imported lazily.
+* `markdown`: renders the manual with Rich, without wrapping its code. It is imported lazily.
 * `tty`: checks that a full-screen application has a terminal.
 """

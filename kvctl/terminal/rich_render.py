@@ -1,4 +1,4 @@
-"""Rendering of tables, progress bars and Markdown pages with Rich."""
+"""Rendering of tables and progress bars with Rich."""
 
 from __future__ import annotations
 
@@ -9,14 +9,12 @@ from typing import TextIO, cast
 
 from rich.cells import cell_len
 from rich.console import Console
-from rich.markdown import Markdown
 from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 from rich.text import Text
 
-from kvctl.terminal.display import layout_width, limited_encoding
+from kvctl.terminal.display import layout_width
 from kvctl.terminal.streams import Stderr
-from kvctl.text.ascii_symbols import ASCII_SYMBOLS
 from kvctl.text.escaping import escape_unprintable
 
 _STYLES = {
@@ -31,7 +29,7 @@ _STYLES = {
 _COLUMN_GAP = 2
 _PIPE_COLUMNS = 200
 """The maximum width of a table when stdout is not a terminal."""
-_HEIGHT = 25
+CONSOLE_HEIGHT = 25
 """No output depends on the height, but on a dumb terminal, Rich ignores a width without one."""
 
 
@@ -55,7 +53,7 @@ def render_table(
         color_system="auto" if color else None,
         highlight=False,
         width=layout_width(sys.stdout) if is_terminal else _PIPE_COLUMNS,
-        height=_HEIGHT,
+        height=CONSOLE_HEIGHT,
         emoji=False,
     )
     if optional:
@@ -106,7 +104,9 @@ class Bar:
             TextColumn("{task.description}", markup=False),
             BarColumn(),
             TimeElapsedColumn(),
-            console=Console(file=self._stream, width=layout_width(self._stream), height=_HEIGHT),
+            console=Console(
+                file=self._stream, width=layout_width(self._stream), height=CONSOLE_HEIGHT
+            ),
             transient=True,
             auto_refresh=threaded,
         )
@@ -119,20 +119,3 @@ class Bar:
         self._progress.update(self._task, description=description, completed=done)
         if not self._threaded:
             self._progress.refresh()
-
-
-def render_markdown(text: str, *, styled: bool) -> str:
-    """Render Markdown for the terminal's width and encoding. Only styled text has escape codes."""
-    buffer = io.StringIO()
-    console = Console(
-        file=buffer,
-        force_terminal=True,
-        color_system="auto" if styled else None,
-        width=layout_width(sys.stdout),
-        height=_HEIGHT,
-    )
-    console.print(Markdown(text))
-    rendered = buffer.getvalue()
-    if limited_encoding(sys.stdout):  # A pager would show the bytes of any other character.
-        return rendered.translate(ASCII_SYMBOLS).replace("\N{MICRO SIGN}", "u")
-    return rendered

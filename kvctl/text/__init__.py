@@ -4,6 +4,7 @@
 * `width`: measures, truncates and splits text by terminal cells.
 * `ascii_symbols`: maps symbols and box-drawing characters to ASCII.
 * `wrap`: word-wraps messages and commands for narrow terminals.
+* `code_spans`: keeps inline code on one line when a library wraps the text.
 * `command_hints`: builds the kvctl commands that hints suggest.
 * `shell_split`: splits a command line into arguments.
 * `shell_script`: reads shell-quoted commands from a stream.

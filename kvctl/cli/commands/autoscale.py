@@ -52,7 +52,7 @@ def on(
 
     Examples:
       kvctl autoscale on --min 3 --max 8    keep between three and eight nodes
-      kvctl autoscale on --dry-run          report decisions without acting on them
+      kvctl autoscale on --dry-run          only report the decisions
     """
     given = {"min": min, "max": max, "high": high, "low": low, "enabled": True, "dry_run": dry_run}
     run.engine.change_settings({f"autoscale.{name}": value for name, value in given.items()})

@@ -139,8 +139,8 @@ def bench(
       kvctl bench --rate 500 --time 1m               apply a steady load
       kvctl bench --rate 300 --interval 1s           watch the effect of a fault
       kvctl bench --clients 2 --in-flight 128 --yardstick -o json
-      kvctl bench --cleanup                          delete keys left by earlier runs
-      kvctl bench --target redis://localhost:6379    run the same load against Redis
+      kvctl bench --cleanup                          delete earlier runs' keys
+      kvctl bench --target redis://localhost:6379    run the same load on Redis
     """
     local_store = run.engine if not target and isinstance(run.engine, LocalStore) else None
     if not (target or local_store) and (r, w) != (None, None):

@@ -155,13 +155,13 @@ def check(
     and 7 if the run was inconclusive. Press Ctrl-C to stop the workload early and get a verdict.
 
     Examples:
-      kvctl check                                        inject node kills and network partitions
+      kvctl check                                        node kills and partitions
       kvctl check set --faults kill,pause,link --time 5m --out run1
-      kvctl check --linearizable                         test compare-and-set under every fault
+      kvctl check --linearizable                         test compare-and-set
       kvctl check register --mode strict --faults none   check for stale reads
-      kvctl check --target etcd://localhost:2379         run the same test against etcd
+      kvctl check --target etcd://localhost:2379         run the same test on etcd
       kvctl check --target cassandra://localhost -r 1 -w 1
-      kvctl check --replay run1                          repeat a run with the same seed
+      kvctl check --replay run1                          rerun with the same seed
       kvctl check --analyse run1                         recheck a saved history
       kvctl check append --import history.edn --out r2   check a Jepsen history
     """

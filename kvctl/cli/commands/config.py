@@ -218,7 +218,7 @@ def set_(
     Examples:
       kvctl config set r=1 w=3
       kvctl config set mode strict
-      kvctl config set timing.suspect_after_ms=6000 && kvctl restart --all --rolling
+      kvctl config set timing.suspect_after_ms=6000
     """
     if not _is_builtin(run):
         return _apply(run, split_settings(_join_pairs(settings)))

@@ -41,7 +41,7 @@ def conflicts(
 
     Examples:
       kvctl conflicts
-      kvctl conflicts --explain    explain siblings and the writes that caused them
+      kvctl conflicts --explain    show the writes that caused the siblings
       kvctl conflicts --partial    list what is reachable during an outage
       kvctl conflicts cart: -o jsonl | jq -r .key
     """

@@ -77,7 +77,7 @@ def delete(
     Examples:
       kvctl del user:1
       kvctl del user:2 user:3
-      kvctl del lock:db --if-value alice    release a lock only if you still hold it
+      kvctl del lock:db --if-value alice    release a lock if you still hold it
       kvctl del --prefix session: --dry-run
       kvctl scan -0 | grep -z ':draft$' | xargs -0 -r kvctl del --
     """

@@ -114,7 +114,7 @@ def isolate(
 
     Examples:
       kvctl isolate n1               drop all messages between n1 and its peers
-      kvctl isolate @b               isolate data center b; its internal links stay up
+      kvctl isolate @b               cut data center b off from the others
       kvctl isolate n1 --in          n1 can send but not receive
       kvctl isolate n1 --out         n1 can receive but not send
     """
@@ -210,9 +210,9 @@ def link(
       kvctl link '@a<>@b' --delay 80ms                 distant data centers
       kvctl link '*>n3' --kind hint --first 3          drop the first three hints
       kvctl link 'client<>*' --delay 200ms             slow down the applications
-      kvctl link '*>client' --drop                     apply writes, but lose the replies
+      kvctl link '*>client' --drop                     lose only the replies
       kvctl link '*>client' --reset --first 1          lose exactly the next reply
-      kvctl link 'client<>*' --reset                   reset the applications' connections
+      kvctl link 'client<>*' --reset                   reset client connections
     """
     selector = LinkSelector.parse("link", [links])
     _show_injected(run, run.engine.inject_fault(selector, effect.to_fault_options(for_)))

@@ -58,7 +58,7 @@ def redis(
     loopback interface; without a password, any user on this machine can connect.
 
     Examples:
-      kvctl gateway redis                       connect to the cluster with redis-cli
+      kvctl gateway redis                       then connect with redis-cli
       kvctl gateway redis --port 0 -o json | jq .port
       kvctl gateway redis --port 6380 --password-file ~/.kvctl-password
     """

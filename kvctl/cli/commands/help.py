@@ -33,7 +33,7 @@ from kvctl.manual.man import man_page
 from kvctl.manual.mechanisms import find_mechanism
 from kvctl.manual.pages import page_source
 from kvctl.terminal.display import layout_width
-from kvctl.terminal.output import OutputFormat, Table, load_renderer
+from kvctl.terminal.output import OutputFormat, Table
 from kvctl.terminal.pager import page_output
 from kvctl_node.errors import InvalidRequestError
 
@@ -159,8 +159,10 @@ def _display(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
     if run.out.is_json:
         run.out.json_line({"text": text})
     elif run.out.is_terminal and is_markdown:
+        from kvctl.terminal.markdown import render_markdown  # noqa: PLC0415 - imports Rich
+
         fitted = fit_tables(text, layout_width(sys.stdout))
-        page_output(run.out, partial(load_renderer().render_markdown, fitted))
+        page_output(run.out, partial(render_markdown, fitted))
     else:
         run.out.content(text.encode())
 

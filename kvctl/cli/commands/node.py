@@ -159,7 +159,7 @@ def add(
     finished bootstrapping. If you press Ctrl-C, the change continues in the background.
 
     Examples:
-      kvctl node add                         add one node and wait for it to bootstrap
+      kvctl node add                         add one node and wait for it to join
       kvctl node add --count 3 --zone b      add three nodes in zone b
       kvctl node add --dc b                  add one node in data center b
       kvctl node add --plan                  preview ownership and data movement
@@ -201,7 +201,7 @@ def rm(
     Examples:
       kvctl node rm n4              stream its data to other nodes, then remove it
       kvctl node rm n4 n5 --plan    preview ownership and data movement
-      kvctl node rm n4 --lost       force-remove it and rebuild from other replicas
+      kvctl node rm n4 --lost       force-remove it and rebuild its replicas
     """
     return _run_change(
         run,
@@ -221,7 +221,7 @@ def replace(
 
     Examples:
       kvctl node replace n2           move the data on n2 to a new node
-      kvctl node replace n2 --lost    n2 is gone: bootstrap from the other replicas
+      kvctl node replace n2 --lost    n2 is gone: bootstrap from other replicas
     """
     return _run_change(
         run, lambda config: replacement_request(config, node, gives_up=lost, by_force=force), steps

@@ -84,7 +84,7 @@ def put(
       kvctl put photo - < photo.jpg
       kvctl put user:1 bob -w 3 -o json
       kvctl put user:1 bob --level each      require a quorum in every data center
-      kvctl put user:1 carol --context "$(kvctl get user:1 -o json | jq -r .context)"
+      kvctl put cart milk --context "$(kvctl get cart -o json | jq -r .context)"
       kvctl put lock:db alice --if-absent --ttl 30s
       kvctl put lock:db bob --if-value alice
     """

@@ -57,8 +57,8 @@ def status(
 
     Examples:
       kvctl status                                    one row per node
-      kvctl status --check && deploy                  deploy only if all nodes are up
-      kvctl status --check-quorum                     health check for a supervisor
+      kvctl status --check && deploy                  deploy if all nodes are up
+      kvctl status --check-quorum                     a supervisor's health check
       kvctl status -o json | jq -r '.nodes[].state'   node states for a script
     """
     exit_code_is_result = (check or check_quorum) and not watch

@@ -16,6 +16,7 @@ from kvctl.analysis.quorum_summary import describe_configured_sizes
 from kvctl.cli.commands.lifecycle import report_nodes_on_interrupt
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import (
+    CASSANDRA_OPTIONS,
     NODE_COUNT,
     Level,
     Mode,
@@ -138,6 +139,7 @@ class ClusterOptions(Struct, frozen=True):
         str | None,
         "VERSION",
         "Version of a new Cassandra cluster: `4.1`, `5.0` (default), or a release such as 4.1.7.",
+        CASSANDRA_OPTIONS,
     ] = None
     settings: Annotated[
         list[str],
@@ -145,8 +147,11 @@ class ClusterOptions(Struct, frozen=True):
         "Cassandra setting: a name from cassandra.yaml, `jvm.heap_mb` or `jvm.options`. "
         "Repeatable.",
         complete_settings(_COMMON_CASSANDRA_SETTINGS),
+        CASSANDRA_OPTIONS,
     ] = []
-    schema: Annotated[Path | None, "CQL file to apply once the Cassandra nodes are up."] = None
+    schema: Annotated[
+        Path | None, "CQL file to apply once the Cassandra nodes are up.", CASSANDRA_OPTIONS
+    ] = None
     ephemeral: Annotated[bool, "Delete the cluster and its data when it stops."] = False
     ttl_s: Annotated[
         Seconds | None, "--ttl", "Time after which the cluster stops automatically, such as 10m."
@@ -189,6 +194,7 @@ def up(
         "--engine",
         "Storage system that a new cluster runs: `builtin` (default) is kvctl's own store, and "
         "`cassandra` is Apache Cassandra, which needs Java (see `kvctl help cassandra`).",
+        CASSANDRA_OPTIONS,
     ] = None,
     requested: ClusterOptions,
     redis: Annotated[
@@ -211,7 +217,7 @@ def up(
       kvctl up                                 five nodes, N=3 R=2 W=2
       kvctl up -n 3 --mode strict --ttl 10m    three nodes for ten minutes
       kvctl up --zone n1=a,n2=b,n3=c -n 3      replicas in distinct zones
-      kvctl up --dc a=3,b=3                    two data centers, each with all keys
+      kvctl up --dc a=3,b=3                    all keys in both data centers
       kvctl up --linearizable lock:            compare-and-set on keys under lock:
       kvctl up --engine cassandra -n 3         three Apache Cassandra nodes
       kvctl up -c shop --config shop.toml      settings from a configuration file

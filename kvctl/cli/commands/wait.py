@@ -37,11 +37,11 @@ def wait(
     cluster to be created, and exits with code 5 if it is not.
 
     Examples:
-      kvctl wait ready                     all nodes are up and can reach each other
+      kvctl wait ready                     all nodes are up and reach each other
       kvctl wait converged --timeout 1m    no hints, gossip agrees, replicas match
       kvctl wait hints=0                   all hints have been delivered
       kvctl wait 'seen n3=down'            all other nodes have marked n3 down
-      kvctl wait noticed                   all nodes have detected unreachable peers
+      kvctl wait noticed                   unreachable peers have been detected
     """
     text = " ".join(condition)
     seconds = _wait_for_cluster(run, text) if run.options.timeout else 0.0

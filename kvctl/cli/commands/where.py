@@ -46,7 +46,7 @@ def where(
 
     Examples:
       kvctl where user:1                    primary replicas, then fallback nodes
-      kvctl where user:1 --explain          draw the key's place on the ring, and explain it
+      kvctl where user:1 --explain          draw the key's place on the ring
       kvctl where user:1 --without n2,n3    placement if n2 and n3 were down
     """
     run.engine.inspect_keyspace(keyspace, table)

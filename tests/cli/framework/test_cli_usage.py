@@ -71,6 +71,16 @@ def test_global_options_are_listed_only_in_the_root_help(kvctl: Command) -> None
         assert "--no-color" not in text and "--cluster" not in text
 
 
+@pytest.mark.parametrize(
+    ("name", "flags"),
+    [("up", ["--engine", "--cassandra-version", "--set", "--schema"]), ("status", ["--keyspace"])],
+)
+def test_cassandra_options_are_listed_last(kvctl: Command, name: str, flags: list[str]) -> None:
+    main, _, rest = kvctl(name, "--help").text.partition("\nCassandra options:")
+    assert "\nOptions:" in main
+    assert re.findall(r"^  (-\S+)", rest, re.M) == flags
+
+
 def test_diagram_formats_are_listed_only_where_they_apply(kvctl: Command) -> None:
     assert "<table|plain|json|jsonl|shiviz|mermaid>" in kvctl("events", "--help").text
     assert "|mermaid>" in kvctl("lab", "open", "--help").text

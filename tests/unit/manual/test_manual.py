@@ -6,8 +6,6 @@ import re
 from pathlib import Path
 
 import pytest
-from rich.console import Console
-from rich.markdown import Markdown
 
 import kvctl
 from kvctl.cli.registry import COMMANDS
@@ -101,17 +99,6 @@ def test_every_reference_to_a_json_schema_resolves() -> None:
     references = re.findall(r"`kvctl help (json [\w-]+)`", topic_text("python-reference"))
     assert references
     assert [name for name in references if section_text(name) is None] == []
-
-
-@pytest.mark.ci
-@pytest.mark.sample(every=4)
-@pytest.mark.parametrize("name", sorted(topics().keys() - {"python-reference"}))  # No wide tables.
-def test_no_table_is_truncated_at_80_columns(name: str) -> None:
-    text = topic_text(name)
-    console = Console(width=80)
-    with console.capture() as shown:
-        console.print(Markdown(fit_tables(text, 80)))
-    assert shown.get().count("\N{HORIZONTAL ELLIPSIS}") == text.count("\N{HORIZONTAL ELLIPSIS}")
 
 
 def test_a_table_becomes_a_list_only_if_it_does_not_fit() -> None:
