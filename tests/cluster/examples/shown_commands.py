@@ -225,12 +225,9 @@ def has_examples(page: str) -> bool:
     return bool(shown_commands(page) or _PYTHON.search(page))
 
 
-def check_page(
-    name: str, page: str, folder: Path, *, seen_in: str = "", full_size: bool = False
-) -> None:
+def check_page(name: str, page: str, folder: Path, *, full_size: bool = False) -> None:
     """Run a page's commands and then its Python blocks, and fail if the page is wrong.
 
-    Python blocks that also appear in the page `seen_in` are skipped, because they run there.
     Simulated tests make only ten runs each, unless `full_size` is set.
     """
     with open_reader(page, folder) as reader:
@@ -247,11 +244,8 @@ def check_page(
             fails = "error:" in shown.output and "echo $?" not in shown.command
             assert (code != 0) == fails, (shown.command, code, printed)
             assert "internal error" not in printed, (shown.command, printed)
-        programs = [
-            block for block in _PYTHON.findall(page) if block not in _PYTHON.findall(seen_in)
-        ]
         tests = []
-        for number, program in enumerate(programs):
+        for number, program in enumerate(_PYTHON.findall(page)):
             named = re.match(r"# (\w+\.py)\n", program)  # a module that other blocks import
             file = folder / (named[1] if named else f"test_{number}.py")
             file.write_text(program)

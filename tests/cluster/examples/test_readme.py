@@ -14,5 +14,5 @@ from tests.cluster.examples.shown_commands import check_page
 def test_readme_examples_run_and_print_the_documented_output(
     tmp_path: Path, pytestconfig: pytest.Config
 ) -> None:
-    readme, testing = (PAGES[name].read_text(encoding="utf-8") for name in (README, "testing"))
-    check_page(README, readme, tmp_path, seen_in=testing, full_size=pytestconfig.option.long)
+    readme = PAGES[README].read_text(encoding="utf-8")
+    check_page(README, readme, tmp_path, full_size=pytestconfig.option.long)
