@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.code_layout import documented_layers, is_extension
+
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -81,7 +83,28 @@ IMPURE_FOR_KVCTL = (
     "kvctl_node.storage.salvage",  # replaces the store of a stopped node
 )
 LAYER_TABLES = ("kvctl_node", "kvctl")
-"""The packages whose layers CONTRIBUTING.md tabulates, in the order of its tables."""
+"""The packages whose layers CONTRIBUTING.md tabulates."""
+EXTENSION_ADAPTERS = (
+    "kvctl.cli.commands.check",
+    "kvctl.cli.commands.load_external_store",
+    "kvctl.cli.commands.load_preview",
+    "kvctl.demos.lab_backend",
+    "kvctl.demos.lab_reporter",
+)
+"""Modules in core packages that serve only an extension, and so count as part of it."""
+EXTENSION_ENTRY_POINTS = {
+    "kvctl",  # exports the public names on first use
+    "kvctl.api",  # Cluster.check
+    "kvctl.bench.worker",  # --target
+    "kvctl.cli.commands.load",  # --target
+    "kvctl.cli.registry",  # the table of commands
+    "kvctl.cli.target_client",  # --target
+    "kvctl.deferred",  # the processes of the autoscaler and the gateways
+    "kvctl.demos.play",  # --lab
+    "kvctl.engine.registry",  # the table of engines
+    "kvctl._compat.aliases",  # the import paths of earlier releases
+}
+"""The only core modules that load an extension, each inside a function or by its name."""
 
 
 @cache
@@ -234,18 +257,6 @@ def test_the_core_imports_no_module_that_performs_io() -> None:
     assert imports_into(core_sources(), *impure) == []
 
 
-def documented_layers(package: str) -> dict[str, int]:
-    """Return the row of each subpackage in CONTRIBUTING.md. The first row is the lowest layer."""
-    guide = (ROOT / ".github" / "CONTRIBUTING.md").read_text(encoding="utf-8")
-    tables = re.findall(r"^\| Package \| Contents \|\n.*\n((?:\|.*\n)+)", guide, re.MULTILINE)
-    rows = tables[LAYER_TABLES.index(package)].splitlines()
-    return {
-        name: number
-        for number, row in enumerate(rows)
-        for name in re.findall(r"`(\w+)`", row.split("|")[1])
-    }
-
-
 def subpackage_imports(package: str) -> dict[str, set[str]]:
     """Map each subpackage or top-level module to the others that it imports, even for types.
 
@@ -270,6 +281,50 @@ def test_layers_import_only_downward(package: str) -> None:
         for target in targets
         if layers[target] > layers[source]
     ] == []
+
+
+@cache
+def extension_modules() -> set[str]:
+    return {*filter(is_extension, map(module_name, sources("kvctl"))), *EXTENSION_ADAPTERS}
+
+
+def sources_outside_extensions() -> list[Path]:
+    return [path for path in sources("kvctl") if module_name(path) not in extension_modules()]
+
+
+def imports_extension(statement: ast.AST) -> bool:
+    if isinstance(statement, ast.Import):
+        return any(alias.name in extension_modules() for alias in statement.names)
+    if isinstance(statement, ast.ImportFrom):
+        submodules = (f"{statement.module}.{alias.name}" for alias in statement.names)
+        return not extension_modules().isdisjoint((statement.module, *submodules))
+    return False
+
+
+def names_extension(node: ast.AST) -> bool:
+    """Return True for a string such as "kvctl.lab.cli" or "kvctl.lab.cli:lab"."""
+    is_string = isinstance(node, ast.Constant) and isinstance(node.value, str)
+    return is_string and node.value.partition(":")[0] in extension_modules()
+
+
+def test_only_the_listed_modules_reach_an_extension() -> None:
+    reaching = {
+        module_name(path)
+        for path in sources_outside_extensions()
+        if any(map(imports_extension, statements(parse_file(path))))
+        or any(map(names_extension, ast.walk(parse_file(path))))
+    }
+    assert reaching == EXTENSION_ENTRY_POINTS
+
+
+def test_extensions_are_imported_only_inside_functions() -> None:
+    for path in sources_outside_extensions():
+        nodes = list(statements(parse_file(path)))
+        eager_imports = set(filter(imports_extension, nodes))
+        for node in nodes:
+            if eager_imports and isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+                eager_imports -= set(statements(node))
+        assert list(map(ast.unparse, eager_imports)) == [], path
 
 
 def test_no_lower_layer_reaches_a_higher_one_through_the_public_names() -> None:

@@ -125,6 +125,7 @@ def test_resolving_skips_a_key_that_changed_after_it_was_shown(store: SimulatedS
         actions["a"].perform(store.engine)
     result = resolve.resolve_all(actions).perform(store.engine)
     assert (store.values("a"), store.values("b")) == ([b"eggs", b"milk", b"unseen"], [b"eggs"])
+    assert "skipped 1" in result.message
 
     store.client.put("b", "later")
     result.undo.perform(store.engine)
