@@ -11,6 +11,7 @@ Suggested reading order:
   class for dialogs.
 * `feeds`: live and recorded sources of observations. `feed_consumer` runs one and maintains the
   view, `painter` draws the view, and `status_messages` shows messages.
+* `shell_commands`: makes each displayed `kvctl` command select the cluster on display.
 * `stall_watchdog`: marks the screen as out of date when drawing stops. `termination` turns SIGTERM,
   SIGHUP and a closed terminal into a normal quit. `terminal_encoding` handles terminals that do not
   use UTF-8, and `terminal_size` follows the size of the window.

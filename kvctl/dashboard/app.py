@@ -52,6 +52,7 @@ from kvctl.dashboard.painter import PAINTS_PER_S, Painter
 from kvctl.dashboard.pasted_commands import run_pasted_commands
 from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, Palette, is_typing
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.slow_motion import POLL_INTERVAL_S, SlowMotionControl
 from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.terminal_encoding import use_terminal_encoding
@@ -133,7 +134,7 @@ class KvctlApp(GuardedApp):
         recorder: FeedRecorder | None = None,
         ascii: bool = False,
         paints_per_s: int = PAINTS_PER_S,
-        cluster_option: str = "",
+        cluster_option: str | None = "",
         narration: Narration | None = None,
     ) -> None:
         """Create the application.
@@ -143,7 +144,7 @@ class KvctlApp(GuardedApp):
         * `read_only` and `usage_marker`: see `EngineActionRunner`.
         * `open_lookups`: a factory for on-demand queries. If None, only the feed's data is shown.
         * `paints_per_s`: the paint rate. Tests pass 0, then call `paint` and `look_up` themselves.
-        * `cluster_option`: the cluster name to show in commands, or "" for the default cluster.
+        * `cluster_option`: see `ShellCommands.cluster`. Without an engine, it is always None.
         * `narration`: text to show below the current page.
         """
         # Textual omits color codes only if NO_COLOR is combined with ANSI colors.
@@ -158,7 +159,8 @@ class KvctlApp(GuardedApp):
         self._engine = None if open_engine is None else open_engine()
         """An engine that is only asked for its capabilities, and so never connects."""
 
-        self.status = StatusReporter(self, cluster_option)
+        shell = ShellCommands(None if open_engine is None else cluster_option)
+        self.status = StatusReporter(self, shell)
         self.monitor = FeedMonitor(feed, clock, self.status, recorder)
         self.navigator = Navigator(
             self,
@@ -208,6 +210,7 @@ class KvctlApp(GuardedApp):
             can_act=self.can_control_nodes,
             footer_keys=self.FOOTER_KEYS,
             use_symbols=use_symbols,
+            shell=self.status.shell,
             after_paint=self.shortcuts.withdraw_outdated_question,
             show_defect=self.show_defect,
         )

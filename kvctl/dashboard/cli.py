@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 from msgspec import Struct
 
 from kvctl.cli.context import Invocation
+from kvctl.cli.error_handler import redact_url
 from kvctl.cli.options import Keyspace, Theme, check_mutually_exclusive
 from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command
@@ -34,6 +35,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import open_engine
 from kvctl.errors import ExitCode
 from kvctl.paths import home_directory
+from kvctl.paths.selection import is_temporary_home
 from kvctl.terminal.tty import check_terminal, request_theme, requested_theme
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
@@ -154,23 +156,23 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
             keyspace=options.keyspace,
             recorder=recorder,
             ascii=options.ascii,
-            cluster_option=run.options.cluster or "",
             read_only=options.read_only,
         )
         application.starts_in_slow_motion = options.slow_motion
-        resources.callback(_warn_of_unfinished_work, run, application, name)
+        resources.callback(_warn_of_unfinished_work, run, application)
         application.run()
     return ExitCode.DONE
 
 
-def _warn_of_unfinished_work(run: Invocation, application: KvctlApp, name: str) -> None:
+def _warn_of_unfinished_work(run: Invocation, application: KvctlApp) -> None:
+    shell = application.status.shell
     for task in application.actions.unfinished_tasks:
         if task.quit_note is not None:
-            run.out.warn(task.quit_note, hint=task.quit_hint)
+            run.out.warn(task.quit_note, hint=shell.advice(task.quit_hint))
     if (prefix := application.traffic.leftover_prefix) is not None:
         run.out.warn(
             f"some keys written by background traffic (prefix '{prefix}') may still exist",
-            hint=f"when all nodes are up, run `kvctl -c {name} del --prefix {prefix}`",
+            hint=shell.advice(f"when all nodes are up, run `kvctl del --prefix {prefix}`"),
         )
 
 
@@ -195,6 +197,7 @@ def create_live_app(name: str, *, keyspace: str | None = None, **options: Any) -
         clock=wall_clock_ms,
         open_engine=new_engine,
         open_lookups=lambda: Lookups(new_engine()),
+        cluster_option=None if is_temporary_home() else redact_url(name),
         usage_marker=home_directory() / "dashboard-used",
         **options,
     )

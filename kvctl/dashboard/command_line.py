@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.actions.commands import COMMANDS, ResolvedCommand, resolve_typed
-from kvctl.dashboard.actions.syntax import shell_only_error
+from kvctl.dashboard.actions.syntax import other_cluster_error, shell_only_error
 from kvctl.text.shell_split import split_command_line
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
@@ -34,8 +34,7 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Resolve
         words = split_command_line(text)
     except ValueError as error:
         raise InvalidRequestError("unterminated quoted string") from error
-    if words and words[0] == "kvctl":
-        words = _strip_cluster_option(words[1:], view)
+    words = _strip_cluster_option(words[1:] if words[:1] == ["kvctl"] else words, view)
     if not words:
         raise InvalidRequestError("missing command", hint=_SEE_HELP)
     name, *arguments = words
@@ -44,7 +43,7 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Resolve
     if name in pages and not (name in COMMANDS and arguments):
         return f"app.show_page('{name}')"
     if name in SHELL_ONLY_COMMANDS:
-        raise shell_only_error(name, words)
+        raise shell_only_error(name, words, view.cluster)
     if name not in COMMANDS:
         raise InvalidRequestError(
             f"unknown command {name!r}",
@@ -86,7 +85,5 @@ def _strip_cluster_option(words: list[str], view: ClusterView) -> list[str]:
     if words[:1] != ["-c"]:
         return words
     if words[1:2] != [view.cluster]:
-        raise InvalidRequestError(
-            f"this dashboard can only run commands on cluster {view.cluster!r}"
-        )
+        raise other_cluster_error(view.cluster)
     return words[2:]

@@ -56,7 +56,7 @@ class Menus:
             self._status.show("nothing is selected", DIM)
             return
         allowed = [item for item in menu.choices if not (item.modifies_cluster and self._read_only)]
-        dialog = MenuDialog(menu._replace(choices=allowed), self._status.cluster_option)
+        dialog = MenuDialog(menu._replace(choices=allowed), self._status.shell)
         self._app.push_screen(dialog, self._on_choice)
 
     async def _on_choice(self, choice: MenuItem | None) -> None:

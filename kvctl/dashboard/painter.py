@@ -25,6 +25,7 @@ from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.screens import Dialog
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.stall_watchdog import StallWatchdog
 from kvctl.dashboard.widgets.footer import footer_lines
 from kvctl.dashboard.widgets.glyphs import ALARM, BAD, DIM
@@ -51,6 +52,7 @@ class Painter:
         can_act: bool,
         footer_keys: Sequence[str],
         use_symbols: bool,
+        shell: ShellCommands,
         after_paint: Callable[[], None],
         show_defect: Callable[[DefectError], None],
     ) -> None:
@@ -63,6 +65,7 @@ class Painter:
         self._can_act = can_act
         self._global_keys = global_footer_keys(can_act=can_act, names=footer_keys)
         self._use_symbols = use_symbols
+        self._shell = shell
         self._after_paint = after_paint
         self._show_defect = show_defect
         self._painted: tuple[object, ...] = ()
@@ -127,6 +130,7 @@ class Painter:
             replay="" if monitor.replay is None else progress_text(monitor.replay),
             read_only=self._read_only,
             use_symbols=self._use_symbols,
+            shell=self._shell,
         )
 
     def _paint_frame(self, context: RenderContext, page: Page) -> None:

@@ -19,6 +19,7 @@ from kvctl.dashboard.feeds.base import FeedKind, is_stale
 from kvctl.dashboard.model.convergence import Convergence, convergence
 from kvctl.dashboard.model.fault_summary import lettered_sides, letters_by_node, link_problems
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress, estimate_rebalance
+from kvctl.dashboard.shell_commands import ShellCommands
 
 
 @dataclass(frozen=True)
@@ -42,6 +43,8 @@ class RenderContext:
     """Whether the dashboard cannot change the cluster."""
     use_symbols: bool = False
     """Whether the ring is drawn with plain symbols instead of colored blocks."""
+    shell: ShellCommands = field(default_factory=ShellCommands)
+    """Adapts any text that may recommend a `kvctl` command to the cluster on display."""
 
     @cached_property
     def conditions(self) -> Mapping[str, Condition]:

@@ -6,19 +6,21 @@ from collections.abc import Sequence
 
 from textual.app import App
 
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD
 from kvctl.dashboard.widgets.status_bar import StatusBar
-from kvctl.text.command_hints import command_line
 from kvctl_node.errors import StoreError
+
+RUN_IN_SHELL = "run this command in a shell"
+"""The hint that refers to a message's command. It is shown only together with that command."""
 
 
 class StatusReporter:
     """Shows messages and errors in an application's status bar."""
 
-    def __init__(self, app: App[None], cluster_option: str) -> None:
+    def __init__(self, app: App[None], shell: ShellCommands) -> None:
         self._app = app
-        self.cluster_option = cluster_option
-        """The cluster name to show in commands, or "" for the default cluster."""
+        self.shell = shell
 
     def show(
         self,
@@ -32,8 +34,11 @@ class StatusReporter:
         """Show a message in the status bar, with the equivalent `kvctl` arguments in `command`.
 
         The message expires after a while. If `sticky` is set, it remains until the next message.
+        It may contain stored data, so only `hint` and `command` are adapted to the cluster.
         """
-        line = command_line(command, self.cluster_option)
+        hint, line = self.shell.advice(hint), self.shell.command(command)
+        if hint == RUN_IN_SHELL and not line:
+            hint = ""
         self._app.query_one(StatusBar).show_message(message, style, hint, line, sticky=sticky)
 
     def show_tip(self, tip: str) -> None:
@@ -51,4 +56,4 @@ class StatusReporter:
 
     def show_error(self, error: StoreError) -> None:
         """Show an error with its hint."""
-        self.show(error.message, BAD, error.hint)
+        self.show(self.shell.advice(error.message), BAD, error.hint)

@@ -16,6 +16,7 @@ from kvctl_node.config import NAME_PATTERN, ClusterConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
 DEFAULT_CLUSTER = "default"
+_TEMPORARY_MARKER = "temporary"
 _DELETION_MARKER = "cluster-deleted"
 """The file in the home that exists from the deletion of a cluster until the next `up`."""
 
@@ -134,6 +135,16 @@ def clear_deletion(home: Path) -> None:
 def was_cluster_deleted() -> bool:
     """Return True if a cluster was deleted after the last `up`."""
     return (home_directory() / _DELETION_MARKER).exists()
+
+
+def mark_as_temporary(home: Path) -> None:
+    """Record that `home` belongs to one demo or test, so that the user's shells do not use it."""
+    (home / _TEMPORARY_MARKER).touch(0o600)
+
+
+def is_temporary_home() -> bool:
+    """Return True if the current home directory belongs to a demo or a test."""
+    return (home_directory() / _TEMPORARY_MARKER).exists()
 
 
 def check_selection(cluster: object, home: object) -> Path | None:

@@ -16,6 +16,7 @@ import tempfile
 from pathlib import Path
 
 from kvctl.client.fork_safety import register_for_fork
+from kvctl.paths.selection import mark_as_temporary
 
 _WATCHDOG = """
 while read -r _; do :; done
@@ -36,6 +37,7 @@ class TemporaryHome:
         self._owner = os.getpid()
         self._watchdog: subprocess.Popen[bytes] | None = _start_watchdog(self.path)
         register_for_fork(self)
+        mark_as_temporary(self.path)
 
     @property
     def is_owned(self) -> bool:

@@ -28,6 +28,7 @@ from kvctl_node.protocol.link_fault import LinkFault
 if TYPE_CHECKING:
     from rich.text import Text
 
+    from kvctl.dashboard.shell_commands import ShellCommands
     from kvctl.engine.base import Engine
 
 BRIEF_WIDTH = 40
@@ -73,8 +74,8 @@ class ActionResult(NamedTuple):
     """The remaining work, which runs while other actions proceed."""
     hint: str = ""
     """What the user may want to do next."""
-    report: Sequence[Text] = ()
-    """Lines to show in a dialog, because they are too long for the status bar."""
+    report: Callable[[ShellCommands], Sequence[Text]] = lambda shell: ()
+    """Returns the lines to show in a dialog, because they are too long for the status bar."""
     error: StoreError | None = None
     """The error that stopped the action after the changes that `message` and `undo` cover."""
 

@@ -234,7 +234,8 @@ def _config(view: ClusterView, line: CommandLine) -> Action:
     for setting, value in parse_changes(line.values["settings"]).items():
         name = setting.removeprefix("quorum.")
         if name not in ("n", "r", "w", "mode"):
-            raise shell_only_error(f"config set {name}", line.words(line.values["settings"]))
+            words = line.words(line.values["settings"])
+            raise shell_only_error(f"config set {name}", words, view.cluster)
         if name != "mode" and not is_integer(value):
             raise InvalidRequestError(f"{name} must be a positive integer, not {value!r}")
         changes[name] = value if name == "mode" else int(value)

@@ -31,11 +31,11 @@ from kvctl.dashboard.actions.syntax import check_capabilities
 from kvctl.dashboard.actions.tasks import TaskRunner, run_in_thread
 from kvctl.dashboard.actions.undo import Change, UndoStack
 from kvctl.dashboard.defects import as_store_error
-from kvctl.dashboard.dialogs.common import ConfirmDialog, MenuDialog
+from kvctl.dashboard.dialogs.common import ConfirmDialog, ReportDialog
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.screens import Dialog, DialogResult, is_typing
-from kvctl.dashboard.status_messages import StatusReporter
+from kvctl.dashboard.status_messages import RUN_IN_SHELL, StatusReporter
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import StoreError
@@ -224,7 +224,7 @@ class EngineActionRunner:
             is_harmless=after is None,
             confirmation_text=action.confirmation_text,
             capacity_prompt=action.capacity_prompt,
-            cluster=self._status.cluster_option,
+            shell=self._status.shell,
             recheck=lambda: recheck_confirmation(action, view, self._monitor.view),
         )
         self._open_dialog(dialog, on_confirmation)
@@ -281,8 +281,8 @@ class EngineActionRunner:
             hint = "; ".join(filter(None, (result.hint, undo)))
             self._status.show(result.message, OK, hint, action.words)
             self._repaint()
-            if result.report:
-                report = MenuDialog(Menu(" ".join(action.words), result.report))
+            if lines := result.report(self._status.shell):
+                report = ReportDialog(Menu(" ".join(action.words), lines), self._status.shell)
                 self._open_dialog(report, None)
             if result.task is None:
                 action.on_done(True)
@@ -306,5 +306,4 @@ def notify_read_only(
         status.show("actions are disabled during a replay", DIM)
     else:
         words = () if action is None else action.words
-        hint = "run this command in a shell" if words else ""
-        status.show("this dashboard is read-only", DIM, hint, words)
+        status.show("this dashboard is read-only", DIM, RUN_IN_SHELL, words)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from rich.text import Text
 
 from kvctl.dashboard.actions.action import Action, ActionResult
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
 from kvctl.engine.capabilities import Capability
 from kvctl.paths import cluster_directory
@@ -30,20 +32,26 @@ def doctor() -> Action:
         findings = diagnose_cluster(cluster_directory(engine.name), LOCK_WAIT_S, fix=False)
         problems = sum(not finding.informational for finding in findings)
         message = f"found {pluralize(problems, 'problem')}" if problems else "no problems found"
-        return ActionResult(message, report=finding_lines(findings))
+        return ActionResult(message, report=partial(finding_lines, findings))
 
     return Action(("doctor",), perform, is_read_only=True)
 
 
-def finding_lines(findings: Sequence[DoctorFinding]) -> list[Text]:
+def finding_lines(findings: Sequence[DoctorFinding], shell: ShellCommands) -> list[Text]:
     """Describe each finding and its remedy, starting with those that need action."""
     lines = []
     for finding in sorted(findings, key=lambda finding: finding.informational):
         remedy = f"run `kvctl doctor --fix` to {finding.fix}" if finding.fixable else finding.fix
         style = "bold" if finding.informational else f"bold {WARN}"
-        lines += [
-            Text.assemble((f"{finding.subject}: ", style), finding.message),
-            Text(f"Remedy: {remedy}", "bold"),
-            Text(),
-        ]
-    return [*lines, Text("Run these commands in a shell.", DIM)] if lines else []
+        lines.append(Text.assemble((f"{finding.subject}: ", style), shell.advice(finding.message)))
+        if remedy := shell.advice(remedy):
+            lines.append(Text(f"Remedy: {remedy}", "bold"))
+        lines.append(Text())
+    if not findings:
+        return []
+    if not shell.can_reach_cluster:
+        return [*lines, Text("Shell commands are omitted, because the cluster is temporary.", DIM)]
+    lines.append(Text("Run these commands in a shell.", DIM))
+    if any(finding.fixable for finding in findings):
+        lines.append(Text("--fix also repairs your other clusters.", DIM))
+    return lines

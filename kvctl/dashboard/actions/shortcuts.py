@@ -120,7 +120,7 @@ class Shortcuts:
         dialog = dialog_class(
             lambda: self._monitor.view,
             self._navigator.page.selected_node,
-            cluster=self._status.cluster_option,
+            shell=self._status.shell,
         )
         return self._app.push_screen(dialog, on_command)
 

@@ -5,8 +5,10 @@ A definition's module is imported when the command is first used, which keeps st
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Sequence
 from inspect import Signature
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kvctl.cli.app import find_command
@@ -18,6 +20,9 @@ from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.engine.base import Engine
+
+_CLUSTER_OPTION = re.compile(r"\0(?:-[qy]*c|--cluster)[\0=]?([^\0]*)")
+"""Matches each spelling of `-c NAME` in NUL-separated arguments."""
 
 
 class CommandLine(NamedTuple):
@@ -100,19 +105,19 @@ def parse_line(words: Sequence[str], syntaxes: Collection[Syntax], cluster: str)
         raise InvalidRequestError(f"missing subcommand after `{command}`", hint=usage)
     syntax = next((syntax for syntax in syntaxes if syntax.path == command.path), None)
     if syntax is None:
-        raise shell_only_error(command.path, words)
+        raise shell_only_error(command.path, words, cluster)
     rest = command.parse_options(rest, given)
     if "help" in given:
         raise InvalidRequestError(syntax.summary, hint=" ".join((usage, *syntax.flags)))
     values = command.parse_arguments(rest, given)
     if given.pop("cluster", [cluster])[-1] != cluster:
-        raise InvalidRequestError(f"this dashboard can only run commands on cluster {cluster!r}")
+        raise other_cluster_error(cluster)
     options: list[str] = []
     for param in command.parameters:
         if param.name not in given:
             continue
         if param.name not in syntax.supported:
-            raise shell_only_error(f"{command.path} {param}", words)
+            raise shell_only_error(f"{command.path} {param}", words, cluster)
         if param.flags:
             options += [str(param)] if param.kind is bool else [str(param), given[param.name][-1]]
     return CommandLine(command.path, values, tuple(options))
@@ -132,8 +137,19 @@ def check_capabilities(engine: Engine, words: Sequence[str]) -> Command:
     return command
 
 
-def shell_only_error(what: str, words: Sequence[str]) -> InvalidRequestError:
-    """Return the error for a valid `kvctl` command or option that the dashboard cannot run."""
+def other_cluster_error(cluster: str) -> InvalidRequestError:
+    """Return the error for a command that selects a cluster other than `cluster`."""
+    return InvalidRequestError(f"this dashboard can only run commands on cluster {cluster!r}")
+
+
+def shell_only_error(what: str, words: Sequence[str], cluster: str) -> InvalidRequestError:
+    """Return the error for a `kvctl` command or option that the dashboard cannot run.
+
+    The hint repeats the command, unless that selects a cluster other than `cluster`.
+    """
+    options = "\0".join(takewhile(lambda word: word != "--", words))
+    if any(name != cluster for name in _CLUSTER_OPTION.findall(options)):
+        return other_cluster_error(cluster)
     return InvalidRequestError(
         f"`{what}` is not available in the dashboard",
         hint=f"run `{command_line(words) or f'kvctl {what}'}` in a shell",

@@ -89,13 +89,14 @@ class TaskRunner:
         if not self._app.is_running:
             return
         try:
-            self._status.show(outcome.result(), OK, command=action.words)
+            self._status.show(self._status.shell.advice(outcome.result()), OK, command=action.words)
         except Exception as exception:  # noqa: BLE001 - reported to the user
             error = as_store_error(exception)
             self._status.show_error(error)
             action.on_done(False)
             # Keep the line, because the action that caused the failure may replace the message.
-            line.show(Text.assemble((task.label, "bold"), (f"  failed: {error.message}", BAD)))
+            reason = self._status.shell.advice(error.message)
+            line.show(Text.assemble((task.label, "bold"), (f"  failed: {reason}", BAD)))
             await asyncio.sleep(MESSAGE_TIMEOUT_S)
         else:
             action.on_done(True)

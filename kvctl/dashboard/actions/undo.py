@@ -70,7 +70,7 @@ class UndoStack:
             self._status.show(error.message, BAD, self._next_hint)
             return
         hint = "; ".join(filter(None, (error.hint, "press U to try again")))
-        self._status.show(f"undo failed: {error.message}", BAD, hint)
+        self._status.show_error(StoreError(f"undo failed: {error.message}", hint))
         if change.has_undo_failed:
             self._offer_older(change)
         change.has_undo_failed = True

@@ -18,14 +18,15 @@ from textual.widgets import Button, Input, OptionList
 from kvctl.dashboard.actions.action import abbreviate
 from kvctl.dashboard.actions.context_menu import Menu, MenuItem
 from kvctl.dashboard.screens import Dialog, DialogResult
+from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.dashboard.widgets.advice_text import AdviceText
 from kvctl.dashboard.widgets.fixed_table import cursor_style
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.text.command_hints import command_arguments, command_line
+from kvctl.text.command_hints import command_arguments
 from kvctl.text.width import cell_width, stabilize_width
-from kvctl.text.wrap import wrap_command
 
 COMMAND_WIDTH = 68
 """The width of a dialog's text in cells, on a 72-column screen."""
@@ -64,7 +65,7 @@ class ConfirmDialog(Dialog[bool]):
         is_harmless: bool = False,
         confirmation_text: str = "",
         capacity_prompt: str = "",
-        cluster: str = "",
+        shell: ShellCommands = ShellCommands(None),  # noqa: B008 - immutable
         recheck: Callable[[], Sequence[str] | None] | None = None,
     ) -> None:
         """Create the dialog for `command`, given as `kvctl` arguments.
@@ -74,7 +75,7 @@ class ConfirmDialog(Dialog[bool]):
         `capacity_prompt` is set, the user can complete that command instead of confirming.
         """
         super().__init__()
-        self._command = wrap_command(command, cluster, width=COMMAND_WIDTH)
+        self._command = shell.label_rows(command, width=COMMAND_WIDTH)
         self._lines = lines
         self._is_harmless = is_harmless
         self._confirmation_text = confirmation_text
@@ -185,7 +186,7 @@ class HelpDialog(Popup[str]):
 
     def compose(self) -> ComposeResult:
         with VerticalScroll():
-            yield WrappedText(*self._text.split(allow_blank=True), id="help")
+            yield AdviceText(*self._text.split(allow_blank=True), id="help")
 
 
 CHOICE_COMMAND_WIDTH = 34
@@ -225,19 +226,19 @@ class MenuDialog(Popup[MenuItem | None]):
     }
     """
     BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,q,enter", "dismiss(None)", "close")]
+    TEXT_WIDGET: ClassVar[type[WrappedText]] = WrappedText
 
-    def __init__(self, menu: Menu, cluster: str = "") -> None:
-        """Create the dialog. `cluster` is the cluster name to show in commands, or ""."""
+    def __init__(self, menu: Menu, shell: ShellCommands) -> None:
         super().__init__(classes="" if menu.choices else "-reading")
         self._menu = menu
-        self._cluster = cluster
+        self._shell = shell
 
     def compose(self) -> ComposeResult:
         choices = self._menu.choices
         with Vertical() as frame:
             frame.border_title = Text(stabilize_width(self._menu.title))  # A string is markup.
             with VerticalScroll(id="whole", can_focus=not choices):
-                yield WrappedText(*self._menu.lines)
+                yield self.TEXT_WIDGET(*self._menu.lines)
             if choices:
                 yield WrappedText(Text(f"{'KEY':<5}{'ACTION':<32}COMMAND", "bold"))
                 yield Choices(*map(self._format_item, choices), compact=True)
@@ -249,7 +250,7 @@ class MenuDialog(Popup[MenuItem | None]):
             if isinstance(target, str)
             else command_arguments(target[0], target[1:], choice.options)
         )
-        command = command_line(words, self._cluster)
+        command = self._shell.label(words)
         if cell_width(command) > CHOICE_COMMAND_WIDTH:
             command = ""  # a truncated command could be a different valid command
         label = (f"{stabilize_width(choice.label):<31} ", WARN if choice.modifies_cluster else "")
@@ -266,3 +267,9 @@ class MenuDialog(Popup[MenuItem | None]):
                 event.stop()
                 event.prevent_default()
                 self.dismiss(choice)
+
+
+class ReportDialog(MenuDialog):
+    """An action's report, which recommends commands instead of showing stored data."""
+
+    TEXT_WIDGET = AdviceText

@@ -12,6 +12,7 @@ from kvctl.dashboard.keymap import GLOBAL_KEYS, REPLAY_KEYS
 from kvctl.dashboard.model.explanations import Explanation
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import DIM, OK
 from kvctl.dashboard.widgets.key_hints import Key, key_hints, link_advice
 
@@ -36,7 +37,14 @@ _SENTENCES = re.compile(r"(?<=\.) (?=[A-Z])")
 def collect_explanations(page: Page, context: RenderContext) -> Sequence[Explanation]:
     """Return the first few explanations that apply to what `page` currently shows."""
     explanations = (item for item in page.explanations(context) if item is not None)
-    return list(islice(explanations, EXPLAINED_MAX))
+    return [_adapt(item, context.shell) for item in islice(explanations, EXPLAINED_MAX)]
+
+
+def _adapt(explanation: Explanation, shell: ShellCommands) -> Explanation:
+    if not explanation.has_shell_advice:
+        return explanation
+    sentences = filter(None, map(shell.advice, explanation.sentences))
+    return explanation._replace(sentences=tuple(sentences))
 
 
 def help_text(
@@ -80,7 +88,7 @@ def help_text(
 
 
 def _add_explanations(text: Text, explanations: Iterable[Explanation]) -> None:
-    for question, sentences, has_advice in explanations:
+    for question, sentences, has_advice, _ in explanations:
         _add_heading(text, question)
         answer = "\n".join(sentences) + "\n"
         text.append_text(link_advice(answer, action=_CLOSE_WITH) if has_advice else Text(answer))

@@ -18,12 +18,13 @@ from kvctl.dashboard.actions.commands import resolve_command
 from kvctl.dashboard.dialogs.active_faults import fault_lines
 from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
 from kvctl.dashboard.screens import Dialog
+from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.dashboard.widgets.advice_text import AdviceText
 from kvctl.dashboard.widgets.glyphs import BAD, DIM
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.command_hints import command_arguments
-from kvctl.text.wrap import wrap_command
 from kvctl_node.errors import StoreError
 
 
@@ -65,16 +66,15 @@ class LinkDialog(Dialog[Sequence[str]]):
     ]
 
     def __init__(
-        self, view: Callable[[], ClusterView], node: str = "", *, cluster: str = ""
+        self, view: Callable[[], ClusterView], node: str = "", *, shell: ShellCommands
     ) -> None:
         """Create the form for all links of `node`, or of the first node if it is not given.
 
-        `view` returns the cluster's current state. `cluster` is the cluster name to show in the
-        command, or "".
+        `view` returns the cluster's current state.
         """
         super().__init__()
         self._view = view
-        self._cluster = cluster
+        self._shell = shell
         initial = {"links": f"{node or next(iter(view().nodes))}<>*", "delay": DEFAULT_DELAY}
         self._inputs = {
             field: TextField(value=initial.get(field.name, ""), id=field.name, compact=True)
@@ -89,7 +89,7 @@ class LinkDialog(Dialog[Sequence[str]]):
                     yield WrappedText(f"{field.label:<11}")
                     yield widget
                     yield WrappedText(Text(field.example, DIM))
-            yield WrappedText(*self._preview_lines(), id="preview")
+            yield AdviceText(*self._preview_lines(), id="preview")
             keys = key_hints(("enter", "apply"), ("escape", "cancel"), ("up/down", "field"))
             yield WrappedText(keys, id="dialog-keys")
 
@@ -110,10 +110,11 @@ class LinkDialog(Dialog[Sequence[str]]):
 
     def _preview_lines(self) -> list[Text]:
         try:
-            rows = wrap_command(self._command(), self._cluster, width=COMMAND_WIDTH)
+            rows = self._shell.label_rows(self._command(), width=COMMAND_WIDTH)
             lines = [Text(row, "bold") for row in rows]
         except StoreError as error:
-            lines = [Text(error.message, BAD), *([Text(error.hint, DIM)] if error.hint else [])]
+            hint = self._shell.advice(error.hint)
+            lines = [Text(error.message, BAD), *([Text(hint, DIM)] if hint else [])]
         return [*lines, *fault_lines(self._view().faults.values(), "active:")]
 
     def update_content(self) -> None:

@@ -29,12 +29,12 @@ from kvctl.dashboard.dialogs.plan_pane import ALREADY_CUT, PlanPane
 from kvctl.dashboard.model.fault_summary import letters_by_node
 from kvctl.dashboard.model.partition_plan import BRIDGE, PRESETS, connected_plan, suggested_plan
 from kvctl.dashboard.screens import Dialog
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN, side_color
 from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.schemas.faults import SideOutlook
 from kvctl.text.plural import pluralize
-from kvctl.text.wrap import wrap_command
 from kvctl_node.protocol.link_fault import LinkFault
 
 SIDES_SHOWN_MAX = 8
@@ -65,16 +65,15 @@ class PartitionDialog(Dialog[Sequence[str]]):
     ]
 
     def __init__(
-        self, view: Callable[[], ClusterView], node: str = "", *, cluster: str = ""
+        self, view: Callable[[], ClusterView], node: str = "", *, shell: ShellCommands
     ) -> None:
         """Create the dialog with the cursor on `node`. It suggests a split unless links are cut.
 
-        `view` returns the cluster's current state. `cluster` is the cluster name to show in the
-        command, or "".
+        `view` returns the cluster's current state.
         """
         super().__init__()
         self._view = view
-        self._cluster = cluster
+        self._shell = shell
         names = tuple(view().nodes)
         self.pane = PlanPane()
         plan = suggested_plan(names, view().data_centers)
@@ -146,7 +145,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
         outlook = availability.predict_availability(view, faults=planned)
         if outlook is None:
             return [Text("waiting for the ring topology", DIM)]
-        command = wrap_command(self.pane.plan.command(), self._cluster, width=COMMAND_WIDTH)
+        command = self._shell.label_rows(self.pane.plan.command(), width=COMMAND_WIDTH)
         placeholder = "no additional links would be cut" if view.faults else "no links would be cut"
         lines = [Text(row, "bold") for row in command or [placeholder]]
         losses = [Text(line, BAD) for line in availability.describe_lost_quorums(outlook)]

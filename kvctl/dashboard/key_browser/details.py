@@ -13,6 +13,7 @@ from kvctl.analysis.key_history import history_entries
 from kvctl.analysis.typed_values import explain_parts
 from kvctl.client import GetResult, Version
 from kvctl.dashboard.key_browser.requests import KeyDetails
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN, condition_style
 from kvctl.schemas.cluster import PlaceDocument
 from kvctl.text.dots import format_dot
@@ -29,7 +30,7 @@ _DAY_S = 86_400
 
 
 def describe_key(
-    details: KeyDetails, conditions: Mapping[str, Condition], now_ms: int
+    details: KeyDetails, conditions: Mapping[str, Condition], now_ms: int, shell: ShellCommands
 ) -> Iterator[Text]:
     """Yield the lines that describe a key. `conditions` holds the state of each node."""
     result = details.result
@@ -40,7 +41,7 @@ def describe_key(
     elif not result.found:
         yield _field("Value", Text("not found", DIM))
     else:
-        yield from _versions(result, now_ms, has_clock=details.has_clock)
+        yield from _versions(result, now_ms, shell, has_clock=details.has_clock)
     if details.events is not None:
         yield Text()
         yield from _history(details.events)
@@ -69,7 +70,9 @@ def _replicas(place: PlaceDocument, conditions: Mapping[str, Condition]) -> Text
     return _field("Replicas", Text(", ").join(nodes).append(note, DIM))
 
 
-def _versions(result: GetResult, now_ms: int, *, has_clock: bool) -> Iterator[Text]:
+def _versions(
+    result: GetResult, now_ms: int, shell: ShellCommands, *, has_clock: bool
+) -> Iterator[Text]:
     siblings = result.siblings
     if result.revision:
         has_clock = False
@@ -97,7 +100,8 @@ def _versions(result: GetResult, now_ms: int, *, has_clock: bool) -> Iterator[Te
             text = sibling.value[:VALUE_BYTES_MAX].decode("utf-8", "backslashreplace")
             yield from (Text(f"  {line}") for line in text.split("\n"))
             if len(sibling.value) > VALUE_BYTES_MAX:
-                yield Text("  (truncated; run `kvctl get KEY` for the complete value)", DIM)
+                note = shell.advice("truncated; run `kvctl get KEY` for the complete value")
+                yield Text(f"  ({note})", DIM)
 
 
 def _summarize(version: Version, *, has_clock: bool) -> str:

@@ -38,6 +38,8 @@ from kvctl.dashboard.key_browser.requests import (
     parse_ttl_field,
 )
 from kvctl.dashboard.screens import Dialog, is_typing
+from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.dashboard.widgets.advice_text import AdviceText
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.key_hints import key_hints
@@ -106,15 +108,14 @@ class KeyBrowser(Dialog[BrowserPosition]):
         monitor: FeedMonitor,
         *,
         read_only: bool,
-        cluster: str,
+        shell: ShellCommands,
         position: BrowserPosition | None = None,
     ) -> None:
-        """Create the browser. `cluster` is the cluster name to show in commands, or ""."""
         super().__init__()
         self._store = store
         self._monitor = monitor
         self._read_only = read_only
-        self._cluster = cluster
+        self._shell = shell
         self._thread = ThreadPoolExecutor(1, "key-browser")
         self._task_lock = asyncio.Lock()
         self._is_ready = asyncio.Event()
@@ -132,7 +133,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
         self._text = WrappedText(id="key-text")
         self._details_pane = VerticalScroll(self._text, id="key-details")
         self._title_line, self._hints = TextPane(id="key-title"), WrappedText(id="key-hints")
-        self._status = WrappedText(id="key-status")
+        self._status = AdviceText(id="key-status")
         self._label = WrappedText()
         self._field = TextField(compact=True)
         self._prompt = Horizontal(self._label, self._field, id="key-prompt")
@@ -194,8 +195,8 @@ class KeyBrowser(Dialog[BrowserPosition]):
             TYPED_COLUMNS if has_types else COLUMNS, rows, "no keys found" if self._page else ""
         )
         if self._details is not None:
-            lines = describe_key(self._details, node_conditions(self._monitor.view), now_ms)
-            self._text.show(*lines)
+            conditions = node_conditions(self._monitor.view)
+            self._text.show(*describe_key(self._details, conditions, now_ms, self._shell))
 
     def _title(self) -> Text:
         if self._details is not None:
@@ -209,6 +210,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
         return title
 
     def _report(self, message: str = "", style: str = "", hint: str = "") -> None:
+        hint = self._shell.advice(hint)
         self._status.show(Text.assemble((message, style), (f"  {hint}" if hint else "", DIM)))
 
     # ------------------------------------------------------------ requests
@@ -338,7 +340,7 @@ class KeyBrowser(Dialog[BrowserPosition]):
 
     async def _confirm(self, command: tuple[str, ...], question: str, seen: GetResult) -> bool:
         lines = [question, *(f"  {_summary(version)}" for version in seen.siblings)]
-        return await self._show(ConfirmDialog(command, lines, cluster=self._cluster))
+        return await self._show(ConfirmDialog(command, lines, shell=self._shell))
 
     async def _write(
         self, seen: GetResult, value: bytes | None, ttl_s: float | None = None

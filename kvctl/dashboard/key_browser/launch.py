@@ -52,7 +52,7 @@ class BrowserLauncher:
             KeyStore(self._open_engine),
             self._monitor,
             read_only=self._read_only,
-            cluster=self._status.cluster_option,
+            shell=self._status.shell,
             position=position,
         )
         self._app.push_screen(browser, self._inspect)

@@ -43,6 +43,8 @@ class Explanation(NamedTuple):
     sentences: tuple[str, ...]
     has_advice: bool = False
     """Whether the sentences recommend keys or commands, and contain no stored data."""
+    has_shell_advice: bool = False
+    """Whether the sentences may recommend a `kvctl` command, and contain no stored data."""
 
 
 # ---------------------------------------------------------------- node outages
@@ -186,6 +188,7 @@ def explain_versions(view: ClusterView) -> Explanation | None:
             "After a kvctl upgrade, each node keeps running the old version until it is restarted.",
             "Run `kvctl restart --all --rolling` to restart the nodes one at a time.",
         ),
+        has_shell_advice=True,
     )
 
 
@@ -212,7 +215,9 @@ def explain_quorum(quorum: QuorumConfig) -> Explanation:
     ]
     if isinstance(quorum, MultiDcQuorum) and quorum.level in _LEVELS:
         sentences = [_LEVELS[quorum.level], "Run `kvctl config explain` for details."]
-    return Explanation(f"What do N={n}, R={r} and W={w} mean?", tuple(sentences))
+    return Explanation(
+        f"What do N={n}, R={r} and W={w} mean?", tuple(sentences), has_shell_advice=True
+    )
 
 
 # ---------------------------------------------------------------- vector clocks

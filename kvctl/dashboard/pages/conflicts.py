@@ -27,6 +27,7 @@ from kvctl.dashboard.model.sibling_clocks import (
 )
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.status_messages import RUN_IN_SHELL
 from kvctl.dashboard.widgets.activity_pane import ActivityPane
 from kvctl.dashboard.widgets.conflict_guide import introduction_lines, resolution_lines
 from kvctl.dashboard.widgets.divergent_text import (
@@ -421,9 +422,8 @@ class ConflictsPage(Page):
             return
         if not all(version.is_complete_text for version in conflict.versions):
             words = command_arguments("resolve", [conflict.key], ["--merge", "CMD"])
-            hint = "run this command in a shell"
             self.show_message(
-                "cannot edit this key: a sibling is too long or is not text", hint, words
+                "cannot edit this key: a sibling is too long or is not text", RUN_IN_SHELL, words
             )
             return
 

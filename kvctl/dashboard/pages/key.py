@@ -266,7 +266,7 @@ class KeyPage(Page):
         elif history is None:
             empty = "the history has not been read yet"
         notes = list(_notes(self._copies)) if self._copies else []
-        self.query_one(HistoryPane).paint(history or KeyHistory(), notes, empty)
+        self.query_one(HistoryPane).paint(history or KeyHistory(), notes, empty, context.shell)
 
 
 def _observed_groups(

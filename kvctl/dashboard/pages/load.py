@@ -170,7 +170,7 @@ class LoadPage(Page):
             report = None  # The demo is not about autoscaling.
         pane.display = report is not None
         if report is not None:
-            pane.show(*autoscale_lines(report, len(context.view.nodes)), layout=True)
+            pane.show(*autoscale_lines(report, len(context.view.nodes), context.shell), layout=True)
         chart = self.query_one("#load-chart", TextPane)
         lines = chart_lines(context, history, *chart.size)
         chart.show(*lines)

@@ -15,6 +15,7 @@ from kvctl.dashboard.model.log_repeats import LogEntry, Repeats, collapse_repeat
 from kvctl.dashboard.node_queries import LOG_LINES_MAX, LogLine
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.advice_text import AdviceText
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, TIMES, WARN, node_color
 from kvctl.dashboard.widgets.key_hints import Key
@@ -82,7 +83,7 @@ class LogsPage(Page):
     def compose(self) -> ComposeResult:
         yield TextPane(id="log-nodes")
         yield panel("log", TailTable(id="log-lines"))
-        yield WrappedText(id="log-line")
+        yield AdviceText(id="log-line")
 
     # ------------------------------------------------------------ lookup and selection
 
@@ -149,7 +150,7 @@ class LogsPage(Page):
         if inputs != self._row_inputs:
             self._row_inputs = inputs
             runs = self._matching_runs(context)
-            self._texts = {run.first.key: _full_text(run) for run in runs}
+            self._texts = {run.first.key: _full_text(context, run) for run in runs}
             self.table.show(
                 COLUMNS,
                 [_row(context, run) for run in runs],
@@ -211,10 +212,11 @@ def _format_time(entry: LogEntry) -> str:
     return "" if entry.at_ms is None else format_local_time(entry.at_ms)
 
 
-def _full_text(run: Repeats) -> str:
+def _full_text(context: RenderContext, run: Repeats) -> str:
+    text = context.shell.advice(run.last.text)
     if run.total == 1:
-        return run.last.text
-    return f"{run.last.text}  (the last of {run.total} since {_format_time(run.first)[:8]})"
+        return text
+    return f"{text}  (the last of {run.total} since {_format_time(run.first)[:8]})"
 
 
 def _row(context: RenderContext, run: Repeats) -> Row:
@@ -225,7 +227,7 @@ def _row(context: RenderContext, run: Repeats) -> Row:
             Cell(_format_time(entry), DIM),
             Cell(entry.node, node_color(context.node_indexes.get(entry.node, 0))),
             Cell(f"{TIMES}{run.total}" if run.total > 1 else "", "bold"),
-            Cell(entry.message, _STYLES[entry.severity]),
+            Cell(context.shell.advice(entry.message), _STYLES[entry.severity]),
         ),
-        full_text=f"{entry.node} {_full_text(run)}",
+        full_text=f"{entry.node} {_full_text(context, run)}",
     )

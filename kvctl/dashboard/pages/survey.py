@@ -21,6 +21,7 @@ from kvctl.dashboard.model.surveyed_view import SurveyedView
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets import survey_rows as rows
 from kvctl.dashboard.widgets.fault_pane import FaultPane
 from kvctl.dashboard.widgets.fixed_table import Column, FixedTable, Row
@@ -97,7 +98,7 @@ class SurveyOverviewPage(_ManualHelp, OverviewPage):
         self.show_gossip(partial(rows.gossip_table, context, view))
         hints = self.query_one("#pending-hints", FixedTable)
         SurveyHintsPage.fill(hints, context)
-        caveat, lines = self.query_one("#caveat", WrappedText), _caveats(view)
+        caveat, lines = self.query_one("#caveat", WrappedText), _caveats(view, context.shell)
         caveat.display = bool(lines)
         caveat.show(*lines)
         hints.set_class(self.lay_out(context) > SUMMARY_LINES, "panel")
@@ -125,14 +126,15 @@ class SurveyOverviewPage(_ManualHelp, OverviewPage):
         )
 
 
-def _caveats(view: SurveyedView) -> list[Text]:
+def _caveats(view: SurveyedView, shell: ShellCommands) -> list[Text]:
     """Return the lines about the ring and the unavailable keyspaces."""
     survey = view.surveys[-1]
     outages = (survey.status.unavailable or ()) if survey.ring else ()
     lines = [Text(describe_unavailable(outage), BAD) for outage in outages]
     if len(lines) > OUTAGE_LINES_MAX:
         more = len(lines) - OUTAGE_LINES_MAX + 1
-        lines[-more:] = [Text(f"{more} more keyspaces are unavailable; see `kvctl status`", BAD)]
+        summary = shell.advice(f"{more} more keyspaces are unavailable; see `kvctl status`")
+        lines[-more:] = [Text(summary, BAD)]
     return [*lines, *([Text(survey.caveat)] if survey.caveat else [])]
 
 

@@ -6,6 +6,7 @@ from rich.text import Text
 
 from kvctl.analysis.cluster_view.observation import AutoscaleReport
 from kvctl.cluster.state.autoscale import AutoscaleDocument
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, EMPTY, FULL, OK, SEPARATOR, WARN
 from kvctl.dashboard.widgets.node_rows import format_age
 from kvctl.text.plural import pluralize
@@ -13,11 +14,13 @@ from kvctl.text.plural import pluralize
 GAUGE_WIDTH = 25
 
 
-def autoscale_lines(report: AutoscaleReport, node_count: int) -> list[Text]:
+def autoscale_lines(report: AutoscaleReport, node_count: int, shell: ShellCommands) -> list[Text]:
     """Describe the autoscaler in at most four lines."""
     status = report.status
     if status is None:
-        return [Text("autoscaling is off; run `kvctl autoscale on` to enable it", DIM)]
+        return [
+            Text(shell.advice("autoscaling is off; run `kvctl autoscale on` to enable it"), DIM)
+        ]
     summary = Text.assemble(
         "autoscaling is ",
         ("on", f"bold {OK}"),
@@ -25,14 +28,15 @@ def autoscale_lines(report: AutoscaleReport, node_count: int) -> list[Text]:
         f": {pluralize(node_count, 'node')}, min {status.min}, max {status.max}",
     )
     if not status.running:
-        return [summary, Text("the autoscaler is not running; run `kvctl up` to restart it", BAD)]
+        problem = shell.advice("the autoscaler is not running; run `kvctl up` to restart it")
+        return [summary, Text(problem, BAD)]
     if status.age_ms is None:
         return [summary, Text("the autoscaler has not sampled the load yet", DIM)]
     summary.append(f"; sampled {format_age(max(0, status.age_ms))} ago", DIM)
     # An autoscaler of release 0.7.0 does not report its next step.
     lines = [summary, _gauge(status), Text.assemble(("next ", DIM), status.next_step or "unknown")]
     if status.blocked:
-        lines.append(Text(f"blocked: {'; '.join(status.blocked)}", WARN))
+        lines.append(Text(shell.advice(f"blocked: {'; '.join(status.blocked)}"), WARN))
     return lines
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from rich.console import Console
+from rich.console import Console, OverflowMethod
 from rich.text import Text
 from textual.containers import Container
 
@@ -19,6 +19,8 @@ from kvctl.cli.render.faults import format_effect, format_links
 from kvctl.dashboard.model.fault_summary import common_endpoints, endpoints, partition_groups
 from kvctl.dashboard.model.outages import outage
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.dashboard.widgets.advice_text import wrap_advice
 from kvctl.dashboard.widgets.glyphs import ALARM, DIM, PARTITIONED, WARN, side_color
 from kvctl.dashboard.widgets.key_hints import clickable
 from kvctl.dashboard.widgets.node_rows import format_age, format_onset
@@ -72,8 +74,8 @@ def _losses(context: RenderContext) -> Iterator[FaultEntry]:
             if loss := warning.loss:
                 nodes.setdefault(loss, []).append(name)
     for loss, names in nodes.items():
-        subject = format_names(names)
-        yield FaultEntry(subject, "", Text(loss), key=_DOCTOR, command=_DOCTOR, style=ALARM)
+        subject, text = format_names(names), Text(context.shell.advice(loss))
+        yield FaultEntry(subject, "", text, key=_DOCTOR, command=_DOCTOR, style=ALARM)
 
 
 def _outages(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]:
@@ -82,7 +84,8 @@ def _outages(context: RenderContext, selected_node: str) -> Iterator[FaultEntry]
             age = format_onset(outage_onset(context.view, name), context.now_ms)
             command = f":{found.verb} {name}" if found.verb else ""
             key, verb = (found.key, found.verb) if name == selected_node else (command, "")
-            yield FaultEntry(name, age, Text(found.reason), key, verb, command, ALARM)
+            reason = Text(context.shell.advice(found.reason))
+            yield FaultEntry(name, age, reason, key, verb, command, ALARM)
 
 
 def _warnings(context: RenderContext) -> Iterator[FaultEntry]:
@@ -94,7 +97,7 @@ def _warnings(context: RenderContext) -> Iterator[FaultEntry]:
             continue
         is_routine = name in view.nodes and view.nodes[name].snapshot.state in ROUTINE_STATES
         for warning in warnings:
-            if text := warning.text_without_loss:
+            if text := context.shell.advice(warning.text_without_loss):
                 nodes.setdefault((text, is_routine, warning.is_minor), []).append(name)
     for (text, is_routine, is_minor), names in nodes.items():
         style = f"bold {WARN}" if is_routine or is_minor else ALARM
@@ -152,13 +155,16 @@ def _entry_lines(entry: FaultEntry, indent: int, width: int, console: Console) -
     start = escape_line(Text.assemble((entry.subject, entry.style)))
     start.append(f"{entry.age}  ".rjust(indent - start.cell_len))
     room = max(1, width - start.cell_len - remedy.cell_len)
-    text = escape_line(entry.description)
-    first, *rest = text.wrap(console, room, overflow="ellipsis" if text.no_wrap else "fold")
+    overflow: OverflowMethod = "ellipsis" if entry.description.no_wrap else "fold"
+    rows = wrap_advice(entry.description, room)
+    first, *rest = (part for row in rows for part in row.wrap(console, room, overflow=overflow))
     first.truncate(room, pad=True)
     return [start + first + remedy, *(Text(" " * start.cell_len) + line for line in rest)]
 
 
-def fault_lines(entries: list[FaultEntry], width: int, height: int, console: Console) -> list[Text]:
+def fault_lines(
+    entries: list[FaultEntry], width: int, height: int, console: Console, shell: ShellCommands
+) -> list[Text]:
     """Lay out the entries that fit in `height` lines, and at least the first one."""
     indent = max(len(entry.subject) for entry in entries) + _AGE_WIDTH + 3
     lines: list[Text] = []
@@ -167,7 +173,8 @@ def fault_lines(entries: list[FaultEntry], width: int, height: int, console: Con
         reserved = 1 if index + 1 < len(entries) else 0  # for the line that counts the rest
         if index > 0 and len(lines) + len(block) + reserved > height:
             hidden = format_names(entry.subject for entry in entries[index:] if entry.subject)
-            return [*lines, Text(f"and {len(entries) - index} more in `kvctl status`: {hidden}")]
+            source = shell.advice(" in `kvctl status`")
+            return [*lines, Text(f"and {len(entries) - index} more{source}: {hidden}")]
         lines += block
     return lines
 
@@ -191,6 +198,6 @@ class FaultPane(TextPane):
         width = size.width or self.query_ancestor(Container).outer_size.width
         if context.read_only:
             entries = [item if item.key == _DOCTOR else item._replace(key="") for item in entries]
-        lines = fault_lines(entries, width, height, self.app.console)
+        lines = fault_lines(entries, width, height, self.app.console, context.shell)
         self.show(*lines, layout=len(lines) != size.height)
         return len(lines)

@@ -12,8 +12,10 @@ from textual.containers import VerticalScroll
 
 from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.dashboard.key_reports import KeyHistory
+from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.dashboard.widgets.advice_text import wrap_advice
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
-from kvctl.dashboard.widgets.wrapped_text import WrappedText, escape_line, last_size
+from kvctl.dashboard.widgets.wrapped_text import WrappedText, last_size
 
 ENTRIES_MAX = 100
 _TIME_WIDTH = len("12:00:07  ")
@@ -37,7 +39,9 @@ class HistoryPane(VerticalScroll):
     def compose(self) -> ComposeResult:
         yield self._text
 
-    def paint(self, history: KeyHistory, now: Sequence[str], empty: str) -> None:
+    def paint(
+        self, history: KeyHistory, now: Sequence[str], empty: str, shell: ShellCommands
+    ) -> None:
         """Show `history`, or the text `empty` if it has no entries, and then the notes in `now`.
 
         In a full pane, each new entry would remove the oldest one and so move the text. New entries
@@ -53,14 +57,15 @@ class HistoryPane(VerticalScroll):
         self._history, self._painted = history, (history, now, empty, width, is_held)
         lines = [Text(f"The history can be incomplete: {note}.", DIM) for note in history.notes]
         if (omitted := len(history.entries) - ENTRIES_MAX) > 0:
-            lines.append(Text(f"Run `kvctl why KEY` for the {omitted:,} earlier entries.", DIM))
+            advice = shell.advice(f"Run `kvctl why KEY` for the {omitted:,} earlier entries.")
+            lines.append(Text(advice or f"{omitted:,} earlier entries are not shown.", DIM))
         for at_ms, facts in history.entries[-ENTRIES_MAX:]:
             when = format_local_time(at_ms).partition(".")[0]
             lines += self._entry(when, Text(facts.replace("\n", " ")), width)
         if not history.entries:
             lines.append(Text(empty, DIM))
         for note in now:
-            lines += self._entry("now", Text(note, WARN), width)
+            lines += self._entry("now", Text(shell.advice(note), WARN), width)
         self._text.show(*lines)
         if is_held:
             self.border_title = "history (scroll to the end for newer entries)"
@@ -71,7 +76,10 @@ class HistoryPane(VerticalScroll):
 
     def _entry(self, when: str, text: Text, width: int) -> Iterator[Text]:
         room = max(1, width - _TIME_WIDTH - 1)
-        for index, line in enumerate(escape_line(text).wrap(self.app.console, room)):
+        rows = (
+            part for row in wrap_advice(text, room) for part in row.wrap(self.app.console, room)
+        )
+        for index, line in enumerate(rows):
             line.rstrip()
             yield Text.assemble((("" if index else when).ljust(_TIME_WIDTH), DIM), line)
 

@@ -14,7 +14,8 @@ import time
 from rich.text import Text
 from textual.timer import Timer
 
-from kvctl.dashboard.widgets.glyphs import DIM, OK
+from kvctl.dashboard.widgets.advice_text import wrap_advice
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
 from kvctl.dashboard.widgets.key_hints import link_advice
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.width import cell_width, stabilize_width
@@ -139,4 +140,8 @@ def status_lines(message: str, style: str, hint: str, command: str, *, width: in
     details = Text(_GAP).join(parts)
     if parts and cell_width(details.plain) <= width:
         parts = [details]
-    return [Text(message, style), *parts]
+    elif advice:
+        parts[-1:] = wrap_advice(advice, width)
+    # Only an error's message can contain advice. Any other may end with a stored value.
+    first = Text(message, style)
+    return [*(wrap_advice(first, width) if style == BAD else [first]), *parts]

@@ -28,6 +28,7 @@ from kvctl.dashboard.actions.commands import COMMANDS, resolve_command
 from kvctl.dashboard.command_line import SHELL_ONLY_COMMANDS, parse_command
 from kvctl.dashboard.model.partition_plan import connected_plan
 from kvctl.dashboard.pages import PAGES
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.text.command_hints import command_line
 from kvctl.text.shell_split import split_command_line
 from kvctl.text.width import cell_width
@@ -272,7 +273,7 @@ def test_displayed_commands_are_never_truncated_and_keep_the_cluster_option() ->
             await dashboard.until(lambda notice=notice: notice in dashboard.notice)
             is_complete = f"[kvctl put {'k' * length} {'v' * length}]" in dashboard.lines
             assert is_complete == ("kvctl put" in dashboard.text) == (length == 30)
-        dashboard.app.status.cluster_option = "demo"
+        dashboard.app.status.shell = ShellCommands("demo")
         await dashboard.play(("P", ("pause", "n1"), "[kvctl -c demo pause n1]"))
         await dashboard.press("X", "h")
         assert "kvctl -c demo partition n1,n2 n3,n4,n5" in dashboard.text

@@ -1,4 +1,4 @@
-"""Search the dashboard and the lab for crashes and cut numbers.
+"""Search the dashboard and the lab for crashes, cut numbers and unsafe commands.
 
     python -m tests.dashboard.search --start 5000 --seeds 20 --steps 200
     python -m tests.dashboard.search --target live --sweep markup absent

@@ -42,8 +42,13 @@ _LAB_COMMANDS = (
 )
 _LIVE_COMMANDS = (
     *("link NODE>NODE --delay TIME", "isolate NODE --for TIME", "clock NODE --skew TIME"),
-    *("disk NODE --full", "handoff", "doctor", "logs NODE"),
+    *("disk NODE --full", "handoff", "doctor", "logs NODE", "reset"),
 )
+_SHELL_COMMANDS = (
+    *("reset --purge", "down --purge", "node rm NODE --lost", "del --prefix KEY", "put KEY -"),
+    *("down -c default", "doctor --fix", "update KEY --exec VALUE", "why"),
+)
+"""Commands that the dashboard refuses, usually with the advice to run them in a shell."""
 
 
 def choose_case(target: str, seed: int, start: str = "") -> Case:
@@ -113,8 +118,8 @@ class Explorer:
 
     def _command_line(self) -> str:
         others = _LAB_COMMANDS if isinstance(self._app, LabApp) else _LIVE_COMMANDS
-        group = self._random.choice((_DATA_COMMANDS, _DATA_COMMANDS, _FAULT_COMMANDS, others))
-        line = self._random.choice(group)
+        groups = (_DATA_COMMANDS, _DATA_COMMANDS, _FAULT_COMMANDS, _SHELL_COMMANDS, others)
+        line = self._random.choice(self._random.choice(groups))
         return " ".join(self._fill(word) for word in line.split())
 
     def _fill(self, word: str) -> str:

@@ -22,7 +22,14 @@ from tests.dashboard.dashboard_pilot import Dashboard, run_app
 from tests.dashboard.pages.hostile_text import misrendered_lines
 from tests.dashboard.search.cut_numbers import cut_numbers
 from tests.dashboard.search.sample_keys import SAMPLES_BY_NAME
-from tests.dashboard.search.targets import SIMULATED_TARGETS, STARTS, TARGETS
+from tests.dashboard.search.targets import (
+    CLUSTER,
+    PERSISTENT_TARGETS,
+    SIMULATED_TARGETS,
+    STARTS,
+    TARGETS,
+)
+from tests.dashboard.search.unsafe_commands import unsafe_commands
 
 BACKGROUND_WAIT_S = 0.3
 """How long a step waits for a real cluster. Slower work overlaps with the following steps."""
@@ -118,6 +125,7 @@ class Session:
     def __init__(self, dashboard: Dashboard, case: Case) -> None:
         self._dashboard = dashboard
         self._is_real = case.target not in SIMULATED_TARGETS
+        self._cluster = CLUSTER if case.target in PERSISTENT_TARGETS else None
         self._lookup: asyncio.Future[None] | None = None
 
     async def take(self, step: Step) -> None:
@@ -145,6 +153,8 @@ class Session:
         assert not misrendered, misrendered
         cut = cut_numbers(dashboard.app.screen)
         assert not cut, f"numbers are cut: {cut}\n{dashboard.text}"
+        unsafe = unsafe_commands(dashboard.lines, self._cluster)
+        assert not unsafe, f"commands would reach another cluster: {unsafe}\n{dashboard.text}"
 
     async def _look_up(self) -> None:
         """Run the page's lookup, and give it and any action some time to finish."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import NamedTuple
 from unittest import mock
 
@@ -26,6 +28,8 @@ from tests.dashboard.search.sample_keys import (
     write_sample,
 )
 
+CLUSTER = "stage"
+"""The name of a persistent cluster. A shell would not select it by default."""
 JOIN_ROUNDS = 10
 """The simulated seconds in which a node finishes joining."""
 
@@ -114,14 +118,31 @@ def replay(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
 
 @contextmanager
 def live(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
-    with _running(start, linearizable=[LINEARIZABLE_PREFIX]) as cluster:
+    with _persistent(start, linearizable=[LINEARIZABLE_PREFIX]) as cluster:
         yield _prepare(cluster, start, samples)
 
 
 @contextmanager
 def cassandra(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
-    with _running(start, engine="cassandra", timeout_s=300) as cluster:
+    with _persistent(start, engine="cassandra", timeout_s=300) as cluster:
         yield _prepare(cluster, start, samples)
+
+
+@contextmanager
+def temporary(start: Start, samples: Sequence[SampleKey]) -> Iterator[KvctlApp]:
+    """Show a cluster like that of a demo, which has a home directory of its own."""
+    with _running(start, linearizable=[LINEARIZABLE_PREFIX]) as cluster:
+        yield _prepare(cluster, start, samples)
+
+
+@contextmanager
+def _persistent(start: Start, **options: object) -> Iterator[Cluster]:
+    with TemporaryDirectory() as home:
+        try:
+            with _running(start, name=CLUSTER, home=Path(home), **options) as cluster:
+                yield cluster
+        finally:
+            Cluster(name=CLUSTER, home=Path(home)).down(purge=True)
 
 
 @contextmanager
@@ -151,6 +172,14 @@ def _prepare(cluster: Cluster, start: Start, samples: Sequence[SampleKey]) -> Kv
     return create_live_app(cluster.name, paints_per_s=0)
 
 
-TARGETS: dict[str, Target] = {"lab": lab, "replay": replay, "live": live, "cassandra": cassandra}
+TARGETS: dict[str, Target] = {
+    "lab": lab,
+    "replay": replay,
+    "live": live,
+    "temporary": temporary,
+    "cassandra": cassandra,
+}
 SIMULATED_TARGETS = ("lab", "replay")
 """The targets on which the same steps always have the same result."""
+PERSISTENT_TARGETS = ("live", "cassandra")
+"""The targets whose cluster a shell can reach, with `-c CLUSTER`."""

@@ -27,7 +27,7 @@ def test_explorer(target: str, start: str) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("target", ["lab", "replay", "live", "cassandra"])
+@pytest.mark.parametrize("target", ["lab", "replay", "live", "temporary", "cassandra"])
 def test_explorer_with_a_fresh_seed(target: str) -> None:
     seed, start = secrets.randbelow(10**9), ""
     if target == "cassandra":

@@ -1,0 +1,95 @@
+"""The `kvctl` commands that the dashboard displays, each of which must be safe to copy.
+
+A command is pasted into another shell, whose `KVCTL_CLUSTER` is unknown, so it always names its
+cluster. `-c` comes before the command's name. A command that is cut or wrapped therefore either
+selects the right cluster or does not run.
+
+No `-c` can select a simulated, recorded or temporary cluster. A command for one of these would
+reach the user's own cluster, so none is displayed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, QUOTED, cluster_arguments, command_line
+from kvctl.text.escaping import shell_join
+from kvctl.text.wrap import wrap_command
+
+CODE_SPAN = rf"`(?:{QUOTED}|[^`])*+`"
+"""Pattern for text in backticks. A quoted key in it may contain more backticks."""
+_STANDALONE_COMMANDS = (CLUSTERLESS_COMMANDS | {"lab"}) - {"doctor"}
+"""The commands that touch no existing cluster. `doctor` examines all of them."""
+
+# Each pattern also matches quoted strings, in order to skip a key that looks like a command.
+_SPAN = re.compile(rf"{QUOTED}|(?P<code>{CODE_SPAN})")
+_INVOCATION = re.compile(
+    rf"{QUOTED}|(?:(?<=`)|(?<=[&|] ))kvctl (?=(?P<name>-c|[a-z]+)\b(?! --target ))"
+)
+_MENTION = re.compile(rf"{QUOTED}|(?P<lead>\b(?<!killed )(?:by|because|cannot use) `)kvctl ")
+_CLAUSE = re.compile(rf" \(see {CODE_SPAN}\)|(?:; )?(?:{QUOTED}|{CODE_SPAN}|(?!; | \(see `).)+|.")
+_CAUSE_OF_DEATH = "`kvctl kill`"
+"""How `kvctl status` explains a dead node. Without a node's name, this command does not run."""
+
+
+class ShellCommands(NamedTuple):
+    """Writes commands so that they act on the cluster on display, or not at all."""
+
+    cluster: str | None = ""
+    """The value of `-c`, "" to omit that option, or None if no shell can reach the cluster."""
+
+    @property
+    def can_reach_cluster(self) -> bool:
+        return self.cluster is not None
+
+    def command(self, words: Sequence[str]) -> str:
+        """Return the shell command with these `kvctl` arguments, or "" if there is none."""
+        return "" if self.cluster is None else command_line(words, self.cluster)
+
+    def label(self, words: Sequence[str]) -> str:
+        """Return the command that names an action in a menu, for a shell or else for the prompt."""
+        return self.command(words) or command_line(words).replace("kvctl ", ":", 1)
+
+    def label_rows(self, words: Sequence[str], *, width: int) -> list[str]:
+        """Return `label`, with line continuations if it is a shell command wider than `width`."""
+        if self.cluster is not None:
+            return wrap_command(words, self.cluster, width=width)
+        label = self.label(words)
+        return [label] if label else []
+
+    def advice(self, text: str) -> str:
+        """Add `-c` to each command in backticks, or else drop the clause that recommends it.
+
+        A command that is only mentioned, as in "paused by", loses the word `kvctl` instead. Any
+        stored data in `text` must be quoted.
+        """
+        if "kvctl " not in text or self.cluster == "":
+            return text
+        text = _MENTION.sub(lambda match: match["lead"] or match[0], text)
+        if self.cluster is None:
+            clauses = (clause for clause in _CLAUSE.findall(text) if not _needs_cluster(clause))
+            return "".join(clauses).removeprefix("; ")
+        prefix = shell_join("kvctl", *cluster_arguments(self.cluster))
+
+        def add_option(invocation: re.Match[str]) -> str:
+            is_complete = invocation["name"] in (None, "-c", "doctor", *_STANDALONE_COMMANDS)
+            return invocation[0] if is_complete else f"{prefix} "
+
+        def rewrite(span: re.Match[str]) -> str:
+            return _INVOCATION.sub(add_option, span[0]) if _is_runnable(span) else span[0]
+
+        return _SPAN.sub(rewrite, text)
+
+
+def _is_runnable(span: re.Match[str]) -> bool:
+    return span["code"] not in (None, _CAUSE_OF_DEATH)
+
+
+def _needs_cluster(text: str) -> bool:
+    return any(
+        invocation["name"] not in (None, *_STANDALONE_COMMANDS)
+        for span in filter(_is_runnable, _SPAN.finditer(text))
+        for invocation in _INVOCATION.finditer(span[0])
+    )

@@ -1,0 +1,34 @@
+"""The commands that each kind of dashboard displays, and the check that judges them."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.dashboard.search.session import Case, check, replay_steps
+from tests.dashboard.search.unsafe_commands import unsafe_commands
+
+
+@pytest.mark.parametrize(
+    ("row", "cluster", "is_safe"),
+    [
+        ("killed n1  [kvctl -c stage kill n1]", "stage", True),
+        ("kvctl did not start this cluster", None, True),
+        ("run `kvctl reset --purge` in a shell", "stage", False),
+        ("run `kvctl -c stage down -c default` in a shell", "stage", False),
+        ("run `kvctl doctor --fix`", None, False),
+        ("│ kvctl -c default kill n1 │", None, False),
+    ],
+)
+def test_the_check_accepts_only_the_cluster_on_display(row, cluster, is_safe) -> None:
+    assert (not unsafe_commands([row], cluster)) == is_safe
+
+
+@pytest.mark.slow
+@pytest.mark.sample("replay", ci=("lab", "live", "temporary"))
+@pytest.mark.parametrize("target", ["lab", "replay", "live", "temporary"])
+def test_no_advice_reaches_another_cluster(target: str) -> None:
+    lines = ("reset --purge", "down --purge", "down -c default", "node rm n1 --lost", "node rm n1")
+    steps = [("prompt", "colon", line) for line in (*lines, "doctor", "overview")]
+    keys = ("enter", "escape", "X", "escape", "L", "escape", "down", "K", "escape", "8")
+    steps += [("press", key) for key in keys]
+    check(replay_steps(Case(target, "dead-nodes", ("plain",)), steps))

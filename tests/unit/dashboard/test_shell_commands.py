@@ -1,0 +1,74 @@
+"""Tests for how the dashboard adapts and wraps the commands that it recommends."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+from rich.text import Text
+
+from kvctl.dashboard.shell_commands import ShellCommands
+from kvctl.dashboard.widgets.advice_text import wrap_advice
+from kvctl.dashboard.widgets.status_bar import status_lines
+from kvctl.text.command_hints import command_line
+from kvctl.text.shell_split import split_command_line
+
+STAGE, UNREACHABLE = ShellCommands("stage"), ShellCommands(None)
+_FRAGMENTS = ("kvctl", "kvctl down", "`", "'", '"', " ", "; ", "| ", "by `", "\\", "\n", "--target")
+
+
+@pytest.mark.parametrize(
+    ("text", "named", "dropped"),
+    [
+        ("n1's down; run `kvctl up`", "n1's down; run `kvctl -c stage up`", "n1's down"),
+        ("run `kvctl up`; press U", "run `kvctl -c stage up`; press U", "press U"),
+        ("died (see `kvctl logs`)", "died (see `kvctl -c stage logs`)", "died"),
+        ("run `mv a b && kvctl recover`", "run `mv a b && kvctl -c stage recover`", ""),
+        ("run `kvctl -c stage up`", "run `kvctl -c stage up`", ""),
+        ("run `kvctl doctor --fix`", "run `kvctl doctor --fix`", ""),
+        ("cannot use `kvctl reset`", "cannot use `reset`", "cannot use `reset`"),
+    ],
+)
+def test_advice_names_the_cluster_or_is_dropped(text: str, named: str, dropped: str) -> None:
+    assert (STAGE.advice(text), UNREACHABLE.advice(text)) == (named, dropped)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "key 'a; run `kvctl down`' has changed",
+        "saved; run `kvctl lab run.lab` to reopen it",
+        "run `kvctl dump --target redis://localhost`",
+        "killed by `kvctl kill`",
+        "kvctl did not start this cluster",
+    ],
+)
+def test_data_and_commands_without_a_cluster_are_unchanged(text: str) -> None:
+    assert STAGE.advice(text) == UNREACHABLE.advice(text) == text
+
+
+@given(st.lists(st.lists(st.sampled_from(_FRAGMENTS), max_size=5).map("".join), max_size=3))
+@example(["kvctl", "down"])
+def test_arguments_that_look_like_commands_are_unchanged(arguments: list[str]) -> None:
+    words = ["update", "--", *arguments]
+    hint = f"run `{command_line(words)}` in a shell"
+    assert STAGE.advice(hint) == f"run `{command_line(words, 'stage')}` in a shell"
+    assert UNREACHABLE.advice(hint) == ""
+
+
+def test_the_status_bar_keeps_a_command_on_one_line_if_it_fits() -> None:
+    command = "`kvctl -c stage node rm n4 --lost`"
+    hint = f"start the node, or if its disk is lost, run {command} in a shell"
+    for width in range(len(command), len(hint)):
+        rows = [row.plain for row in status_lines("n4 is down", "", hint, "", width=width)]
+        assert max(map(len, rows)) <= width and any(command in row for row in rows)
+        assert " ".join(rows[1:]) == hint
+
+
+def test_a_command_that_does_not_fit_gets_line_continuations() -> None:
+    command = "kvctl -c stage del --prefix 'a b  c' --dry-run"
+    for width in range(14, len(command)):
+        rows = [row.plain for row in wrap_advice(Text(f"run `{command}` in a shell"), width)]
+        copied = "\n".join(rows).split("`")[1].replace("\\\n", "")
+        assert max(map(len, rows)) <= width and "\n" not in copied
+        assert split_command_line(copied) == split_command_line(command)
