@@ -20,7 +20,7 @@ SHELL_ONLY_COMMANDS = frozenset(
     (
         *("autoscale", "backup", "batch", "bench", "check", "completion", "dashboard", "demo"),
         *("down", "dump", "exec", "gateway", "lab", "ls", "resolve", "restore", "run", "scan"),
-        *("compact", "flush", "nodetool", "reset", "salvage", "schema", "up", "version"),
+        *("compact", "flush", "nodetool", "salvage", "schema", "up", "version"),
         *("recover", "update", "wait"),
     )
 )

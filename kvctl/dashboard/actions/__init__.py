@@ -9,6 +9,7 @@
 * `example_conflict`: the action that creates siblings on a new key.
 * `sample_keys`: the action that adds keys for the Merkle page.
 * `repair`: actions that compare and repair replicas.
+* `reset`: the action that ends every fault and outage.
 * `doctor`: the action that lists the cluster's problems.
 * `key_commands`: actions that read, write and delete a key.
 * `controller`: confirms and runs actions. `tasks` runs their long parts concurrently.

@@ -30,6 +30,7 @@ from kvctl.dashboard.actions.key_commands import (
 )
 from kvctl.dashboard.actions.members import add_node, decommission, set_capacity, wipe
 from kvctl.dashboard.actions.repair import compare, repair
+from kvctl.dashboard.actions.reset import reset
 from kvctl.dashboard.actions.syntax import CommandLine, Syntax, parse_line, shell_only_error
 from kvctl.dashboard.model.hint_queues import hint_queues
 from kvctl.engine.capabilities import Capability
@@ -411,6 +412,7 @@ COMMANDS: dict[str, DashboardCommand] = {
         lambda _, line: faults.heal(line.values["fault"]),
         lambda view: view.faults,
     ),
+    "reset": _runs("reset", "", lambda *_: reset()),
     "hints": _runs("hints", "action", _hints, lambda view: ("hold", "release")),
     "handoff": _runs("handoff", "nodes", _handoff, _node_names),
     "merkle": _runs("merkle", "one other", _merkle, _node_names),

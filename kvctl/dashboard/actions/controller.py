@@ -47,6 +47,7 @@ CONFIRM_RETRY_S = 0.1
 """How long to postpone a confirmation dialog while the user is typing."""
 FIRST_USE_TIP = "press K to kill a node, X to partition, C to create a conflict, ? for help"
 _TIP_WITHOUT_SIBLINGS = "press K to kill a node, X to partition, ? for help"
+_NEED_THE_LOCK = (Capability.CLUSTER_CONTROL, Capability.NODE_CONTROL, Capability.MEMBERSHIP)
 _DELETE_PREVIEW = ("The key will be deleted. This cannot be undone.",)
 
 
@@ -154,7 +155,7 @@ class EngineActionRunner:
             command = check_capabilities(self._engine, words)
             if command.needs is Capability.SETTINGS:  # The dashboard changes only the quorums.
                 self._engine.require(Capability.QUORUM_SETTINGS)
-            if command.needs in (Capability.NODE_CONTROL, Capability.MEMBERSHIP):
+            if command.needs in _NEED_THE_LOCK:
                 self._tasks.check_unlocked(command.path)
         except StoreError as error:
             self._status.show_error(error)

@@ -79,8 +79,8 @@ class Syntax(NamedTuple):
 
     @property
     def summary(self) -> str:
-        """The first line of the command's help, as a lower-case phrase."""
-        summary = self.definition.summary.removesuffix(".")
+        """The first line of the command's help, as a lower-case phrase without its options."""
+        summary = re.split("; (?:add )?--", self.definition.summary)[0].removesuffix(".")
         return summary[0].lower() + summary[1:]
 
     @property
