@@ -26,6 +26,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
+from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import PlanAnswer
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ def add_node(*, dc: str = "", capacity: float = 1.0) -> Action:
 
 def decommission(node: str) -> Action:
     """Build an action that plans to decommission a node."""
-    return _plan(
+    plan = _plan(
         _Rebalance(
             "node rm",
             [node],
@@ -77,6 +78,19 @@ def decommission(node: str) -> Action:
             "press A to add a node instead",
         )
     )
+
+    def perform(engine: Engine) -> ActionResult:
+        try:
+            return plan.perform(engine)
+        except UnavailableError as error:
+            if "use --lost" in error.hint:  # The prompt does not accept that option.
+                error.hint = (
+                    f"type `:start {node}` so that it can hand off its data; "
+                    f"to force-remove it, run `kvctl node rm {node} --lost` in a shell"
+                )
+            raise
+
+    return plan._replace(perform=perform)
 
 
 def set_capacity(node: str, capacity: float) -> Action:

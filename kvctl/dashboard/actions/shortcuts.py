@@ -83,7 +83,7 @@ class Shortcuts:
 
     def _with_recovery_hint(self, heal: Action) -> Action:
         """Make a heal point to the command that ends an outage, since healing starts no nodes."""
-        hint = recovery_hint(self._monitor.view, self._navigator.page.selected_node)
+        hint = recovery_hint(self._monitor.view)
 
         def perform(engine: Engine) -> ActionResult:
             return heal.perform(engine)._replace(hint=hint)

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.text.node_names import format_names
 
 
 class Outage(NamedTuple):
@@ -46,14 +47,17 @@ def is_down(view: ClusterView, name: str) -> bool:
     return node is not None and node.process in (ProcessStatus.DEAD, ProcessStatus.STOPPED)
 
 
-def recovery_hint(view: ClusterView, selected: str) -> str:
-    """Explain how to bring back a node that is down or paused, or return "" if none is.
+def recovery_hint(view: ClusterView, *, one_node_per_command: bool = False) -> str:
+    """Explain how to bring back the nodes that are down or paused, or return "" if none is.
 
-    The hint gives a command rather than a key, because it stays while the selection moves.
+    The hint gives commands rather than keys, because it stays while the selection moves.
     """
-    for name in sorted(view.nodes, key=lambda name: name != selected):
-        found = outage(view, name)
-        if found and found.verb in ("start", "resume"):
-            state = "down" if is_down(view, name) else "paused"
-            return f"{name} is {state}: type `:{found.verb} {name}`"
-    return ""
+    verbs = {name: found.verb for name in view.nodes if (found := outage(view, name))}
+    hints = []
+    for state, verb in (("down", "start"), ("paused", "resume")):
+        if names := [name for name in verbs if verbs[name] == verb]:
+            operands = names if one_node_per_command else [" ".join(names)]
+            commands = ", ".join(f"`:{verb} {operand}`" for operand in operands)
+            subject = f"{format_names(names)} {'is' if len(names) == 1 else 'are'}"
+            hints.append(f"{subject} {state}: type {commands}")
+    return "; ".join(hints)

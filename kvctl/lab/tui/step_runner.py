@@ -128,7 +128,7 @@ class StepRunner:
             case ("repair", name):
                 self._app.open_command_prompt(f"repair {name} ")
             case ("heal",):
-                hint = recovery_hint(self._app.view, self._app.page.selected_node)
+                hint = recovery_hint(self._app.view, one_node_per_command=True)
                 if self.try_take("heal") and hint and self._app.page.NAME != LabPage.NAME:
                     self._app.status.show("healed all links", PLAIN, hint)
             case ("clock", name, "--skew", offset):

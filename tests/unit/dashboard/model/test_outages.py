@@ -32,7 +32,7 @@ def test_the_remedy_depends_on_the_process(process: ProcessStatus, verb: str, st
     view = view_after(*all_up(), no_response("n2", NOW_MS, process))
     assert outage(view, "n2").verb == verb
     assert is_down(view, "n2") == (state == "down")
-    assert recovery_hint(view, "n1") == (state and f"n2 is {state}: type `:{verb} n2`")
+    assert recovery_hint(view) == (state and f"n2 is {state}: type `:{verb} n2`")
 
 
 def test_a_node_that_responds_or_has_not_been_polled_has_no_outage() -> None:
@@ -41,10 +41,10 @@ def test_a_node_that_responds_or_has_not_been_polled_has_no_outage() -> None:
         assert not is_down(view, "n2") and not is_down(view, "removed")
 
 
-def test_the_hint_is_about_the_selected_node_if_that_is_down() -> None:
+def test_the_hint_names_every_node_that_is_down() -> None:
     view = view_after(*all_up(), no_response("n2", NOW_MS), no_response("n4", NOW_MS))
-    assert ":start n4" in recovery_hint(view, "n4")
-    assert ":start n2" in recovery_hint(view, "n5")
+    assert "`:start n2 n4`" in recovery_hint(view)
+    assert "`:start n2`, `:start n4`" in recovery_hint(view, one_node_per_command=True)
 
 
 @pytest.mark.parametrize(
