@@ -92,6 +92,7 @@ _LIKELY_GUESSES = (
     ("r", "R (uppercase)", "restart or start a node"),
     ("p", "P (uppercase)", "pause or resume a node"),
     ("a", "A (uppercase)", "add a node"),
+    ("t", "T (uppercase)", "start or stop the background traffic"),
     ("z", "Z (uppercase)", "turn slow motion on or off"),
     ("h", "the Enter key on the hints page", "pause or resume hint delivery"),
 )
@@ -104,7 +105,6 @@ BINDINGS: list[BindingType] = [
     Binding("w", "walk", "locate a key", show=False, priority=True),
     Binding("c", "quorum", "change quorum settings", show=False, priority=True),
     Binding("n", "go_on", "continue the demo", show=False),
-    Binding("t", "traffic", show=False),  # `T` also works on the pages that use `t` themselves
     Binding("ctrl+z", "suspend_process", "suspend", show=False),
     # These take priority over pages and tables, and are active only in a replay.
     Binding("left,comma", "seek(-1)", "back", show=False, priority=True),

@@ -274,7 +274,9 @@ def test_traffic_counts_failures_and_deletes_only_its_own_keys(
         return [result.text for result in client.scan("kvctl-traffic:", keys_only=True)]
 
     async def scenario(dashboard: Dashboard) -> None:
-        await press_until(dashboard, "t", "T stop")
+        await press_until(dashboard, "t", "press T (uppercase)")
+        assert "T stop" not in dashboard.text
+        await press_until(dashboard, "T", "T stop")
         await dashboard.until(lambda: len(keys()) > 1 and "traffic: 0 ok" not in dashboard.text)
         cluster.kill("n2", "n3")
         await dashboard.until(lambda: " failed " in dashboard.text)
