@@ -14,7 +14,7 @@ latest request, and lines lead from the request's coordinator to the nodes invol
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from operator import itemgetter
 from typing import NamedTuple
@@ -63,6 +63,8 @@ STRIP_HEIGHT_MAX = 3
 RING_TITLE, RING_CAPTION = "ring ownership", "grouped by node"
 GAP_PIXELS, GAP_SHARE_MAX = 2.5, 0.2
 """The width of the gap at the end of an arc, and the largest part of the arc that it may take."""
+TEXT_GAP = 2
+"""The cells between two texts inside the ring. With one, they would read as a single phrase."""
 
 LEGEND_HEIGHT = 2
 LEGEND_PANE_HEIGHT_MIN = 14
@@ -318,27 +320,35 @@ def draw_overlay(
     """Return the overlay's segments by (column, row).
 
     Lines are drawn first, then the caption over them, and then the labels that fit around the
-    caption.
+    caption. A label may move toward its arc to make room.
     """
     cells = dict[tuple[int, int], Segment]()
     for start, end, style in overlay.lines:
         for cell, dots in inner_line(start, end, width, height):
             cells[cell] = Segment(dots, Style.parse(style))
-    texts = []
+    reserved = set[tuple[int, int]]()
+
+    def draw(text: str, style: str, origins: Iterable[tuple[int, int]]) -> None:
+        """Draw text at the first origin that leaves a gap between it and all earlier text."""
+        length = cell_width(text)
+        for x, y in origins:
+            span = [(x + offset, y) for offset in range(length)]
+            if 0 <= x <= width - length and reserved.isdisjoint(span):
+                reserved.update(
+                    (column, y) for column in range(x - TEXT_GAP, x + length + TEXT_GAP)
+                )
+                # The first cell holds the entire text, and the cells that it covers are empty.
+                cells.update(dict.fromkeys(span, Segment("")))
+                cells[x, y] = Segment(text, Style.parse(style))
+                return
+
     top = (height - len(overlay.caption)) // 2
     for y, (line, style) in enumerate(overlay.caption, top):
         text = truncate_middle(stabilize_width(line), width)
-        texts.append((((width - cell_width(text)) // 2, y), text, style))
+        draw(text, style, [((width - cell_width(text)) // 2, y)])
     for position, label, style in overlay.labels:
         text = stabilize_width(label)
-        texts.append((inner_label_origin(position, cell_width(text), width, height), text, style))
-    occupied = set[tuple[int, int]]()
-    for (x, y), text, style in texts:
-        span = {(x + offset, y) for offset in range(cell_width(text))}
-        if span & occupied:
-            continue
-        occupied |= span
-        # The first cell holds the entire text, and the cells that it covers are empty.
-        cells.update(dict.fromkeys(span, Segment("")))
-        cells[x, y] = Segment(text, Style.parse(style))
+        x, y = inner_label_origin(position, cell_width(text), width, height)
+        outward = 1 if position < 0.5 else -1
+        draw(text, style, [(x + outward * shift, y) for shift in range(TEXT_GAP + 1)])
     return cells

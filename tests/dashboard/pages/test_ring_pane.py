@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from itertools import pairwise
 
 from textual.app import App, ComposeResult
 from wcwidth import wcswidth
@@ -10,7 +11,13 @@ from wcwidth import wcswidth
 from kvctl.analysis.request_model import RangeHealth
 from kvctl.dashboard.charts.ring_raster import layout_arcs
 from kvctl.dashboard.widgets.ring_legend import Rim, scale_rim
-from kvctl.dashboard.widgets.ring_pane import Label, RingOverlay, RingPane, RingPicture
+from kvctl.dashboard.widgets.ring_pane import (
+    Label,
+    RingOverlay,
+    RingPane,
+    RingPicture,
+    draw_overlay,
+)
 from kvctl.text.width import clip
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
 
@@ -56,3 +63,14 @@ def test_label_that_does_not_fit_is_omitted_without_shifting_the_edge() -> None:
     assert all(text in shown for text, _ in CENTER_LINES)
     assert {wcswidth(line) for line in full} == {SIZE[0]}
     assert "n1(1)" in shown and "n2(1)" not in shown
+
+
+def test_labels_never_touch_each_other_or_the_caption() -> None:
+    caption = (("put cart", ""), ("n4 for n5", ""), ("degraded", ""))
+    labels = tuple(Label((index + 0.5) / 5, f"A:{node}✓") for index, node in enumerate(NAMES))
+    for height in range(8, 20):
+        cells = draw_overlay(RingOverlay(caption, labels), 2 * height, height)
+        texts = sorted((y, x, cell.text) for (x, y), cell in cells.items() if cell.text)
+        for (y, x, text), (next_y, next_x, _) in pairwise(texts):
+            assert y != next_y or x + len(text) < next_x, (height, texts)
+        assert height < 14 or len(texts) == len(caption) + len(labels)
