@@ -35,6 +35,7 @@ from kvctl.dashboard.actions.members import capacity_prompt
 from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
 from kvctl.dashboard.defects import DefectError
+from kvctl.dashboard.dialogs.common import EndDemoDialog
 from kvctl.dashboard.export import copy_rows, save_screenshot
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.base import Clock, Feed
@@ -83,7 +84,7 @@ if TYPE_CHECKING:
 
 _PRIORITY_ACTIONS = (
     *("command", "filter", "walk", "inspect_selected", "quorum"),
-    *("seek", "tell_of_k", "browse", "link"),
+    *("seek", "tell_of_k", "browse", "link", "turn_narration"),
 )
 
 
@@ -382,6 +383,8 @@ class KvctlApp(GuardedApp):
             return False
         if action == "inspect_selected" and self.key_opener.defers_to_page:
             return False
+        if action == "turn_narration" and self.narration is None:
+            return False
         if action in _PRIORITY_ACTIONS:
             if is_typing(self) or (action == "seek" and self.monitor.replay is None):
                 return False
@@ -539,6 +542,19 @@ class KvctlApp(GuardedApp):
     def action_go_on(self) -> None:
         if self.narration is not None:
             self.query_one(NarrationPane).advance()
+
+    def action_turn_narration(self, by: int) -> None:
+        if by > 0:
+            self.query_one(NarrationPane).advance()
+        else:
+            self.query_one(NarrationPane).go_back()
+
+    async def action_quit(self) -> None:
+        """Quit, but ask first if that would end an unfinished demo."""
+        if self.narration is None or self.narration.is_finished:
+            self.exit()
+        elif not isinstance(self.screen, EndDemoDialog):
+            self.push_screen(EndDemoDialog(), lambda confirmed: self.exit() if confirmed else None)
 
     def action_interrupt(self) -> None:
         """Copy the selected text, or else quit from any screen. The cluster keeps running."""

@@ -105,6 +105,9 @@ BINDINGS: list[BindingType] = [
     Binding("w", "walk", "locate a key", show=False, priority=True),
     Binding("c", "quorum", "change quorum settings", show=False, priority=True),
     Binding("n", "go_on", "continue the demo", show=False),
+    # A presentation clicker sends these keys. In a demo, they take priority over tables.
+    Binding("pagedown", "turn_narration(1)", "continue the demo", show=False, priority=True),
+    Binding("pageup", "turn_narration(-1)", "reread the demo", show=False, priority=True),
     Binding("ctrl+z", "suspend_process", "suspend", show=False),
     # These take priority over pages and tables, and are active only in a replay.
     Binding("left,comma", "seek(-1)", "back", show=False, priority=True),

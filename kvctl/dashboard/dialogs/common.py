@@ -152,6 +152,13 @@ class ConfirmDialog(Dialog[bool]):
         self.dismiss(event.button.id == "yes")
 
 
+class EndDemoDialog(ConfirmDialog):
+    """The question that keeps a stray `q` from ending a presentation."""
+
+    def __init__(self) -> None:
+        super().__init__((), ["The demo has not finished. Quit anyway?"])
+
+
 class Popup(Dialog[DialogResult]):
     """A dialog that closes on a click outside it or on its bottom border.
 

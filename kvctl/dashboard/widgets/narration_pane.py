@@ -6,6 +6,7 @@ neither blocks the other, except when the narrator waits for the user to continu
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections.abc import Iterator, Sequence
 from itertools import groupby
@@ -15,14 +16,16 @@ from rich.text import Text
 from textual.events import Click
 
 from kvctl.dashboard.model.narration_screens import fit_table, split_into_screens
+from kvctl.dashboard.widgets.advice_text import wrap_advice
 from kvctl.dashboard.widgets.glyphs import ELLIPSIS, OK
 from kvctl.dashboard.widgets.key_hints import link_advice
-from kvctl.dashboard.widgets.wrapped_text import WrappedText, escape_line
+from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.width import stabilize_width, truncate, truncate_middle
 
 POLLS_PER_S = 8
 CONTINUE_HINT = "press n to continue"
 MORE_HINT = "press n for more"
+REREAD_HINT = "earlier step; press n to go forward"
 RUNNING_HINT = "running..."
 PROMPT = "$ "
 HEIGHT_SHARE_MAX = 0.45
@@ -57,9 +60,13 @@ class Narration:
     def __init__(self) -> None:
         self.title = ""
         self.lines: tuple[Text, ...] = ()
+        self.earlier_steps: list[tuple[str, tuple[Text, ...]]] = []
+        """The title and lines of each step before the current one."""
         self.subject = Subject()
         self.hint = RUNNING_HINT
         """The hint shown next to the title."""
+        self.is_finished = False
+        """Whether the last step is on display, so that quitting interrupts nothing."""
         self.has_failed = False
         """Whether the narrator has failed and will add nothing more."""
         self._continued = threading.Event()
@@ -82,6 +89,8 @@ class Narration:
             self.hint = RUNNING_HINT
         self.pause(0)
         self._continued.clear()
+        if self.lines:
+            self.earlier_steps.append((self.title, self.lines))
         self.title, self.lines = title, ()
 
     def pause(self, seconds: float) -> None:
@@ -103,7 +112,8 @@ class Narration:
 class NarrationPane(WrappedText):
     """A pane that shows a narration and switches the dashboard to the matching page.
 
-    A step that does not fit is split into screens, which the user pages through.
+    A step that does not fit is split into screens, which the user pages through. Going back to an
+    earlier step shows only its text: nothing runs again, and the page above stays current.
     """
 
     def __init__(self, narration: Narration) -> None:
@@ -115,6 +125,8 @@ class NarrationPane(WrappedText):
         self._title = ""
         self._screen_index = 0
         self._has_more = False
+        self._reread_index: int | None = None
+        """The earlier step on display, or None for the current step."""
 
     def on_mount(self) -> None:
         self.set_interval(1 / POLLS_PER_S, self.update_content)
@@ -125,6 +137,8 @@ class NarrationPane(WrappedText):
         if narration.has_failed:
             self.app.exit()
         title, lines, hint = narration.title, narration.lines, narration.hint
+        if self._reread_index is not None:
+            (title, lines), hint = narration.earlier_steps[self._reread_index], REREAD_HINT
         if title != self._title:
             self._title, self._screen_index = title, 0
         content = (title, lines, hint, self._screen_index, self.app.size, self.styles.gutter)
@@ -140,8 +154,24 @@ class NarrationPane(WrappedText):
         self.update_content()
         if self._has_more:
             self._turn(1)
-        else:
+        elif self._reread_index is None:
             self._source.proceed()
+        else:
+            following = self._reread_index + 1
+            self._reread_index = following if following < len(self._source.earlier_steps) else None
+            self.update_content()
+
+    def go_back(self) -> None:
+        """Show the step's previous screen, or else the last screen of the step before it."""
+        self.update_content()
+        steps = self._source.earlier_steps
+        index = len(steps) if self._reread_index is None else self._reread_index
+        if self._screen_index:
+            self._turn(-1)
+        elif index:
+            self._reread_index = index - 1
+            self.update_content()
+            self._turn(sys.maxsize)
 
     def _turn(self, by: int) -> None:
         self._screen_index = max(0, self._screen_index + by)
@@ -152,7 +182,8 @@ class NarrationPane(WrappedText):
         self._screen_index = min(self._screen_index, len(screens) - 1)
         self._has_more = self._screen_index < len(screens) - 1
         if self._has_more:
-            hint = f"{MORE_HINT} ({self._screen_index + 1}/{len(screens)})"
+            lead = MORE_HINT if self._reread_index is None else REREAD_HINT
+            hint = f"{lead} ({self._screen_index + 1}/{len(screens)})"
         room = max(TITLE_WIDTH_MIN, self.app.size.width - len(hint) - TITLE_MARGIN)
         title = truncate_middle(stabilize_width(self._title), room, ELLIPSIS)
         self.border_title = Text.assemble(f"{title}  ", link_advice(hint, f"bold {OK}"))
@@ -187,8 +218,9 @@ class NarrationPane(WrappedText):
                 yield False, [Text(truncate(row, width, ELLIPSIS)) for row in table]
                 continue
             for line in run:
-                rows = escape_line(line).wrap(self.app.console, width)
-                yield line.plain.startswith(PROMPT), list(rows)
+                parts = wrap_advice(line, width)
+                rows = [row for part in parts for row in part.wrap(self.app.console, width)]
+                yield line.plain.startswith(PROMPT), rows
 
     def on_click(self, event: Click) -> None:
         if "@click" not in event.style.meta:  # The hint is a link, which presses the key itself.

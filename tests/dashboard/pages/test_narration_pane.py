@@ -156,3 +156,51 @@ def test_a_small_screen_shows_what_a_step_is_about(
 
     observations = single_node if played.cluster.nodes == 1 else all_up()
     run_dashboard(scenario, *observations, narration=narration, size=(80, 24))
+
+
+def narration_at_step_three() -> Narration:
+    """Return a narration whose second step needs two screens at 80x24."""
+    narration = Narration()
+    for number, length in enumerate((1, 15, 1), 1):
+        narration.proceed()
+        narration.next_step(f"step {number}")
+        narration.add_lines(*(Text(f"line {number}.{line}") for line in range(length)))
+        narration.hint = CONTINUE_HINT
+    return narration
+
+
+@pytest.mark.slow
+def test_a_clicker_rereads_steps_and_advances_only_from_the_current_one() -> None:
+    narration = narration_at_step_three()
+
+    async def scenario(dashboard: Dashboard) -> None:
+        for key, lines in (("pageup", "2.14 2.0 1.0 1.0"), ("pagedown", "2.0 2.14 3.0")):
+            for line in lines.split():
+                await dashboard.press(key)
+                assert f"line {line}" in dashboard.text
+        assert dashboard.app.page.selected_node == "n1", "the table must not page"
+        await dashboard.press("question_mark", "pagedown")
+        await dashboard.until(lambda: "About this page" not in dashboard.text)
+        proceed.assert_not_called()
+        await dashboard.press("escape", "pagedown")
+        proceed.assert_called_once()
+
+    with mock.patch.object(narration, "proceed") as proceed:
+        run_dashboard(scenario, *busy_cluster(), size=(80, 24), narration=narration)
+
+
+@pytest.mark.slow
+def test_q_asks_only_while_the_demo_is_unfinished() -> None:
+    narration = narration_at_step_three()
+
+    async def scenario(dashboard: Dashboard) -> None:
+        with mock.patch.object(dashboard.app, "exit") as exit_app:
+            await dashboard.press("q", "ctrl+q", "enter")
+            assert exit_app.call_count == 0 and "Quit anyway?" not in dashboard.text
+            await dashboard.press("q", "y")
+            assert exit_app.call_count == 1
+            narration.is_finished = True
+            await dashboard.press("q")
+            assert exit_app.call_count == 2
+
+    run_dashboard(scenario, *busy_cluster(), narration=narration)
