@@ -1,6 +1,6 @@
 """The 503 response on a connection that does not fit within the gateway's limit.
 
-Nothing that arrives on such a connection is parsed, so no request can be applied. The data is still
+Only the request's method is examined, so no request can be applied. The rest of the data is still
 read, because closing a socket with unread data resets it, which can destroy the response.
 """
 
@@ -14,6 +14,7 @@ from kvctl_node.errors import OverloadedError
 from kvctl_node.runtime.fd_limits import has_spare_fds
 
 OVERFLOW_MESSAGE: Final = "the gateway has too many open connections; the request was not applied"
+_HEAD: Final = b"HEAD "
 _SPARE_FDS: Final = 16
 """With fewer free file descriptors, a rejected connection does not wait for its client."""
 
@@ -27,6 +28,7 @@ class RejectedConnection(asyncio.Protocol):
     def __init__(self, transport: asyncio.Transport, timeout_s: float) -> None:
         self._transport = transport
         self._has_responded = False
+        self._request_start = b""
         delay_s = timeout_s if has_spare_fds(_SPARE_FDS) else 0.0
         self._deadline = asyncio.get_running_loop().call_later(delay_s, self._close)
         transport.set_protocol(self)
@@ -36,14 +38,17 @@ class RejectedConnection(asyncio.Protocol):
         if self._has_responded:
             return
         self._has_responded = True
-        self._transport.write(_encode_response())
+        self._transport.write(_encode_response(has_body=self._request_start != _HEAD))
         try:
             self._transport.write_eof()
         except OSError:  # The client has just disconnected.
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
-        self.respond()
+        # An empty line may precede a request, and the method may arrive in pieces.
+        start = self._request_start = (self._request_start + data).lstrip(b"\r\n")[: len(_HEAD)]
+        if start == _HEAD or not _HEAD.startswith(start):
+            self.respond()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._deadline.cancel()
@@ -53,10 +58,11 @@ class RejectedConnection(asyncio.Protocol):
         self._transport.abort()
 
 
-def _encode_response() -> bytes:
+def _encode_response(*, has_body: bool) -> bytes:
     error = OverloadedError(OVERFLOW_MESSAGE, hint="retry the request, or use fewer connections")
     response = error_response(error)
     assert isinstance(response.body, bytes)
     headers = {**response.headers, "Content-Length": len(response.body), "Connection": "close"}
     lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-    return f"HTTP/1.1 {response.status} {response.reason}\r\n{lines}\r\n".encode() + response.body
+    head = f"HTTP/1.1 {response.status} {response.reason}\r\n{lines}\r\n".encode()
+    return head + response.body if has_body else head

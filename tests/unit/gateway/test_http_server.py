@@ -314,6 +314,25 @@ def test_a_new_connection_does_not_replace_one_that_has_a_request(gateway: Gatew
     assert gateway.client.put.await_count == 1
 
 
+@pytest.mark.parametrize("connections_max", [0, 1], ids=["overflow", "no-quorum"])
+@pytest.mark.parametrize("pieces", [["HEAD"], ["\r\n", "HE", "AD"]], ids=["whole", "split"])
+def test_the_503_for_head_has_no_body(
+    gateway: Gateway, connections_max: int, pieces: list[str]
+) -> None:
+    async def exchange() -> bytes:
+        async with gateway.serving(connections_max) as port, Clients(port) as clients:
+            client = await clients.connect()
+            for piece in (*pieces, f"{PUT.removeprefix('PUT')}Connection: close\r\n\r\n"):
+                client.writer.write(piece.encode())
+                for _turn in range(10):
+                    await asyncio.sleep(0)
+            return await client.reader.read()
+
+    gateway.client.get.side_effect = UnavailableError("x")
+    head, body = asyncio.run(exchange()).split(b"\r\n\r\n")
+    assert (head.split()[1], body) == (b"503", b"")
+
+
 def test_every_connection_of_a_burst_learns_its_outcome(gateway: Gateway) -> None:
     async def exchange() -> list[Reply | None]:
         async with gateway.serving(connections_max=2) as port, Clients(port) as clients:
