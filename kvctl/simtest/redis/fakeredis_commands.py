@@ -68,7 +68,7 @@ class CorrectedSocket(FakeSocket):
     An error reply would not be enough, because a script or a transaction can hide it.
     """
     get_lua: Callable[[], LuaInterpreter]
-    await_replicas: Callable[[int], int]
+    await_replicas: Callable[[int, int], int]
 
     def _lack(self, feature: str) -> NoReturn:
         self._give_up(f"the simulated server lacks {feature}")
@@ -210,7 +210,7 @@ class CorrectedSocket(FakeSocket):
     def _wait(self, replicas: int, timeout_ms: int) -> int:
         if timeout_ms < 0:
             raise SimpleError("ERR timeout is negative")
-        return self.await_replicas(replicas)
+        return self.await_replicas(replicas, timeout_ms)
 
     def _command_list(self) -> list[bytes]:
         return [entry[0] for entry in self.command_()]

@@ -48,6 +48,10 @@ _ONE_REPLICA_NOTE = (
     "more was not tested.\n"
     "  To test that code, configure it to wait for one replica."
 )
+_NO_TIMEOUT_NOTE = (
+    "  WAIT has a timeout, but never times out in a simulation, so that case was not tested.\n"
+    "  Check its reply: real Redis returns 0 after a timeout, and a failover can lose the write."
+)
 
 
 def ordered_sets() -> AbstractContextManager[object]:
@@ -148,7 +152,7 @@ class FakeredisServer:
     def is_loading(self) -> bool:
         return self.run.clock.time_s < self._loading_ends_s
 
-    def await_replicas(self, wanted: int) -> int:
+    def await_replicas(self, wanted: int, timeout_ms: int) -> int:
         """Execute WAIT, and return the number of replicas that have the writes so far."""
         if wanted <= 0:
             return 0  # Redis replies at once, so the replica may still be behind.
@@ -157,6 +161,8 @@ class FakeredisServer:
             return 0
         if wanted > 1:
             self.run.notes["wait"] = _ONE_REPLICA_NOTE
+        elif timeout_ms:
+            self.run.notes["wait timeout"] = _NO_TIMEOUT_NOTE
         self.run.restarts.replicate()
         return 1
 

@@ -73,6 +73,13 @@ def test_waiting_for_a_missing_replica_gets_one_note(faults, wanted, reply):
     assert len(notes) == wanted - reply
 
 
+def test_a_timeout_that_cannot_expire_gets_a_note():
+    with collected_notes() as notes:
+        simulate(lambda: store.wait(1, 100), redis=True, faults=[FAILOVER], runs=3)
+    [note] = notes
+    assert "never times out" in note
+
+
 @pytest.mark.parametrize(
     ("fault", "error"),
     [
