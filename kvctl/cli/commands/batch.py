@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Annotated, BinaryIO
 
 from kvctl.cli.commands.batch_line import LineOutcome, LineRunner
+from kvctl.cli.commands.batch_warnings import QuotingWarnings
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import STDIN_PATH
 from kvctl.cli.registration import command
@@ -51,22 +52,19 @@ def batch(
       jq -r '.[] | @sh "incr -- \(.page)"' visits.json | kvctl batch
     """
     run.pin_cluster()
-    tally = _Tally()
+    tally, warnings = _Tally(), QuotingWarnings(run.out)
     with _open_input(file) as stream, closing(LineRunner(run)) as runner:
         script = ScriptReader(stream)
         try:
-            is_complete = _run_script(script, runner, tally, keep_going=keep_going)
+            is_complete = _run_script(script, runner, tally, warnings, keep_going=keep_going)
         except KeyboardInterrupt:
             run.out.warn(
                 f"interrupted at line {script.line_number}, whose outcome is unknown; "
                 f"{tally.summary()} before it"
             )
             raise
-    if tally.unterminated_write and file == STDIN_PATH and is_stdin_piped():
-        run.out.warn(
-            f"ran line {tally.unterminated_write}, which has no newline and may be truncated",
-            hint="use `COMMAND > FILE && kvctl batch FILE`, which runs nothing if COMMAND fails",
-        )
+    warnings.summarize()
+    _warn_about_line_endings(run, file, script, tally)
     if not tally.failed:
         return ExitCode.DONE
     ending = "finished" if is_complete else f"stopped at line {script.line_number}"
@@ -103,11 +101,17 @@ class _Tally:
 
 
 def _run_script(
-    script: ScriptReader, runner: LineRunner, tally: _Tally, *, keep_going: bool
+    script: ScriptReader,
+    runner: LineRunner,
+    tally: _Tally,
+    warnings: QuotingWarnings,
+    *,
+    keep_going: bool,
 ) -> bool:
     """Run the commands, and return True if the end of the input was reached."""
     try:
         for line in script:
+            warnings.check(line, script.line_number)
             outcome = runner.run(line, script.line_number)
             tally.add(outcome)
             if outcome.may_have_written and not line.is_terminated:
@@ -118,6 +122,22 @@ def _run_script(
         tally.add(LineOutcome(runner.report(error, script.line_number)))
         return False
     return True
+
+
+def _warn_about_line_endings(
+    run: Invocation, file: Path, script: ScriptReader, tally: _Tally
+) -> None:
+    if script.cr_comment_line:
+        run.out.warn(
+            f"line {script.cr_comment_line}: the commands after the comment did not run, because a "
+            "carriage return (CR) alone does not end a line",
+            hint=r"convert the line endings with `tr '\r' '\n'`",
+        )
+    if tally.unterminated_write and file == STDIN_PATH and is_stdin_piped():
+        run.out.warn(
+            f"ran line {tally.unterminated_write}, which has no newline and may be truncated",
+            hint="use `COMMAND > FILE && kvctl batch FILE`, which runs nothing if COMMAND fails",
+        )
 
 
 def _open_input(file: Path) -> AbstractContextManager[BinaryIO]:

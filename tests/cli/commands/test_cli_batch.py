@@ -148,6 +148,57 @@ def test_lines_share_a_bounded_number_of_clients(kvctl: Command, simulated: Simu
     assert [client.closed for client in clients] == [True] * (1 + 8)
 
 
+def test_each_line_runs_in_its_own_data_center_and_at_its_own_level(
+    kvctl: Command, simulated: SimulatedStore
+) -> None:
+    script = b"""
+        put a 1 --dc west --level local
+        put b 1 --dc east --level local
+        put c 1 --dc east --level each
+    """
+    results = kvctl("batch", "-o", "jsonl", stdin=script).lines
+    acked = [sorted(result["acked"]) for result in results]
+    assert acked == [["n3"], ["n1", "n2"], ["n1", "n2", "n3"]]
+
+
+@pytest.mark.parametrize(
+    ("text", "stored", "warning"),
+    [
+        ('{"a":"b","n":1}', "{a:b,n:1}", "unquoted JSON"),
+        ('[1,"a"]', "[1,a]", "unquoted JSON"),
+        ('"{"a": 1}"', "{a: 1}", "unquoted JSON"),
+        ("O'Brien\nput b Li\nput c D'Arcy", "OBrien\nput b Li\nput c DArcy", "a quote inside"),
+        ("'tis\nput c D'Arcy", "tis\nput c DArcy", "a quote inside"),
+        ('12"\nput c 7"', "12\nput c 7", "a quote inside"),
+        (r'"{\"a\":1}"', '{"a":1}', ""),
+        ('user:"a b"', "user:a b", ""),
+        ("'a\nput b c'", "a\nput b c", ""),
+        ("prefix'a\nb'", "prefixa\nb", ""),
+    ],
+)
+def test_a_likely_quoting_mistake_runs_with_a_warning(
+    kvctl: Command, simulated: SimulatedStore, text: str, stored: str, warning: str
+) -> None:
+    result = kvctl("batch", stdin=f"\nput k {text}\n".encode())
+    assert (result.code, simulated.values("k")) == (0, [stored.encode()])
+    assert f"warning: line 2: {warning}" in result.stderr if warning else not result.stderr
+
+
+def test_a_repeated_mistake_is_summarized(kvctl: Command, simulated: SimulatedStore) -> None:
+    stderr = kvctl("batch", stdin=b'put a ["x"]\nput b x\n' * 4).stderr
+    assert stderr.count("warning:") == 2
+    assert "3 more commands" in stderr
+
+
+@pytest.mark.parametrize(("ending", "keys"), [(b"\r", []), (b"\r\n", ["a"])])
+def test_a_comment_that_hides_commands_gets_a_warning(
+    kvctl: Command, simulated: SimulatedStore, ending: bytes, keys: list[str]
+) -> None:
+    result = kvctl("batch", stdin=ending.join([b"# seed data", b"put a 1", b""]))
+    assert (result.code, simulated.stored_keys()) == (0, keys)
+    assert ("did not run" in result.stderr) == (not keys)
+
+
 # ------------------------------------------------------------------ failures
 
 

@@ -6,6 +6,7 @@ import io
 import json
 import os
 import random
+import shlex
 import shutil
 import subprocess
 
@@ -16,6 +17,7 @@ from kvctl.text.shell_script import ScriptReader
 from kvctl_node.errors import InvalidRequestError
 
 FRAGMENTS = [*" \t\r\n'\"\\$#;|-~é\ufeff\u2028\x85\x1b", "\r\n", "$'", "\ndel k\n", "a", "7"]
+JSON_TEXTS = ['{"a":"b","n":1}', """["O'Brien",\n"D'Arcy"]""", "{'a':'b'}"]
 
 
 def read(script: bytes) -> list[list[bytes]]:
@@ -24,10 +26,14 @@ def read(script: bytes) -> list[list[bytes]]:
     return [list(map(os.fsencode, command.words)) for command in commands]
 
 
+def has_mistakes(script: bytes) -> bool:
+    return any(command.mistakes for command in ScriptReader(io.BytesIO(script)))
+
+
 def awkward_texts() -> list[str]:
     generator = random.Random(0)
     mixed = ["".join(generator.choices(FRAGMENTS, k=number % 7)) for number in range(1500)]
-    return [*map(chr, range(1, 256)), *mixed]
+    return [*map(chr, range(1, 256)), *mixed, *JSON_TEXTS]
 
 
 @pytest.mark.parametrize("locale", ["C", "C.UTF-8"])
@@ -41,6 +47,7 @@ def test_printf_output_round_trips(shell: str, locale: str) -> None:
         env={**os.environ, "LC_ALL": locale},
     )
     assert read(script) == [[b"put", value] for value in values]
+    assert not has_mistakes(script)
 
 
 @pytest.mark.skipif(not shutil.which("jq"), reason="jq is not installed")
@@ -50,6 +57,12 @@ def test_jq_output_round_trips() -> None:
         ["jq", "-r", r'.[] | @sh "put \(.)"'], input=json.dumps(texts).encode()
     )
     assert read(script) == [[b"put", text.encode()] for text in texts]
+    assert not has_mistakes(script)
+
+
+def test_shlex_output_has_no_mistakes() -> None:
+    script = "\n".join(shlex.join(["put", text]) for text in awkward_texts())
+    assert not has_mistakes(script.encode())
 
 
 @pytest.mark.parametrize(
