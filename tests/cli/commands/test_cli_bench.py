@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from unittest.mock import MagicMock, Mock
 
+import jsonschema
 import pytest
 from msgspec.structs import replace
 
@@ -13,8 +14,9 @@ from kvctl.bench.meter import Measurement
 from kvctl.bench.runner import BenchReport, aggregate
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.cli.commands import bench
+from kvctl.cli.commands.schema import build_schema
 from kvctl_node.config import QuorumConfig
-from kvctl_node.errors import UnavailableError
+from kvctl_node.errors import IndeterminateError, UnavailableError
 from tests.cli.cli_run import Command
 from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
 
@@ -126,3 +128,40 @@ def test_verify_calls_a_key_of_an_external_store_lost_only_after_reading_all_rep
     assert (outcome.code, outcome.document["lost"], outcome.document["unchecked"]) == expected
     assert target.versions
     assert not any(any(versions.values()) for versions in target.versions.values())
+
+
+@pytest.fixture
+def short_run(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Return the arguments for a benchmark of an external store that is in memory."""
+    monkeypatch.setattr("kvctl.stores.registry.open_url", lambda *_: MemoryTarget())
+    return ["bench", "--target=redis://store:1", "--time=10ms", "--keys=4"]
+
+
+def test_intervals_are_printed_once_in_each_format(kvctl: Command, short_run: list[str]) -> None:
+    command = [*short_run, "--interval=1h"]
+    row, summary = kvctl(*command, "-o", "jsonl").lines
+    jsonschema.validate(row, build_schema("bench-interval"))
+    assert summary["intervals"] is None
+    [listed] = kvctl(*command, "-o", "json").document["intervals"]
+    assert listed.keys() == row.keys()
+    plain_row, first_metric, *_ = kvctl(*command).text.splitlines()
+    assert (plain_row.count("\t"), first_metric) == (7, "workload\tput")
+    header, table_row, *_ = kvctl(*command, terminal=True).text.splitlines()
+    assert "REJECTED" in header
+    assert len(header) == len(table_row) < 80
+
+
+@pytest.mark.parametrize("interval", ["0s", "1ms", "2d"])
+def test_an_interval_out_of_range_is_a_usage_error(
+    kvctl: Command, short_run: list[str], interval: str
+) -> None:
+    assert kvctl(*short_run, "--interval", interval).code == 2
+
+
+@pytest.mark.parametrize(("error", "code"), [(UnavailableError, 3), (IndeterminateError, 4)])
+def test_a_failed_preload_has_the_exit_code_of_its_write(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch, short_run: list[str], error: type, code: int
+) -> None:
+    monkeypatch.setattr("kvctl.bench.bulk_writes.STALL_TIMEOUT_S", 0)
+    monkeypatch.setattr(MemoryStore, "write", Mock(side_effect=error("too few")))
+    assert kvctl(*short_run).code == code

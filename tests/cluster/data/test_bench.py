@@ -12,7 +12,7 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.bench.worker import WorkerConfig, run_workers
 from kvctl.bench.workload import WorkloadOptions
-from kvctl.errors import KvctlError
+from kvctl.errors import ClusterUnreachableError
 from tests.cli.cli_run import Command
 from tests.support.waiting import DEADLINE_S
 
@@ -95,5 +95,5 @@ def test_the_error_of_a_client_process_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
-    with pytest.raises(KvctlError, match="absent"):
+    with pytest.raises(ClusterUnreachableError, match="absent"):
         run_workers([WorkerConfig(WorkloadOptions(), cluster="absent")])

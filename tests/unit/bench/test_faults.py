@@ -33,7 +33,7 @@ class Bench:
         defaults = {"rate": 10, "seconds": 8, "warm_up_s": 0.8, "keys": KEYS, "in_flight": 10}
         options = WorkloadOptions(**defaults | changes)
         client = self.driver.client("bench", timeout_s=timeout_s)
-        workload = WorkloadClient(client, options, 1, clock=self.driver.monotonic)
+        workload = self.workload = WorkloadClient(client, options, 1, clock=self.driver.monotonic)
         workload.preload()
         return aggregate(options, [workload.run()])
 
@@ -41,6 +41,12 @@ class Bench:
         client = self.driver.client("vandal")
         for record in list(client.scan(r="all")):
             client.delete(record.key, context=record.context, w="all")
+
+    def stop(self) -> None:
+        self.workload.meter.stop()
+
+    def set_quorum(self, size: int) -> None:
+        self.driver.client("operator").set_quorum(r=size, w=size, mode="strict")
 
     def wipe(self, node: str) -> None:
         self.cluster.kill(node)
@@ -201,3 +207,49 @@ def test_increments_that_fail_are_counted_as_errors(start: Start) -> None:
     report = bench.run(workload="incr")
     assert min(report.ops, report.errors) > 0
     assert report.ops + report.errors + report.missed == 80
+
+
+def test_a_lost_quorum_causes_rejections_and_a_gap_in_the_writes(start: Start) -> None:
+    bench = start(2, n=2, w=2)
+    bench.after(2, bench.cluster.kill, "n2")
+    bench.after(6, bench.cluster.start, "n2")
+    report = bench.run(workload="mixed")
+    assert report.rejected > report.indeterminate
+    assert (report.rejected + report.indeterminate, report.wrong) == (report.errors, 0)
+    assert 4000 <= report.write_gap_ms < 5000, "reads succeed meanwhile"
+
+
+def test_unanswered_writes_are_indeterminate(start: Start) -> None:
+    bench = start(1)
+    bench.after(4.8, bench.cluster.pause, "n1")
+    report = bench.run()
+    assert report.indeterminate == report.errors > 0
+    assert report.write_gap_ms == pytest.approx(4000, abs=200)
+
+
+@pytest.mark.parametrize("workload", ["mixed", "incr"])
+def test_stale_responses_are_permitted_after_the_quorums_are_lowered(
+    start: Start, workload: str
+) -> None:
+    bench = start(3, r=2, w=2)
+    bench.after(1, bench.driver.spawn, "operator", partial(bench.set_quorum, 1))
+    bench.after(2, bench.cluster.kill, "n2")
+    bench.after(2, bench.cluster.kill, "n3")
+    bench.after(5, bench.cluster.kill, "n1")
+    bench.after(5, bench.cluster.start, "n2")
+    bench.after(5, bench.cluster.start, "n3")
+    report = bench.run(workload=workload)
+    assert report.ops > 70
+    assert report.wrong == 0, report.error_samples
+
+
+@pytest.mark.parametrize(("rate", "seconds"), [(10, 3), (0.001, 3), (0, 0.2)])
+def test_a_stopped_run_ends_like_a_shorter_one(start: Start, rate: float, seconds: float) -> None:
+    bench = start(1)
+    stopped_s = bench.driver.monotonic() + seconds
+    bench.after(seconds, bench.stop)
+    report = bench.run(rate=rate, warm_up_s=0, in_flight=1, verify=True)
+    assert report.seconds == pytest.approx(seconds, abs=0.1)
+    assert bench.driver.monotonic() < stopped_s + 1
+    assert (report.interrupted, report.lost, report.unchecked) == (False, 0, 0)
+    assert not report.missed

@@ -1,0 +1,83 @@
+"""Tests for a benchmark's intervals and its longest time without a write, on a manual clock."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from unittest.mock import Mock
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvctl.bench.meter import Meter
+from kvctl.bench.progress import Phase, Snapshot, intervals, merge_snapshots, reporting_intervals
+from kvctl.bench.write_times import WriteTimes, longest_gap_ms
+from kvctl.errors import OutputError
+from kvctl.schemas.reports import BenchInterval
+from kvctl_node.errors import IndeterminateError, OverloadedError, StoreError
+
+
+def rows_of(outcomes: dict[float, float | StoreError | str]) -> list[BenchInterval]:
+    """Measure from time 0 to 3. At each given time, a request ends with a latency or a problem."""
+    now_s = -1.0
+    meter = Meter(lambda: now_s)
+    meter.start(warm_up_s=1, seconds=3)
+
+    def wait(seconds: float) -> bool:
+        nonlocal now_s
+        wakes_s = now_s + seconds
+        while outcomes and min(outcomes) <= wakes_s:
+            now_s = min(outcomes)
+            if isinstance(outcome := outcomes.pop(now_s), float):
+                meter.count_success(Mock(started_at=now_s - outcome, finished_at=now_s), True)
+            else:
+                meter.count_failure(Mock(finished_at=now_s), outcome)
+        if not outcomes:
+            meter.finish()
+        now_s = wakes_s
+        return False
+
+    return list(intervals(meter, 1, wait))
+
+
+def test_each_row_has_only_the_requests_that_completed_in_its_interval() -> None:
+    warm_up = {-0.6: 0.3, -0.5: OverloadedError("full")}
+    failures = {2.1: OverloadedError("full"), 2.2: IndeterminateError("late"), 2.3: "stale"}
+    rows = rows_of(warm_up | {0.5: 0.2, 0.6: 0.1} | failures | {3.01: 0.05})
+    assert [(row.elapsed_s, row.ops, row.errors) for row in rows] == [
+        (1, 2, 0),
+        (2, 0, 0),
+        (3.01, 1, 3),
+    ]
+    assert (rows[2].rejected, rows[2].indeterminate, rows[2].wrong) == (1, 1, 1)
+    assert [row.max_ms for row in rows] == [pytest.approx(200, 0.01), None, pytest.approx(50, 0.01)]
+
+
+def test_rows_continue_during_a_stall_across_the_end() -> None:
+    rows = rows_of({4.5: 4.0})
+    assert [row.elapsed_s for row in rows] == pytest.approx([1, 2, 3, 4, 4.5], abs=0.1)
+    assert [row.ops for row in rows] == [0, 0, 0, 0, 1]
+
+
+@pytest.mark.parametrize("other", Phase)
+def test_several_clients_are_measuring_only_while_all_of_them_are(other: Phase) -> None:
+    phase = merge_snapshots([Snapshot(Phase.MEASURING), Snapshot(other)]).phase
+    assert phase is (Phase.DRAINING if other is Phase.ENDED else other)
+
+
+def test_a_row_that_cannot_be_printed_fails_the_run() -> None:
+    bench = Mock(snapshot=lambda: Snapshot(Phase.ENDED, elapsed_s=1))
+    report = Mock(side_effect=OutputError("the disk is full"))
+    with pytest.raises(OutputError), reporting_intervals(bench, 1, report):
+        pass
+
+
+@given(st.lists(st.lists(st.integers(1005, 1120)), min_size=1, max_size=3))
+def test_the_longest_gap_is_one_in_which_no_client_wrote(times_ms: list[list[int]]) -> None:
+    clients = [WriteTimes(1000 + number) for number in range(len(times_ms))]
+    for client, times in zip(clients, times_ms, strict=True):
+        for time_ms in times:
+            client.record((time_ms + 0.5) / 1000)
+    writes = sorted(time_ms for times in times_ms for time_ms in times)
+    gaps = [later - earlier - 1 for earlier, later in pairwise([999, *writes, 1100])]
+    assert longest_gap_ms(clients, 0.1) == max(gaps)
