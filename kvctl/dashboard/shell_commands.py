@@ -48,16 +48,11 @@ class ShellCommands(NamedTuple):
         """Return the shell command with these `kvctl` arguments, or "" if there is none."""
         return "" if self.cluster is None else command_line(words, self.cluster)
 
-    def label(self, words: Sequence[str]) -> str:
-        """Return the command that names an action in a menu, for a shell or else for the prompt."""
-        return self.command(words) or command_line(words).replace("kvctl ", ":", 1)
-
-    def label_rows(self, words: Sequence[str], *, width: int) -> list[str]:
-        """Return `label`, with line continuations if it is a shell command wider than `width`."""
+    def heading(self, words: Sequence[str], *, width: int) -> list[str]:
+        """Return the rows that name an action in a dialog, as a shell command if there is one."""
         if self.cluster is not None:
             return wrap_command(words, self.cluster, width=width)
-        label = self.label(words)
-        return [label] if label else []
+        return [f":{shell_join(*words)}"] if command_line(words) else []
 
     def advice(self, text: str) -> str:
         """Add `-c` to each command in backticks, or else drop the clause that recommends it.

@@ -56,4 +56,6 @@ class StatusReporter:
 
     def show_error(self, error: StoreError) -> None:
         """Show an error with its hint."""
-        self.show(self.shell.advice(error.message), BAD, error.hint)
+        # Unlike advice, an error that is entirely about a command cannot be dropped.
+        message = self.shell.advice(error.message) or error.message.replace("`kvctl ", "`")
+        self.show(message, BAD, error.hint)

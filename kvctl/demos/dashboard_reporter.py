@@ -16,6 +16,7 @@ from textual.app import App
 
 from kvctl.cluster.slow_motion import SlowMotionLease, notify_nodes
 from kvctl.dashboard.cli import create_live_app
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.narration_pane import Narration, Subject
 from kvctl.demos.cluster_fixture import ClusterFixture
@@ -25,6 +26,7 @@ from kvctl.demos.runner import ScenarioReporter, ScenarioRunner, check_label, ex
 from kvctl.demos.scenario import Scenario
 from kvctl.demos.step_commands import injects_fault
 from kvctl.paths import open_cluster
+from kvctl.paths.selection import is_temporary_home
 from kvctl.processes.signal_deferral import defer_signals
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
@@ -43,6 +45,8 @@ class DashboardReporter(ScenarioReporter):
         self._narration = narration
         self._scenario = scenario
         self._switches_pages = switches_pages
+        self._shell = ShellCommands()
+        """Adds `-c` to the transcript's commands if they run on one of the user's clusters."""
         self._is_view_named = False
         """Whether the narrated step has named its view, which then applies to all its commands."""
         self._is_output_on_page = False
@@ -73,7 +77,8 @@ class DashboardReporter(ScenarioReporter):
             subject = _command_subject(view, command, arguments)
             self._show(subject)
             self._is_output_on_page = self._switches_pages and subject.page == "key"
-        self._narration.add_lines(Text(f"$ {line}", "bold"))
+        shown = self._shell.advice(f"`{line}`")[1:-1]
+        self._narration.add_lines(Text(f"$ {shown}", "bold"))
 
     def on_output(self, lines: Sequence[str]) -> None:
         if self._is_output_on_page:
@@ -111,7 +116,8 @@ class DashboardReporter(ScenarioReporter):
         self._narration.hint, self._narration.is_finished = "q quit", True
 
     def _paragraphs(self, text: str) -> None:
-        paragraphs = (" ".join(paragraph.split()) for paragraph in text.strip().split("\n\n"))
+        unwrapped = (" ".join(paragraph.split()) for paragraph in text.strip().split("\n\n"))
+        paragraphs = map(self._shell.advice, unwrapped)
         self._narration.add_lines(*(Text(paragraph) for paragraph in paragraphs if paragraph))
 
 
@@ -121,6 +127,8 @@ class PacingReporter(DashboardReporter):
     def __init__(self, narration: Narration, scenario: Scenario, cluster: str) -> None:
         super().__init__(narration, scenario)
         self._cluster = cluster
+        if not is_temporary_home():
+            self._shell = ShellCommands(cluster)
         self._lease: SlowMotionLease | None = None
 
     def on_pace(self, *, slow_motion: bool) -> None:

@@ -75,7 +75,7 @@ class ConfirmDialog(Dialog[bool]):
         `capacity_prompt` is set, the user can complete that command instead of confirming.
         """
         super().__init__()
-        self._command = shell.label_rows(command, width=COMMAND_WIDTH)
+        self._command = shell.heading(command, width=COMMAND_WIDTH)
         self._lines = lines
         self._is_harmless = is_harmless
         self._confirmation_text = confirmation_text
@@ -247,7 +247,8 @@ class MenuDialog(Popup[MenuItem | None]):
             with VerticalScroll(id="whole", can_focus=not choices):
                 yield self.TEXT_WIDGET(*self._menu.lines)
             if choices:
-                yield WrappedText(Text(f"{'KEY':<5}{'ACTION':<32}COMMAND", "bold"))
+                command = "COMMAND" if self._shell.can_reach_cluster else ""
+                yield WrappedText(Text(f"{'KEY':<5}{'ACTION':<32}{command}", "bold"))
                 yield Choices(*map(self._format_item, choices), compact=True)
 
     def _format_item(self, choice: MenuItem) -> Text:
@@ -257,7 +258,7 @@ class MenuDialog(Popup[MenuItem | None]):
             if isinstance(target, str)
             else command_arguments(target[0], target[1:], choice.options)
         )
-        command = self._shell.label(words)
+        command = self._shell.command(words)
         if cell_width(command) > CHOICE_COMMAND_WIDTH:
             command = ""  # a truncated command could be a different valid command
         label = (f"{stabilize_width(choice.label):<31} ", WARN if choice.modifies_cluster else "")

@@ -110,7 +110,7 @@ class LinkDialog(Dialog[Sequence[str]]):
 
     def _preview_lines(self) -> list[Text]:
         try:
-            rows = self._shell.label_rows(self._command(), width=COMMAND_WIDTH)
+            rows = self._shell.heading(self._command(), width=COMMAND_WIDTH)
             lines = [Text(row, "bold") for row in rows]
         except StoreError as error:
             hint = self._shell.advice(error.hint)

@@ -145,7 +145,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
         outlook = availability.predict_availability(view, faults=planned)
         if outlook is None:
             return [Text("waiting for the ring topology", DIM)]
-        command = self._shell.label_rows(self.pane.plan.command(), width=COMMAND_WIDTH)
+        command = self._shell.heading(self.pane.plan.command(), width=COMMAND_WIDTH)
         placeholder = "no additional links would be cut" if view.faults else "no links would be cut"
         lines = [Text(row, "bold") for row in command or [placeholder]]
         losses = [Text(line, BAD) for line in availability.describe_lost_quorums(outlook)]

@@ -132,6 +132,8 @@ def test_leaving_the_dashboard_stops_the_program_and_heals(
         terminal.until(lambda text: "step 1" in text and (tmp_path / "ready").exists())
         if how == "q":
             terminal.press("q")
+            terminal.until(lambda text: "Quit anyway?" in text)
+            terminal.press("y")
         else:
             terminal.process.terminate()
         assert terminal.wait_for_exit() == 130

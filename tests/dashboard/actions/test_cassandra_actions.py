@@ -160,7 +160,8 @@ def test_a_cluster_given_by_url_refuses_node_control(cluster: FakeCassandra) -> 
             ("A", "`kvctl node add`"),
             ("D", "`kvctl node rm`"),
             ("W", "`kvctl wipe`"),
-            ("t", "background traffic"),
+            ("T", "background traffic"),
+            (":reset", "`kvctl reset`"),
             (":merkle n1 n2", "`kvctl merkle`"),
         ):
             await dashboard.play((keys, None, f"{usage}: kvctl did not start this cluster"))

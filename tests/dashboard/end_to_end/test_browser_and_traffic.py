@@ -105,7 +105,7 @@ def test_keys_are_listed_by_prefix_and_paged(cluster: Cluster, client: Client) -
             await press_until(dashboard, key, "this dashboard is read-only")
             assert len(dashboard.app.screen_stack) == 2
         await press_until(dashboard, "slash z enter", "no keys found")
-        await press_until(dashboard, "escape t", "this dashboard is read-only")
+        await press_until(dashboard, "escape T", "this dashboard is read-only")
         assert "unknown" not in dashboard.text, "a read-only dashboard sends no traffic"
 
     run_on(cluster, scenario, read_only=True)

@@ -58,7 +58,7 @@ def play_story(terminal: Terminal, cluster: Cluster, look: Callable[[str], None]
     see("healed", "healed 1 fault", "nodes are up")
 
     choose("F    repair n2")
-    see("repaired", "[kvctl repair n2]", "converged")
+    see("repaired", "repair of n2", "converged")
     assert not cluster.faults()
 
 

@@ -19,7 +19,7 @@ START = "dead-nodes"
 """The initial state, in which the sample has hints."""
 _ROW_KEYS = ("enter", "I", "question_mark")
 """The application's bindings whose effect depends on the selected row."""
-_CLUSTER_KEYS = {key.name for key in GLOBAL_KEYS if key.modifies_cluster} | {"t"}
+_CLUSTER_KEYS = {key.name for key in GLOBAL_KEYS if key.modifies_cluster}
 _ESCAPES_MAX = 6
 
 

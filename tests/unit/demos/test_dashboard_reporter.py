@@ -18,7 +18,8 @@ from kvctl.dashboard.widgets.narration_pane import (
     NarrationPane,
 )
 from kvctl.demos.command_executor import recorded_document, run_in_subprocess
-from kvctl.demos.dashboard_reporter import DashboardReporter, run_with_app
+from kvctl.demos.dashboard_reporter import DashboardReporter, PacingReporter, run_with_app
+from kvctl.demos.library import load_bundled_scenario
 from kvctl.demos.scenario import parse_scenario
 from kvctl.errors import ClusterUnreachableError
 from kvctl.schemas.demos import CheckResult, Result, Verdict
@@ -163,3 +164,11 @@ def test_inspect_opens_the_page_of_its_key() -> None:
         assert "a table" in narration_lines(narration)
 
     run_dashboard(scenario, *busy_cluster(), narration=narration)
+
+
+def test_commands_on_an_existing_cluster_name_it(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+    narration = Narration()
+    reporter = PacingReporter(narration, load_bundled_scenario("partition"), "stage")
+    reporter.on_command("kvctl put note 'kvctl down'", 0)
+    assert narration.lines[-1].plain == "$ kvctl -c stage put note 'kvctl down'"
