@@ -9,10 +9,10 @@ import signal
 
 import pytest
 
-from kvctl_node.errors import CorruptRecordError, StorageError
+from kvctl_node.errors import CorruptRecordError, FailureKind, StorageError
 from kvctl_node.ports import Arrivals, Clock, Instant
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.protocol.client_messages import ClientDescribe, ClientRequest, QuorumSet
+from kvctl_node.protocol.client_messages import ClientDescribe, ClientRequest, Failed, QuorumSet
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
 from kvctl_node.protocol.status import NodeSnapshot, TransportSnapshot
 from kvctl_node.runtime import event_loop
@@ -196,6 +196,40 @@ def test_pending_maintenance_runs_in_an_immediate_next_turn(rig: Rig) -> None:
     rig.loop.turn(0)
     assert rig.trace.count("maintain") == 2
     assert rig.loop.wait_ms() == 1000
+
+
+def test_latency_includes_the_commit(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = ManualClock()
+    rig = Rig(clock)
+    monkeypatch.setattr(rig.storage, "commit", lambda: setattr(clock, "at_s", 0.25))
+    rig.node.meter.on_served("put", received_s=0.0)
+    rig.loop.turn(0)
+    assert rig.node.meter.snapshot()["put"].latency_sum_s == 0.25
+
+
+@pytest.mark.parametrize("stops", [False, True])
+def test_the_last_failure_is_logged_without_further_input(stops: bool) -> None:
+    clock = ManualClock()
+    rig = Rig(clock)
+    rig.node.due_s = math.inf
+    for at_s in (0.0, 0.25):
+        clock.at_s = at_s
+        rig.node.meter.on_failed("get", at_s, Failed(1, FailureKind.OVERLOADED, "overloaded"))
+        rig.loop.turn(0)
+    assert (rig.journal.kinds, rig.loop.wait_ms()) == (["requests_failed"], 750)
+    if stops:
+        rig.loop.finish()
+    else:
+        clock.at_s = 1.0
+        rig.loop.turn(0)
+        assert rig.loop.wait_ms() == WAIT_MAX_S * 1000
+    assert rig.journal.kinds == ["requests_failed"] * 2
+
+
+def test_a_busy_key_is_not_a_failure(rig: Rig) -> None:
+    rig.node.meter.on_failed("put", 0.0, Failed(1, FailureKind.UNAVAILABLE, "busy", busy=True))
+    rig.loop.turn(0)
+    assert (rig.node.meter.snapshot(), rig.journal.kinds) == ({}, [])
 
 
 def test_last_commit_marks_clean_stop(rig: Rig) -> None:
