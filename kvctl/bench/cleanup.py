@@ -20,7 +20,7 @@ from kvctl.bench.bulk_writes import write_all
 from kvctl.bench.workload import KEY_PREFIX, PADDING, VALUE_BYTES_MIN, key_checksum
 from kvctl.client import GetResult
 from kvctl.client.batch_protocols import BatchClient, KeyRecord
-from kvctl_node.errors import StoreError
+from kvctl_node.errors import InvalidRequestError, StoreError
 
 _KEY = re.compile(
     KEY_PREFIX.encode() + rb"(?P<run>[0-9a-f]{1,8})/[1-9][0-9]*/(?P<blind>b?)(0|[1-9][0-9]*)"
@@ -34,15 +34,29 @@ class CleanupClient(BatchClient, Protocol):
     def scan(self, prefix: str, *, keys_only: bool = False) -> Iterable[KeyRecord]: ...
 
 
-def remove_keys(client: CleanupClient, run: int | None = None) -> int:
+def parse_run_id(text: str) -> int:
+    """Parse a run ID as it appears in a key, or raise `InvalidRequestError`."""
+    if not re.fullmatch("[0-9a-f]{1,8}", text):
+        raise InvalidRequestError(
+            f"invalid run ID {text!r}",
+            hint=f"use the hexadecimal number that follows `{KEY_PREFIX}` in the run's keys",
+        )
+    return int(text, 16)
+
+
+def remove_keys(
+    client: CleanupClient, run: int | None = None, *, check_values: bool = False
+) -> int:
     """Delete the keys of one run, or of all runs if `run` is None, and return their number.
 
+    Set `check_values` if the user has supplied `run`, which may then match the user's own keys.
     Raise the error of the first delete that failed.
     """
-    if run is None:
-        keys = _benchmark_keys(client.scan(KEY_PREFIX))
+    prefix = KEY_PREFIX if run is None else f"{KEY_PREFIX}{run:x}/"
+    if run is None or check_values:
+        keys = _benchmark_keys(client.scan(prefix))
     else:
-        keys = [record.key for record in client.scan(f"{KEY_PREFIX}{run:x}/", keys_only=True)]
+        keys = [record.key for record in client.scan(prefix, keys_only=True)]
     _delete(client, [key for key in keys if key not in _first_keys(key)])
     _delete(client, [key for key in keys if key in _first_keys(key)])
     return len(keys)

@@ -6,11 +6,14 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `cli`: those two commands.
 * `scenario`: the file format and its validation.
 * `step`: the fields of one step.
+* `workload_rules`: validation of the steps that start, sample and finish workloads.
 * `step_commands`: whether a command injects a fault, runs a program or never exits.
 * `shell_syntax`: finds shell operators, which have no effect in a step.
 * `library`: the bundled scenarios, and the course's programming exercises in `exercises/`.
 * `assertions`: checks on a command's output.
 * `exit_codes`: the check of a command's exit code.
+* `bench_checks`: when a check on the output of `bench` proves nothing.
+* `step_checks`: evaluates all the checks of one step.
 * `comparisons`: how a check compares two values.
 * `output_selectors`: the path syntax that selects a value from the output.
 * `variables`: `$name` substitution.
@@ -18,6 +21,7 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `command_executor`: runs a kvctl command line and captures its output.
 * `child_process`: runs a subprocess within limits, and stops everything that it started.
 * `recorded_main`: the entry point of a command that runs in a subprocess.
+* `workload`: runs `bench` or a program in the background.
 * `lab_backend`: runs the commands in `kvctl.lab` instead of on real nodes.
 * `runner`: executes the steps and reaches a verdict.
 * `transcript`: formats a command's output for display.

@@ -97,12 +97,13 @@ class ChildProcess(Job):
                 start_new_session=True,
             )
         super().__init__(process)
+        self.pid = process.pid
         assert process.stdout and process.stderr
         self._read_from(process.stdout, partial(self._collect, self.stdout))
         self._read_from(process.stderr, partial(self._collect, self.stderr))
 
     def members(self) -> list[psutil.Process]:
-        return session_members(self._process.pid)
+        return session_members(self.pid)
 
     def wait(self, is_canceled: Callable[[], bool]) -> str:
         """Wait for the leader to exit, and return "", or describe the limit that came first.

@@ -78,6 +78,7 @@ def demo(
 
     Examples:
       kvctl demo                         list the demos
+      kvctl demo outage                  kill nodes under a steady load
       kvctl demo partition --step        pause before each step
       kvctl demo partition --dashboard   watch the cluster as the demo runs
       kvctl demo partition --lab         run it in the lab, which can undo steps

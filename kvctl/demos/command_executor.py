@@ -12,7 +12,7 @@ import io
 import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from contextlib import closing, contextmanager, redirect_stderr, redirect_stdout
 from functools import partial
 from pathlib import Path
 from signal import SIGHUP, SIGQUIT, SIGTERM
@@ -20,9 +20,10 @@ from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 import msgspec
+import psutil
 
 from kvctl.cli.app import main
-from kvctl.demos.child_process import SIGNAL_EXIT_BASE, Limits, run_child
+from kvctl.demos.child_process import SIGNAL_EXIT_BASE, ChildResult, Limits, run_child
 from kvctl.demos.step_commands import runs_program
 from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode, Terminated
@@ -142,32 +143,62 @@ def run_in_subprocess(
     timeout_s: float | None = None,
 ) -> CommandResult:
     """Run a command in a subprocess, and interrupt it once `is_canceled()` is true."""
-    is_program = runs_program(arguments)
-    if is_program:
-        limits = Limits(timeout_s, output_bytes=PROGRAM_OUTPUT_BYTES_MAX)
-    else:
-        limits = Limits(timeout_s, interrupt_grace_s=COMMAND_GRACE_S)
-    environment = os.environ | {CLUSTER_VARIABLE: cluster}
-    with TemporaryDirectory(prefix="kvctl-results-") as folder:
-        results = Path(folder, "results")
-        argv = [*RECORDED_KVCTL, str(results), *_with_options(cluster, arguments)]
+    with closing(RecordedCommand(cluster, arguments)) as command:
+        limits = command.limits._replace(timeout_s=timeout_s)
         try:
-            child = run_child(argv, environment, stdin, limits, is_canceled)
-        except (OSError, ValueError) as error:  # An argument may be too long, or contain NUL.
-            reason = error.strerror if isinstance(error, OSError) else error
-            problem = f"the command could not run: {reason}"
-            return CommandResult(ExitCode.FAILED, b"", "", problem=problem)
-        has_returned = results.exists()
+            child = run_child(command.argv, command.environment, stdin, limits, is_canceled)
+        except (OSError, ValueError) as error:
+            return CommandResult(ExitCode.FAILED, b"", "", problem=describe_spawn_error(error))
         recorded = active_recording()
-        if recorded is not None and has_returned and not child.exceeded:
-            recorded += results.read_bytes().splitlines()
-    return CommandResult(
-        child.code,
-        child.stdout,
-        child.stderr.decode("utf-8", "replace"),
-        is_from_program=is_program and not has_returned,
-        problem=child.exceeded,
-    )
+        if recorded is not None and not child.exceeded:
+            recorded += command.recorded()
+        return command.result(child)
+
+
+def describe_spawn_error(error: OSError | ValueError) -> str:
+    """Describe why a subprocess did not start. An argument may be too long, or contain NUL."""
+    return f"the command could not run: {error.strerror if isinstance(error, OSError) else error}"
+
+
+class RecordedCommand:
+    """How to run a kvctl command in a subprocess, and the file in which it saves its results."""
+
+    def __init__(self, cluster: str, arguments: Sequence[str]) -> None:
+        self._is_program = runs_program(arguments)
+        self._folder = TemporaryDirectory(prefix="kvctl-results-")
+        self._results = Path(self._folder.name, "results")
+        self.argv = [*RECORDED_KVCTL, str(self._results), *_with_options(cluster, arguments)]
+        self.environment = os.environ | {CLUSTER_VARIABLE: cluster}
+        if self._is_program:
+            self.limits = Limits(output_bytes=PROGRAM_OUTPUT_BYTES_MAX)
+        else:
+            self.limits = Limits(interrupt_grace_s=COMMAND_GRACE_S)
+
+    def is_replaced(self, pid: int) -> bool:
+        """Return True if the subprocess is now running another program instead of kvctl."""
+        try:
+            argv = psutil.Process(pid).cmdline()
+        except psutil.AccessDenied:  # The program is setuid.
+            return True
+        except psutil.NoSuchProcess:
+            return False
+        return bool(argv) and str(self._results) not in argv
+
+    def recorded(self) -> list[bytes]:
+        """Return the result documents of the subprocess, which must have exited."""
+        return self._results.read_bytes().splitlines() if self._results.exists() else []
+
+    def result(self, child: ChildResult) -> CommandResult:
+        return CommandResult(
+            child.code,
+            child.stdout,
+            child.stderr.decode("utf-8", "replace"),
+            is_from_program=self._is_program and not self._results.exists(),
+            problem=child.exceeded,
+        )
+
+    def close(self) -> None:
+        self._folder.cleanup()
 
 
 def _with_options(cluster: str, arguments: Sequence[str]) -> list[str]:

@@ -66,13 +66,18 @@ class ConsoleReporter(ScenarioReporter):
             self._paragraphs(narration, label)
 
     def on_command(self, line: str, waits_s: float) -> None:
-        if not self._pending_label:
-            self._line("")
-        styled = self._style(f"$ {line}", bold=True)
-        self._line(f"{self._pending_label or _INDENT}{styled}")
-        self._pending_label = ""
+        self._begin_action(self._style(f"$ {line}", bold=True))
         if waits_s:
             self.on_notes([f"retried for up to {format_duration(waits_s)}"])
+
+    def on_action(self, description: str) -> None:
+        self._begin_action(self._style(f"# {description}", bold=True))
+
+    def _begin_action(self, styled: str) -> None:
+        if not self._pending_label:
+            self._line("")
+        self._line(f"{self._pending_label or _INDENT}{styled}")
+        self._pending_label = ""
 
     def on_output(self, lines: Sequence[str]) -> None:
         for line in lines:

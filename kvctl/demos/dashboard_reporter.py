@@ -80,6 +80,10 @@ class DashboardReporter(ScenarioReporter):
         shown = self._shell.advice(f"`{line}`")[1:-1]
         self._narration.add_lines(Text(f"$ {shown}", "bold"))
 
+    def on_action(self, description: str) -> None:
+        self._is_output_on_page = False
+        self._narration.add_lines(Text(f"# {description}", "bold"))
+
     def on_output(self, lines: Sequence[str]) -> None:
         if self._is_output_on_page:
             self.on_notes(["the page above shows these copies"])
@@ -212,7 +216,9 @@ def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -
             fixture.cluster, lambda: can_cancel and story.is_closed, arguments, stdin, timeout_s
         )
 
-    runner = ScenarioRunner(scenario, execute, reporter, keys=fixture.keys, pause=story.pause)
+    runner = ScenarioRunner(
+        scenario, execute, reporter, keys=fixture.keys, cluster=fixture.cluster, pause=story.pause
+    )
     try:
         app = create_live_app(fixture.cluster, read_only=True, narration=story)
         result = run_with_app(app, runner, story, reporter)

@@ -46,6 +46,8 @@ def check_exit_code(
     claim = implicit_assertion(arguments)
     if step.exit is not None:
         claim = f"`{arguments[0]}` exits with code {_format_exit_code(expected, arguments, result)}"
+    elif step.sample:
+        claim = f"`{step.sample}` is measuring"
     if result.problem:
         return CheckResult(number, claim, Verdict.UNDECIDED, None, result.problem)
     if failed_to_start(arguments, result):
@@ -54,7 +56,8 @@ def check_exit_code(
         return CheckResult(number, claim, Verdict.HOLDS, result.code)
     is_unavailable_read = arguments[0] in READING_COMMANDS and result.code == ExitCode.UNAVAILABLE
     did_not_run = result.code in INCONCLUSIVE_CODES and not result.is_from_program
-    is_inconclusive = step.exit is None or did_not_run or is_unavailable_read
+    has_unchecked_keys = arguments[0] == "bench" and result.code == ExitCode.UNDECIDED
+    is_inconclusive = step.exit is None or did_not_run or is_unavailable_read or has_unchecked_keys
     actual = _format_exit_code(result.code, arguments, result)
     problem = f"expected exit code {int(expected)}, got {actual}"
     verdict = Verdict.UNDECIDED if is_inconclusive else Verdict.NO

@@ -6,6 +6,7 @@ lab, where the user can inspect messages, undo steps and try alternatives.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -28,8 +29,6 @@ from kvctl.lab.steps.settings import parse_settings
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError
 
-PAUSE = "settle 500ms"
-"""The step to take before retrying a command."""
 WITHOUT_CLUSTER = "config explain"
 """The only command in the demos that needs no cluster."""
 _SETTING_NAMES = {"replicas": "n"}
@@ -111,7 +110,7 @@ def create_lab_runner(
         reporter,
         keys={key: key for key in scenario.keys},
         clock=lambda: run.cluster.time_s,
-        pause=lambda _: take(PAUSE) and None,
+        pause=lambda seconds: take(f"settle {math.ceil(seconds * 1000)}ms") and None,
         simulated=True,
     )
 
@@ -124,6 +123,8 @@ def _check_supported(engine: Engine, step: Step) -> None:
     compares a timeout with the simulated time after the command has ended.
     """
     arguments = step.arguments
+    if step.background:
+        raise engine.unsupported("background workloads", "`background`")
     if runs_program(arguments):
         raise engine.unsupported("running programs", f"`kvctl {arguments[0]}`")
     given: RawValues = {}

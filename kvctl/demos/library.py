@@ -9,7 +9,10 @@ from kvctl.manual.mechanisms import find_mechanism
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
+INTRODUCTION = "outage"
+"""The demo to watch first."""
 COURSE = (
+    INTRODUCTION,
     *("grow", "replace", "capacity", "autoscale"),
     *("quorums", "latency", "strict-vs-sloppy"),
     *("clocks", "partition", "data-centers", "truncation"),
@@ -23,7 +26,9 @@ _EXERCISES = Path(__file__).parent / "exercises"
 
 
 def scenario_names() -> list[str]:
-    return sorted(file.stem for file in _FOLDER.glob("*.toml"))
+    """Return the names of the demos: the introduction, and then the others alphabetically."""
+    names = (file.stem for file in _FOLDER.glob("*.toml"))
+    return sorted(names, key=lambda name: (name != INTRODUCTION, name))
 
 
 def resolve_demo_name(name: str) -> str:

@@ -65,13 +65,18 @@ def validate_selector(text: str) -> None:
     _parse(text)
 
 
+def compile_pattern(pattern: str, hint: str) -> re.Pattern[str]:
+    """Compile a regular expression, or raise `SelectionSyntaxError` with the hint."""
+    try:
+        return re.compile(pattern)
+    except (re.error, OverflowError, RecursionError) as error:
+        raise SelectionSyntaxError(f"invalid pattern {pattern!r}: {error}", hint) from error
+
+
 def validate_pattern(pattern: str) -> None:
     """Raise `SelectionSyntaxError` unless `pattern` is a regular expression with one group."""
     hint = r"put the part to extract in parentheses, as in 'revision (\d+)'"
-    try:
-        groups = re.compile(pattern).groups
-    except (re.error, OverflowError, RecursionError) as error:
-        raise SelectionSyntaxError(f"invalid pattern {pattern!r}: {error}", hint) from error
+    groups = compile_pattern(pattern, hint).groups
     if groups != 1:
         raise SelectionSyntaxError(f"pattern {pattern!r} must have one group, not {groups}", hint)
 

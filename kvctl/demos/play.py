@@ -63,6 +63,7 @@ def run_scenario(
             scenario,
             partial(run_on_cluster, fixture.cluster),
             keys=fixture.keys,
+            cluster=fixture.cluster,
             by_engine=by_engine,
         )
         return _run_on_console(

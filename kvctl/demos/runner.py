@@ -12,32 +12,37 @@ its checks pass, and fails when that time is up.
 
 from __future__ import annotations
 
+import math
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import nullcontext, suppress
-from typing import Any, NamedTuple
+from contextlib import nullcontext
+from functools import partial
 
-from msgspec.structs import replace
-
-from kvctl.demos.assertions import evaluate_check
 from kvctl.demos.child_process import describe_timeout
-from kvctl.demos.command_executor import CommandResult, Execute, recorded_document
-from kvctl.demos.dashboard_views import parse_view
-from kvctl.demos.exit_codes import (
-    NOT_STARTED,
-    check_exit_code,
-    failed_to_start,
-    implicit_assertion,
-    path_advice,
+from kvctl.demos.command_executor import (
+    CommandResult,
+    Execute,
+    describe_spawn_error,
+    recorded_document,
 )
-from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, select
+from kvctl.demos.dashboard_views import parse_view
+from kvctl.demos.exit_codes import NOT_STARTED, failed_to_start, implicit_assertion, path_advice
 from kvctl.demos.scenario import DIRECTORY, Scenario
 from kvctl.demos.step import Step
+from kvctl.demos.step_checks import Attempt, Observation, check_step
 from kvctl.demos.step_commands import injects_fault, is_endless, runs_program
-from kvctl.demos.transcript import build_transcript, format_brief, input_note
+from kvctl.demos.transcript import (
+    Transcript,
+    bench_transcript,
+    build_transcript,
+    format_brief,
+    input_note,
+)
 from kvctl.demos.variables import Variables
+from kvctl.demos.workload import BenchWorkload, Workload, start_workload
 from kvctl.errors import ExitCode
+from kvctl.processes.polling import poll
 from kvctl.processes.signal_deferral import defer_signals
 from kvctl.schemas.demos import CheckResult, CleanupFailure, Result, Verdict
 from kvctl.terminal.output import recording
@@ -45,6 +50,9 @@ from kvctl.text.durations import format_duration
 from kvctl.text.escaping import shell_join, shell_quote
 
 RETRY_DELAY_S = 0.1
+SIMULATED_RETRY_DELAY_S = 0.5
+RECOVERY_TIMEOUT_S = 10.0
+"""How long cleanup waits for a quorum to return, to delete the keys of a workload."""
 FALLBACK_TIMEOUT_S = 60.0
 """The default timeout of a command that might otherwise block the run forever."""
 _UNDO_COMMANDS = (
@@ -74,6 +82,9 @@ class ScenarioReporter:
     def on_command(self, line: str, waits_s: float) -> None:
         """Report a command that is about to run and may be retried for up to `waits_s` seconds."""
 
+    def on_action(self, description: str) -> None:
+        """Report an action that is not a command, such as sleeping or stopping a workload."""
+
     def on_output(self, lines: Sequence[str]) -> None:
         """Show lines that the command printed on its last attempt."""
 
@@ -82,23 +93,6 @@ class ScenarioReporter:
 
     def on_result(self, result: CheckResult) -> None:
         """Report the result of a check."""
-
-
-class _Attempt(NamedTuple):
-    """The result of running a step's command once."""
-
-    command_result: CommandResult
-    results: list[CheckResult]
-    variables: dict[str, Any]
-
-    @property
-    def passed(self) -> bool:
-        return all(result.verdict is Verdict.HOLDS for result in self.results)
-
-    @property
-    def is_final(self) -> bool:
-        """Whether `within` must not retry the command."""
-        return self.passed or bool(self.command_result.problem)
 
 
 class ScenarioRunner:
@@ -111,6 +105,7 @@ class ScenarioRunner:
         reporter: ScenarioReporter,
         *,
         keys: dict[str, str],
+        cluster: str = "",
         clock: Callable[[], float] = time.monotonic,
         pause: Callable[[float], None] = time.sleep,
         simulated: bool = False,
@@ -119,11 +114,12 @@ class ScenarioRunner:
         """Create a runner.
 
         `keys` maps the scenario's key variables to actual keys. `clock` returns monotonic seconds,
-        and `pause` sleeps between retries. Set `simulated` if the lab executes the commands.
-        `by_engine` executes the steps that name an engine.
+        and `pause` sleeps. Set `simulated` if the lab executes the commands.
+        `by_engine` executes the steps that name an engine, and workloads run on `cluster`.
         """
         self._scenario = scenario
         self._execute = execute
+        self._cluster = cluster
         self._by_engine = by_engine or {}
         self._reporter = reporter
         self._variables = Variables({DIRECTORY: scenario.directory} | keys)
@@ -133,21 +129,22 @@ class ScenarioRunner:
         self._results: list[CheckResult] = []
         self._done: set[tuple[str, bytes]] = set()
         """The command line and standard input of each step that passed."""
+        self._workloads: list[tuple[str, Workload]] = []
+        """Every workload that has been started, with its name."""
 
     def run(self) -> Result:
-        """Execute steps until one fails, and return the result. `KeyboardInterrupt` propagates."""
+        """Execute steps until one fails, and return the result.
+
+        `KeyboardInterrupt` propagates. No workload is left running in either case.
+        """
         began_s = self._clock()
-        steps = self._scenario.steps
         steps_run = 0
-        for number, step in enumerate(steps, start=1):
-            steps_run = number
-            self._reporter.on_step(number, len(steps), self._variables.expand(step.say))
-            self._reporter.on_pace(slow_motion=step.slow_motion)
-            if step.dashboard:
-                view, node = parse_view(step.dashboard)
-                self._reporter.on_view(view, self._variables.expand(node))
-            if step.run and not self._run_step(number, step):
-                break
+        try:
+            for steps_run, step in enumerate(self._scenario.steps, start=1):
+                if not self._run_step(steps_run, step):
+                    break
+        finally:
+            self._abort_workloads()
         verdict, reason = self._verdict()
         return Result(
             scenario=self._scenario.name,
@@ -164,7 +161,7 @@ class ScenarioRunner:
         return self._variables.expand(self._scenario.conclusion) if holds else ""
 
     def clean_up(self) -> list[CleanupFailure]:
-        """Run the `[[finally]]` steps, and return those that failed.
+        """Run the `[[finally]]` steps, delete the keys of workloads, and return the failures.
 
         All steps run before any is reported, so neither a signal nor a closed terminal stops them.
         A program therefore always has a timeout.
@@ -177,6 +174,9 @@ class ScenarioRunner:
                     timeout_s = FALLBACK_TIMEOUT_S
                 result = self._run_command(self._execute, arguments, stdin, timeout_s)
                 executed.append((step, arguments, stdin, result))
+            for _, workload in self._workloads:
+                if arguments := workload.cleanup_arguments():
+                    executed.append((Step(), arguments, b"", self._delete_keys(arguments)))
         failures = []
         for step, arguments, stdin, result in executed:
             line = shell_join("kvctl", *arguments)
@@ -187,6 +187,14 @@ class ScenarioRunner:
             if problem := _cleanup_problem(step, arguments, result):
                 failures.append(CleanupFailure(line, problem))
         return failures
+
+    def _delete_keys(self, arguments: Sequence[str]) -> CommandResult:
+        """Run a workload's cleanup command, retrying while the nodes recover from a fault."""
+        for _ in poll(RECOVERY_TIMEOUT_S, every_s=RETRY_DELAY_S):
+            result = self._execute(arguments, b"", FALLBACK_TIMEOUT_S)
+            if result.code not in (ExitCode.UNAVAILABLE, ExitCode.INDETERMINATE):
+                break
+        return result
 
     def _cleanup_steps(self) -> Iterator[tuple[Step, list[str], bytes]]:
         """Yield each `[[finally]]` step that is still needed, with its arguments and input.
@@ -210,35 +218,123 @@ class ScenarioRunner:
         return b"" if step.input is None else step.input.render(self._variables)
 
     def _run_step(self, number: int, step: Step) -> bool:
-        """Run a step's command, retrying if allowed. Return True if all of its checks passed."""
+        """Run a step, and return True if it passed."""
+        total = len(self._scenario.steps)
+        self._reporter.on_step(number, total, self._variables.expand(step.say))
+        self._reporter.on_pace(slow_motion=step.slow_motion)
+        if step.dashboard:
+            view, node = parse_view(step.dashboard)
+            self._reporter.on_view(view, self._variables.expand(node))
+        if step.sleep or step.workload:
+            self._reporter.on_action(_describe_action(step))
+        if step.sleep:
+            self._pause(step.sleep_s)
+        if step.workload:
+            return self._check_workload(number, step)
+        if not step.run:
+            return True
         arguments = [self._variables.expand(word) for word in step.arguments]
-        line = shell_join("kvctl", *arguments)
         self._reporter.on_command(self._typed_line(step), step.within_s)
         stdin = self._render_input(step)
         if stdin:
             self._reporter.on_notes([input_note(stdin)])
+        if step.background:
+            return self._start_workload(number, step, arguments, stdin)
+        return self._check_command(number, step, arguments, stdin)
+
+    def _check_command(self, number: int, step: Step, arguments: list[str], stdin: bytes) -> bool:
+        observe = partial(self._observe, step, arguments, stdin)
         with defer_signals() if injects_fault(arguments) else nullcontext():
-            began_s = self._clock()
-            attempt = self._attempt(number, step, arguments, stdin)
-            deadline_s = self._clock() + step.within_s
-            while not attempt.is_final and self._clock() < deadline_s:
-                self._pause(RETRY_DELAY_S)
-                began_s = self._clock()
-                attempt = self._attempt(number, step, arguments, stdin)
-            elapsed_s = self._clock() - began_s
-            self._variables.update(attempt.variables)
+            attempt, elapsed_s = self._retry(number, step, observe)
         if attempt.passed:
-            self._done.add((line, stdin))
-        show = None if step.show is None else [self._variables.expand(item) for item in step.show]
+            self._done.add((shell_join("kvctl", *arguments), stdin))
         if not (step.save_context and attempt.passed):  # The shell variable takes the output.
-            self._show(attempt.command_result, arguments, show)
+            self._show(attempt.observation.result, arguments, self._shown_fields(step))
+        return self._conclude(step, attempt, elapsed_s)
+
+    def _start_workload(self, number: int, step: Step, arguments: list[str], stdin: bytes) -> bool:
+        try:
+            with defer_signals():
+                workload = start_workload(self._cluster, arguments, stdin, step.ready)
+                self._workloads.append((step.background, workload))
+        except (OSError, ValueError) as error:
+            problem = describe_spawn_error(error)
+        else:
+            timeout_s = step.timeout_s or (FALLBACK_TIMEOUT_S if step.ready else None)
+            problem = workload.wait_until_ready(timeout_s, self._pause)
+            if not problem:
+                self._reporter.on_notes([f"running in the background as `{step.background}`"])
+                return True
+            workload.abort()
+            result = workload.join()
+            self._show(result, arguments, None)
+            problem += path_advice(self._scenario.directory, arguments, result.stderr)
+        claim = f"`{step.background}` starts"
+        self._record(CheckResult(number, claim, Verdict.UNDECIDED, None, problem))
+        return False
+
+    def _check_workload(self, number: int, step: Step) -> bool:
+        workload = dict(self._workloads)[step.workload]  # A name can be used again.
+        show = self._shown_fields(step)
+        is_retry = False
+
+        def observe() -> Observation:
+            """Show every attempt, because each sample covers other requests."""
+            nonlocal is_retry
+            if step.sample:
+                assert isinstance(workload, BenchWorkload)
+                observation = workload.sample(with_header=not is_retry)
+            else:
+                finish = workload.stop if step.stop else workload.wait
+                observation = finish(step.timeout_s, self._pause)
+            is_retry = True
+            if isinstance(workload, BenchWorkload):
+                self._report(bench_transcript(observation.result, observation.document, show))
+            else:
+                self._show(observation.result, workload.arguments, show)
+            return observation
+
+        return self._conclude(step, *self._retry(number, step, observe))
+
+    def _abort_workloads(self) -> None:
+        with defer_signals():
+            for _, workload in self._workloads:
+                workload.abort()
+            for _, workload in self._workloads:
+                workload.join()
+
+    def _retry(
+        self, number: int, step: Step, observe: Callable[[], Observation]
+    ) -> tuple[Attempt, float]:
+        """Check a step as often as `within` allows. Return the last attempt and its duration."""
+        delay_s = step.sleep_s or (SIMULATED_RETRY_DELAY_S if self._simulated else RETRY_DELAY_S)
+        deadline_s = math.inf
+        while True:
+            began_s = self._clock()
+            attempt = check_step(number, step, observe(), self._variables, self._scenario.directory)
+            now_s = self._clock()
+            deadline_s = min(deadline_s, now_s + step.within_s)
+            if attempt.is_final or now_s >= deadline_s:
+                self._variables.update(attempt.variables)
+                return attempt, now_s - began_s
+            self._pause(delay_s)
+
+    def _conclude(self, step: Step, attempt: Attempt, elapsed_s: float) -> bool:
+        """Report the results of a step's last attempt, and return True if it passed."""
         if step.timed:
             self._reporter.on_notes([f"took {format_duration(elapsed_s)}"])
-        explicit = [item for item in attempt.results if item.claim != implicit_assertion(arguments)]
-        for result in explicit if attempt.passed else attempt.results:
-            self._results.append(result)
-            self._reporter.on_result(result)
+        implicit = implicit_assertion(attempt.observation.arguments)
+        for result in attempt.results:
+            if not attempt.passed or result.claim != implicit:
+                self._record(result)
         return attempt.passed
+
+    def _record(self, result: CheckResult) -> None:
+        self._results.append(result)
+        self._reporter.on_result(result)
+
+    def _shown_fields(self, step: Step) -> list[str] | None:
+        return None if step.show is None else [self._variables.expand(item) for item in step.show]
 
     def _typed_line(self, step: Step) -> str:
         """Return a step's command as a user would type it, with contexts in shell variables."""
@@ -253,9 +349,11 @@ class ScenarioRunner:
     def _show(
         self, result: CommandResult, arguments: Sequence[str], show: Sequence[str] | None
     ) -> None:
-        output, notes = build_transcript(result, arguments, show, simulated=self._simulated)
-        self._reporter.on_output(output)
-        self._reporter.on_notes(notes)
+        self._report(build_transcript(result, arguments, show, simulated=self._simulated))
+
+    def _report(self, transcript: Transcript) -> None:
+        self._reporter.on_output(transcript.output)
+        self._reporter.on_notes(transcript.notes)
 
     def _run_command(
         self, execute: Execute, arguments: Sequence[str], stdin: bytes, timeout_s: float | None
@@ -271,50 +369,15 @@ class ScenarioRunner:
             return result._replace(problem=describe_timeout(timeout_s))
         return result
 
-    def _attempt(self, number: int, step: Step, arguments: Sequence[str], stdin: bytes) -> _Attempt:
-        """Run the command once and check its output."""
+    def _observe(self, step: Step, arguments: Sequence[str], stdin: bytes) -> Observation:
+        """Run a step's command once."""
         execute = self._execute if step.engine is None else self._by_engine[step.engine]
         if step.check_json:
             with recording() as recorded:
-                outcome = self._run_command(execute, arguments, stdin, step.timeout_s)
-            document = recorded_document(recorded, arguments)
-        else:
-            outcome = self._run_command(execute, arguments, stdin, step.timeout_s)
-            document = outcome.document(arguments)
-        if step.extract:
-            text = outcome.stdout.decode("utf-8", "replace") + outcome.stderr
-            document |= extract_fields(text, step.extract)
-        results = [check_exit_code(number, step, arguments, outcome)]
-        bindings: dict[str, Any] = {}
-        if outcome.problem and injects_fault(arguments):
-            for name, selector in step.selectors.items():
-                with suppress(ValueNotFoundError):  # Cleanup needs the ID of a late fault too.
-                    bindings[name] = select(document, self._variables.expand(selector))
-            return _Attempt(outcome, results, bindings)
-        if results[0].verdict is not Verdict.HOLDS:
-            advice = path_advice(self._scenario.directory, arguments, outcome.stderr)
-            results[0] = replace(results[0], problem=results[0].problem + advice)
-            return _Attempt(outcome, results, bindings)
-        for name, selector in step.selectors.items():
-            try:
-                bindings[name] = select(document, self._variables.expand(selector))
-            except ValueNotFoundError as error:
-                reason = f"cannot set variable {name!r}: {error.message}"
-                results.append(
-                    CheckResult(
-                        number, implicit_assertion(arguments), Verdict.UNDECIDED, None, reason
-                    )
-                )
-                return _Attempt(outcome, results, bindings)
-        variables = Variables(self._variables | bindings)
-        for check in step.require:
-            results.append(evaluate_check(check, document, variables, step=number, refutes=False))
-        if all(result.verdict is Verdict.HOLDS for result in results):
-            for check in step.check:
-                results.append(
-                    evaluate_check(check, document, variables, step=number, refutes=True)
-                )
-        return _Attempt(outcome, results, bindings)
+                result = self._run_command(execute, arguments, stdin, step.timeout_s)
+            return Observation(arguments, result, recorded_document(recorded, arguments))
+        result = self._run_command(execute, arguments, stdin, step.timeout_s)
+        return Observation(arguments, result, result.document(arguments))
 
     def _verdict(self) -> tuple[Verdict, str]:
         for verdict in (Verdict.NO, Verdict.UNDECIDED):
@@ -326,6 +389,17 @@ class ScenarioRunner:
             return Verdict.UNDECIDED, "the scenario has no checks, so nothing was tested"
         count = len(self._results)
         return Verdict.HOLDS, "1 check passed" if count == 1 else f"all {count} checks passed"
+
+
+def _describe_action(step: Step) -> str:
+    """Describe a step's pause, and what it does with a workload."""
+    pause = format_duration(step.sleep_s)
+    if step.sample and step.within:
+        return f"sampling `{step.sample}` every {pause}, for up to {format_duration(step.within_s)}"
+    if not step.workload:
+        return f"sleeping for {pause}"
+    verb = "sampling" if step.sample else "stopping" if step.stop else "waiting for"
+    return f"{verb} `{step.workload}`" + (f" after {pause}" if step.sleep else "")
 
 
 def _cleanup_problem(step: Step, arguments: Sequence[str], result: CommandResult) -> str:

@@ -40,6 +40,7 @@ from kvctl.demos.shell_syntax import find_shell_operator
 from kvctl.demos.step import SHELL_HINT, Step, lower_first
 from kvctl.demos.step_commands import is_endless
 from kvctl.demos.variables import check_name, check_variables_defined
+from kvctl.demos.workload_rules import WorkloadRules, check_cleanup_step
 from kvctl.engine.node_selectors import nodes_by_dc
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
@@ -196,6 +197,10 @@ def parse_scenario(text: str, *, source: str, name: str = "", folder: Path = Pat
             )
         known = {DIRECTORY, *scenario.keys} if section == "step" else _all_variables(scenario)
         _check_steps(section, steps, text, source, partial(Step.validate, known=known))
+    workloads = WorkloadRules()
+    _check_steps("step", scenario.steps, text, source, workloads.check)
+    _check_steps("finally", scenario.finally_, text, source, check_cleanup_step)
+    _check_steps("step", scenario.steps, text, source, workloads.check_finished)
     if not scenario.steps:
         raise ScenarioError(f"{source}: the scenario has no steps", hint="add a [[step]] section")
     try:

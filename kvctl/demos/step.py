@@ -61,7 +61,10 @@ class Lines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A step has narration, a command with optional checks, or both."""
+    """A step has narration, a pause, an action with optional checks, or any combination of them.
+
+    The action is one of `run`, `sample`, `stop` and `wait`.
+    """
 
     say: str = ""
     """Narration to print before the command runs."""
@@ -98,6 +101,23 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Whether `--dashboard` keeps the cluster in slow motion from this step until the next one."""
     timeout: str = ""
     """Time limit for each attempt, such as `30s`. Reaching it makes the run inconclusive."""
+    sleep: str = ""
+    """How long to pause before the action and before each retry, such as `2s`."""
+    background: str = ""
+    """Name under which the `bench` or `exec` command keeps running as a workload."""
+    ready: str = ""
+    """Regular expression for what a background program prints when it is ready."""
+    sample: str = ""
+    """Background `bench` whose metrics since the previous sample to show and check."""
+    stop: str = ""
+    """Workload to stop and then check."""
+    wait: str = ""
+    """Workload to wait for and then check."""
+
+    @property
+    def workload(self) -> str:
+        """The name of the workload that the step samples, stops or waits for, or else ""."""
+        return self.sample or self.stop or self.wait
 
     @property
     def selectors(self) -> dict[str, str]:
@@ -130,6 +150,11 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """The time limit in seconds, or None if the step sets none."""
         return parse_duration(self.timeout, option="timeout") if self.timeout else None
 
+    @property
+    def sleep_s(self) -> float:
+        """The pause in seconds, or 0 if the step has none."""
+        return parse_duration(self.sleep, option="sleep") if self.sleep else 0.0
+
     def fields_set(self, *names: str) -> list[str]:
         """Return those of the named fields that do not have their default values."""
         default = Step()
@@ -142,16 +167,9 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                 f"unknown engine {self.engine!r}",
                 hint="use `cassandra`, or omit `engine` to use the scenario's main cluster",
             )
-        if not self.run:
-            if not self.say:
-                raise ConfigError("a step must have `say` or `run`")
-            if self.let or self.check or self.require or self.exit is not None:
-                raise ConfigError(
-                    "a step with `let`, `check`, `require` or `exit` must also have `run`"
-                )
-        else:
-            _check_command(self)
-        self._check_output_fields()
+        self._check_action()
+        if not self.workload:
+            self.check_output_fields(self.arguments if self.run else [])
         checks = (*self.check, *self.require)
         check_variables_defined((self.say, self.run, self.dashboard), known)
         if self.dashboard:
@@ -176,13 +194,30 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             check_variables_defined((self.input.line,), known | {COUNTER})
             if not 1 <= self.input.count <= LINES_MAX:
                 raise ConfigError(f"`input.count` must be between 1 and {LINES_MAX}")
-        _ = self.within_s, self.timeout_s  # Accessing the properties validates the durations.
+        _ = self.within_s, self.timeout_s, self.sleep_s  # This validates the durations.
         known.update(self.selectors)
 
-    def _check_output_fields(self) -> None:
+    def _check_action(self) -> None:
+        actions = self.fields_set("run", "sample", "stop", "wait")
+        if len(actions) > 1:
+            raise ConfigError(
+                f"a step cannot have both `{actions[0]}` and `{actions[1]}`",
+                hint="split it into two steps",
+            )
+        if not (actions or self.say or self.sleep):
+            raise ConfigError("a step must have `say`, `run`, `sleep`, `sample`, `stop` or `wait`")
+        if not actions and self.fields_set("let", "check", "require", "exit"):
+            raise ConfigError(
+                "a step with `let`, `check`, `require` or `exit` must also have `run`",
+                hint="to check a workload, use `sample`, `stop` or `wait`",
+            )
+        if self.run:
+            _check_command(self)
+
+    def check_output_fields(self, arguments: list[str]) -> None:
         """Raise `ConfigError` if a field needs a kind of output that the command lacks."""
-        command = self.arguments[0] if self.run else ""
-        prints_json = bool(command) and wants_json(self.arguments)
+        command = arguments[0] if arguments else ""
+        prints_json = bool(command) and wants_json(arguments)
         if self.extract and (not command or prints_json or self.check_json):
             raise ConfigError(
                 "`extract` needs text output",

@@ -21,16 +21,22 @@ def runs_program(arguments: Sequence[str]) -> bool:
     return COMMANDS[arguments[0]].step_kind == "program"
 
 
+def given_options(arguments: Sequence[str]) -> RawValues:
+    """Return the command's options by parameter name, or raise `InvalidRequestError`."""
+    given: RawValues = {}
+    command, rest = find_command(arguments, given)
+    if isinstance(command, Command):
+        command.parse_options(rest, given)
+    return given
+
+
 def is_endless(arguments: Sequence[str]) -> bool:
     """Return True if the command may run until it is interrupted."""
     entry = COMMANDS[arguments[0]]
     if not (entry.endless_with or entry.endless_without):
         return False
-    given: RawValues = {}
     try:
-        command, rest = find_command(arguments, given)
-        if isinstance(command, Command):
-            command.parse_options(rest, given)
+        given = given_options(arguments)
     except InvalidRequestError:
         return False  # The command reports this error and exits.
     if given.keys() & {"help", "version", *entry.endless_without}:

@@ -66,6 +66,14 @@ def build_transcript(
     return Transcript(output, notes)
 
 
+def bench_transcript(result: CommandResult, metrics: Any, show: Sequence[str] | None) -> Transcript:
+    """Return the whole output of a background `bench`, or the `metrics` that `show` selects."""
+    stderr = result.stderr.splitlines()
+    if show is not None and metrics is not None:
+        return Transcript(stderr, _summary(metrics, show))
+    return Transcript([*result.stdout.decode("utf-8", "replace").splitlines(), *stderr], [])
+
+
 def _omission_note(count: int) -> str:
     """Return the note for output that was cut short by `count` lines."""
     return f"{count} more {'line' if count == 1 else 'lines'} of output omitted"

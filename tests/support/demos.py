@@ -15,7 +15,7 @@ from kvctl.demos.library import load_bundled_scenario, scenario_names
 
 DEMOS = [name for name in scenario_names() if not load_bundled_scenario(name).other_engines]
 """The demos that need no Cassandra."""
-NOT_IN_THE_LAB = ("autoscale", "bad-hosts", "latency", "storage")
+NOT_IN_THE_LAB = ("autoscale", "bad-hosts", "latency", "outage", "storage")
 LAB_DEMOS = [name for name in DEMOS if name not in NOT_IN_THE_LAB]
 _BATCHES = 3
 _CONCURRENT_DEMOS = 3
@@ -76,6 +76,11 @@ def write_scenario(folder: Path, *steps: dict[str, Any], cleanup: Sequence[str] 
 
 def step(command: str, **fields: Any) -> dict[str, Any]:
     return {"run": f"kvctl {command}", **fields}
+
+
+def equals(**expected: Any) -> list[dict[str, Any]]:
+    """Return a check for each selector and its expected value."""
+    return [{"claim": name, "value": name, "equals": value} for name, value in expected.items()]
 
 
 def _assignments(table: dict[str, Any]) -> list[str]:

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 from msgspec import Struct
 from msgspec.structs import asdict
 
-from kvctl.bench.cleanup import remove_keys
+from kvctl.bench.cleanup import parse_run_id, remove_keys
 from kvctl.bench.interval_table import HEADER, format_interval
 from kvctl.bench.runner import BenchReport, LocalStore, SimulatedStore, run_bench
 from kvctl.bench.worker import WorkerConfig
@@ -95,6 +95,9 @@ def bench(
         bool, "Keep the benchmark keys instead of deleting them after the run."
     ] = False,
     cleanup: Annotated[bool, "Delete the keys left by earlier benchmarks, then exit."] = False,
+    run_id: Annotated[
+        str | None, "ID", "Limit --cleanup to the run whose keys start with `bench/ID/`."
+    ] = None,
     target: Target = "",
     r: ReadQuorum = None,
     w: WriteQuorum = None,
@@ -148,8 +151,10 @@ def bench(
             "-r and -w require --target or a local Cassandra cluster",
             hint="to change the quorums of a kvctl cluster, use `kvctl config set r=2`",
         )
+    if run_id is not None and not cleanup:
+        raise InvalidRequestError("--run-id requires --cleanup", hint="add --cleanup")
     if cleanup:
-        _clean_up(run, target, at)
+        _clean_up(run, target, at, None if run_id is None else parse_run_id(run_id))
         return ExitCode.DONE
     options, cluster = WorkloadOptions(**asdict(what)), "" if target else run.engine.name
     default_timeout_s = EXTERNAL_TIMEOUT_S if target or local_store else run.request_timeout_s
@@ -182,9 +187,9 @@ def _print_summary(run: Invocation, report: BenchReport) -> None:
     run.out.result(document, Table(("METRIC", ">VALUE"), rows), items=[totals])
 
 
-def _clean_up(run: Invocation, target: str, at: DcOptions) -> None:
+def _clean_up(run: Invocation, target: str, at: DcOptions, run_id: int | None) -> None:
     with connect(run, target, at) as client:
-        removed = remove_keys(client)
+        removed = remove_keys(client, run_id, check_values=True)
     if run.out.format is OutputFormat.TABLE and run.out.is_terminal:
         run.out.note(_cleanup_message(removed))
     else:

@@ -18,7 +18,7 @@ from kvctl.api import Cluster
 from kvctl.cassandra.local.install import find_jars
 from kvctl.cassandra.local.requirements import check_driver, find_java
 from kvctl.demos.cluster_fixture import fast_timing
-from kvctl.demos.library import load_bundled_scenario
+from kvctl.demos.library import load_bundled_scenario, scenario_text
 from kvctl.engine.reports import UP
 from kvctl.errors import NodeStartError
 from tests.cluster.command_process import start_kvctl
@@ -74,6 +74,18 @@ def play_on_the_console(name: str, home: Path) -> None:
 @in_batches(DEMOS)
 def test_every_demo_passes_on_the_console(names: list[str], tmp_path: Path) -> None:
     play_concurrently(play_on_the_console, names, tmp_path)
+
+
+@pytest.mark.long
+def test_the_outage_demo_fails_if_the_last_node_loses_its_disk(tmp_path: Path) -> None:
+    start = 'run = "kvctl start n2 n3"'
+    path = tmp_path / "wiped.toml"
+    path.write_text(
+        scenario_text("outage").replace(start, f'run = "kvctl wipe n1"\n[[step]]\n{start}')
+    )
+    result, code = run_demo(tmp_path, "run", str(path), "--timing", "fast")
+    failed = [check["claim"] for check in result["checks"] if check["verdict"] == "no"]
+    assert (failed, code) == (["no acknowledged write is lost"], 1), result
 
 
 @pytest.mark.long

@@ -85,7 +85,7 @@ def test_a_scenario_is_read_with_its_cluster_steps_and_variables() -> None:
     [
         ("run = 7", "step 2 (line 6): run: expected `str`, got `int`"),
         ("rnu = 'kvctl ls'", "step 2 (line 6): unknown field `rnu`"),
-        ("", "step 2 (line 6): a step must have `say` or `run`"),
+        ("", "step 2 (line 6): a step must have `say`, `run`"),
         ("run = 'ls'", "step 2 (line 6): 'ls' is not a kvctl command"),
         ("run = 'kvctl'", "step 2 (line 6): 'kvctl' is not a kvctl command"),
         ('run = "kvctl get \'a"', "no closing quotation"),

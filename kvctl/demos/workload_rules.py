@@ -1,0 +1,99 @@
+"""Validation of the steps that start, sample and finish workloads, when a scenario is loaded."""
+
+from __future__ import annotations
+
+from kvctl.demos.output_selectors import compile_pattern
+from kvctl.demos.step import Step
+from kvctl.demos.variables import check_name
+from kvctl_node.config.suggestions import did_you_mean
+from kvctl_node.errors import ConfigError
+
+_RESULT_FIELDS = ("exit", "check", "require", "let", "extract", "show", "check_json")
+
+
+class WorkloadRules:
+    """A validator that tracks which workloads are running. Pass it the steps in order."""
+
+    def __init__(self) -> None:
+        self._running: dict[str, Step] = {}
+        """The step that started each workload."""
+
+    def check(self, step: Step) -> None:
+        """Raise `ConfigError` if the next step misuses a workload."""
+        command = step.arguments[0] if step.run else ""
+        if step.ready and not (step.background and command == "exec"):
+            raise ConfigError(
+                "`ready` applies only to `kvctl exec` with `background`",
+                hint="remove it; a background `bench` is ready once it is measuring",
+            )
+        if step.background:
+            self._check_start(step, command)
+            self._running[step.background] = step
+        elif step.workload:
+            self._check_use(step)
+            if not step.sample:
+                del self._running[step.workload]
+
+    def check_finished(self, step: Step) -> None:
+        """After the last `check`, raise `ConfigError` if the step's workload is still running."""
+        name = step.background
+        if self._running.get(name) is step:
+            raise ConfigError(
+                f"no step finishes workload {name!r}",
+                hint=f'add a later step with `stop = "{name}"` or `wait = "{name}"`',
+            )
+
+    def _check_start(self, step: Step, command: str) -> None:
+        if command not in ("bench", "exec"):
+            raise ConfigError(
+                "`background` needs a `kvctl bench` or `kvctl exec` command",
+                hint="run any other command as a program, as in `kvctl exec -- kvctl watch`",
+            )
+        check_name(step.background, "workload")
+        if step.background in self._running:
+            raise ConfigError(
+                f"workload {step.background!r} is already running", hint="choose another name"
+            )
+        compile_pattern(step.ready, "escape special characters with a backslash")
+        hint = "move it to the step that stops the workload or waits for it"
+        _reject(step, _RESULT_FIELDS, "with `background`", hint)
+        _reject(step, ("within", "timed", "engine"), "with `background`")
+
+    def _check_use(self, step: Step) -> None:
+        if step.workload not in self._running:
+            raise ConfigError(
+                f"workload {step.workload!r} is not running at this step",
+                hint=did_you_mean(step.workload, self._running)
+                or "start it in an earlier step with `background`, or use `sleep` to pause",
+            )
+        arguments = self._running[step.workload].arguments
+        _reject(step, ("input", "engine"), "without `run`")
+        if arguments[0] == "bench":
+            _reject(step, ("extract",), "with a background `bench`", "select its JSON fields")
+        step.check_output_fields(arguments)
+        if not step.sample:
+            _reject(step, ("within",), "with `stop` or `wait`", "use `timeout` to limit the wait")
+            return
+        if arguments[0] != "bench":
+            raise ConfigError(
+                f"`sample` needs a `bench` workload, but {step.sample!r} is a program",
+                hint="check a program's output with `stop` or `wait`",
+            )
+        _reject(step, ("exit", "timeout"), "with `sample`")
+        if step.within and not step.sleep:
+            raise ConfigError(
+                "`sample` with `within` also needs `sleep`",
+                hint='set the length of each sample, as in `sleep = "1s"`',
+            )
+
+
+def check_cleanup_step(step: Step) -> None:
+    """Raise `ConfigError` if a `[[finally]]` step sleeps or uses a workload."""
+    fields = ("background", "ready", "sample", "stop", "wait")
+    _reject(step, fields, "in [[finally]]", "remove it; every workload is stopped before cleanup")
+    _reject(step, ("sleep",), "in [[finally]]", "wait for a condition with `kvctl wait`")
+
+
+def _reject(step: Step, fields: tuple[str, ...], where: str, hint: str = "remove it") -> None:
+    if found := step.fields_set(*fields):
+        raise ConfigError(f"`{found[0]}` cannot be used {where}", hint=hint)
