@@ -21,6 +21,7 @@
 * `happened_before`: the causal order of events.
 * `event_format`: groups of related events, and sentences that describe them.
 * `interventions`: the faults and recoveries that were injected.
+* `failure_periods`: when requests failed, how many, and why.
 * `diagrams`: space-time and sequence diagrams.
 
 Nothing here reads a clock or draws on a terminal. Logic that only the dashboard needs is in

@@ -19,6 +19,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from kvctl.engine.operator_events import OPERATOR_KINDS
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
@@ -36,12 +37,12 @@ _SUBJECT_FIELDS = {
     "member_left": "member",
     "member_new_disk": "member",
     "map_learned": "epoch",
-    "fault_set": "fault",
-    "fault_lifted": "fault",
     "quorum_changed": "mode",
 }
 """The field that names the subject of each event kind. Unlisted kinds have no subject."""
-_GROUPED_ACROSS_KEYS = frozenset(("sibling_created", "siblings_settled", "copies_brought_home"))
+_GROUPED_ACROSS_KEYS = frozenset(
+    ("sibling_created", "siblings_settled", "copies_brought_home", "read_repaired")
+)
 """Event kinds that are grouped regardless of which key they refer to."""
 _COUNTED_KINDS = frozenset(("hint_stored", "hint_delivered", "copies_brought_home"))
 """Event kinds whose groups are described by their total count."""
@@ -110,12 +111,17 @@ def group_events(events: Iterable[NodeEvent]) -> list[EventGroup]:
         else:
             subject = _grouping_key(event)
             group = newest.get(subject, []) if subject else []
-            if subject and not (group and _is_within_gap(group, event)):
+            if subject and not (group and _continues(group, event)):
                 group = newest[subject] = []
         if not group:
             groups.append(group)
         group.append(event)
     return groups
+
+
+def _continues(group: EventGroup, event: NodeEvent) -> bool:
+    is_new_setting = event.kind == "quorum_changed" and event.fields != group[-1].fields
+    return _is_within_gap(group, event) and not is_new_setting
 
 
 def _is_within_gap(group: EventGroup, event: NodeEvent) -> bool:
@@ -144,10 +150,15 @@ def described_event(group: Sequence[NodeEvent]) -> NodeEvent:
 def describe_events(group: Sequence[NodeEvent]) -> str:
     """Describe a group of related events in one sentence that is safe to print on a terminal."""
     last = group[-1]
+    if action := OPERATOR_KINDS.get(last.kind):
+        note = "  (--for expired)" if last.fields.get("scheduled") else ""
+        return escape_unprintable(f"kvctl {action.past_tense} {format_members(group)}{note}")
     if len(group) > 1 and liveness_subject(last):
         return escape_unprintable(_describe_liveness_change(group))
     if len(group) > 1 and last.kind in _COUNTED_KINDS:
         return escape_unprintable(_describe_total(group))
+    if len(group) > 1 and last.kind == "read_repaired":
+        return escape_unprintable(_describe_read_repairs(group))
     sentence = _describe_event(last)
     other_keys = {event.fields.get("key") for event in group} - {last.fields.get("key")}
     nodes = {event.node for event in group} - {last.node}
@@ -160,6 +171,17 @@ def describe_events(group: Sequence[NodeEvent]) -> str:
     return escape_unprintable(sentence)
 
 
+def format_members(group: Sequence[NodeEvent]) -> str:
+    """List the nodes that the events name in `member`. The caller must escape the result."""
+    return format_names({str(event.fields.get("member")) for event in group})
+
+
+def _describe_read_repairs(group: Sequence[NodeEvent]) -> str:
+    keys = {str(event.fields.get("key")) for event in group}
+    subject = keys.pop() if len(keys) == 1 else pluralize(len(keys), "key")
+    return f"{format_names({event.node for event in group})} started read repairs of {subject}"
+
+
 def _describe_total(group: Sequence[NodeEvent]) -> str:
     """Describe a group as one event, with the total count and the total length of the queues.
 
@@ -168,18 +190,19 @@ def _describe_total(group: Sequence[NodeEvent]) -> str:
     queues: dict[str, int] = {}
     for event in group:
         floor = queues.get(event.node, 0) if event.kind == "hint_stored" else 0
-        queues[event.node] = max(floor, _integer_field(event, "queued"))
-    count = sum(_integer_field(event, "count") for event in group)
+        queues[event.node] = max(floor, integer_field(event, "queued"))
+    count = sum(integer_field(event, "count") for event in group)
     fields = {**group[-1].fields, "count": count, "queued": sum(queues.values())}
     if group[-1].kind == "hint_stored":
-        writes = (_integer_field(item, "writes") or _integer_field(item, "count") for item in group)
+        writes = (integer_field(item, "writes") or integer_field(item, "count") for item in group)
         fields["writes"] = sum(writes)
         if not all("writes" in event.fields for event in group):  # Up to 0.7.0, nodes count writes.
             fields["count"] = fields.pop("writes")
     return _describe_event(replace(group[-1], node=format_names(queues), fields=fields))
 
 
-def _integer_field(event: NodeEvent, name: str) -> int:
+def integer_field(event: NodeEvent, name: str) -> int:
+    """Return a field's value, or 0 if it is not an integer."""
     value = event.fields.get(name)
     return value if isinstance(value, int) else 0
 

@@ -2,21 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
+import msgspec
+
+from kvctl.analysis.event_format import format_members
 from kvctl.engine.operator_events import OPERATOR_KINDS
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 
+INTERVENTION_KINDS = frozenset((*OPERATOR_KINDS, "fault_set", "fault_lifted"))
 _HEAL_SPAN_MS = 1000
 """Faults that end within this time of each other share a label."""
 
 
+class Action(NamedTuple):
+    """An action on nodes, or the start or end of a fault, with the events that report it."""
+
+    at_ms: int
+    events: Sequence[NodeEvent]
+    fault: LinkFault | None = None
+    """The fault that started or ended, if the events describe it."""
+
+
 class Intervention(NamedTuple):
-    """One injected fault or recovery."""
+    """An action as it is labeled on a time axis."""
 
     at_ms: int
     label: str
@@ -24,51 +39,96 @@ class Intervention(NamedTuple):
     is_recovery: bool
 
 
-def interventions(events: Iterable[NodeEvent]) -> list[Intervention]:
-    """Return one entry for each action, in time order.
-
-    Every affected node reports a fault, and does so again when it restarts.
-    """
-    groups: dict[tuple[str, str], list[NodeEvent]] = {}
-    for event in events:
-        if key := intervention_key(event):
-            groups.setdefault(key, []).append(event)
+def interventions(events: Sequence[NodeEvent]) -> list[Intervention]:
+    """Return a label for each action and each change of the quorums, in time order."""
     found: list[Intervention] = []
-    for entry in sorted(map(_summarize, groups.values()), key=attrgetter("at_ms")):
+    for entry in map(_label, find_actions(events)):
         follows_heal = found and found[-1].label == entry.label == "heal"
         if not (follows_heal and entry.at_ms - found[-1].at_ms <= _HEAL_SPAN_MS):
             found.append(entry)
-    return found
+    return sorted((*found, *_quorum_changes(events)), key=attrgetter("at_ms"))
 
 
-def intervention_key(event: NodeEvent) -> tuple[str, str] | None:
-    """Return a key that all events of one action share, or None for any other event."""
-    if event.kind in OPERATOR_KINDS:
-        return event.kind, str(event.at_ms)
-    if event.kind in ("fault_set", "fault_lifted"):
-        return event.kind, str(event.fields.get("fault"))
-    return None
+def _quorum_changes(events: Iterable[NodeEvent]) -> Iterator[Intervention]:
+    """Yield the first report of each new setting. The label names the mode if it is strict."""
+    previous = ""
+    for event in events:
+        if event.kind == "quorum_changed":
+            label = f"R={event.fields.get('r')} W={event.fields.get('w')}"
+            if event.fields.get("mode") == "strict":
+                label += " strict"
+            if label != previous:
+                yield Intervention(event.at_ms, escape_unprintable(label), is_recovery=False)
+            previous = label
 
 
-def _summarize(group: Sequence[NodeEvent]) -> Intervention:
-    at_ms = min(event.at_ms for event in group)
-    if action := OPERATOR_KINDS.get(group[0].kind):
-        label = f"{action.name.lower()} {_targets(group)}"
-        return Intervention(at_ms, escape_unprintable(label), action.is_recovery)
-    if group[0].kind == "fault_lifted":
-        return Intervention(at_ms, "heal", is_recovery=True)
-    return Intervention(at_ms, escape_unprintable(_fault_label(group)), is_recovery=False)
+def find_actions(events: Iterable[NodeEvent]) -> list[Action]:
+    """Return the actions in time order.
+
+    Every affected node reports a fault, and does so again when it restarts.
+    """
+    on_nodes = []
+    starts: dict[str, list[NodeEvent]] = {}
+    ends: dict[str, list[NodeEvent]] = {}
+    for event in events:
+        if event.kind in OPERATOR_KINDS:
+            on_nodes.append(event)
+        elif event.kind in INTERVENTION_KINDS:
+            reports = starts if event.kind == "fault_set" else ends
+            reports.setdefault(str(event.fields.get("fault")), []).append(event)
+    by_command = groupby(on_nodes, attrgetter("at_ms", "kind"))
+    actions = [Action(at_ms, list(group)) for (at_ms, _), group in by_command]
+    faults = {fault_id: _read_fault(group) for fault_id, group in starts.items()}
+    for fault_id, group in starts.items():
+        actions.append(Action(group[0].at_ms, group, faults[fault_id]))
+    for fault_id, group in ends.items():
+        fault = faults.get(fault_id)
+        # A node timestamps the end of a clock fault while its clock is still skewed.
+        skew_ms = fault.skew_ms if fault and fault.skew_ms else 0
+        actions.append(Action(group[0].at_ms - skew_ms, group, fault))
+    return sorted(actions, key=attrgetter("at_ms"))
 
 
-def _targets(group: Sequence[NodeEvent]) -> str:
-    return format_names({str(event.fields.get("member")) for event in group})
+def _read_fault(reports: Sequence[NodeEvent]) -> LinkFault | None:
+    """Rebuild a fault from its `fault_set` events, or return None if they are malformed.
+
+    Nodes before release 0.17.0 do not report the effects of a link fault.
+    """
+    fields = reports[0].fields
+    known = {name: fields[name] for name in LinkFault.__struct_fields__ if name in fields}
+    known |= {"id": fields.get("fault"), "kind": fields.get("fault_kind")}
+    try:
+        by_node = msgspec.convert([event.fields.get("links") for event in reports], list[list[str]])
+        known["links"] = [link.split(">") for link in sorted(set[str]().union(*by_node))]
+        if not known["links"]:
+            known["nodes"] = sorted({event.node for event in reports})
+        return msgspec.convert(known, LinkFault)
+    except msgspec.ValidationError:
+        return None
 
 
-def _fault_label(group: Sequence[NodeEvent]) -> str:
-    fields, nodes = group[0].fields, format_names({event.node for event in group})
-    kind = str(fields.get("fault_kind", "fault"))
-    if fields.get("disk_full"):
-        return f"full disk {nodes}"
-    if fields.get("disk_delay_ms"):
-        return f"slow disk {nodes}"
-    return f"{kind} {nodes}" if kind in ("clock", "disk") else kind
+def _label(action: Action) -> Intervention:
+    kind = action.events[0].kind
+    if operation := OPERATOR_KINDS.get(kind):
+        label = f"{operation.name.lower()} {format_members(action.events)}"
+        return Intervention(action.at_ms, escape_unprintable(label), operation.is_recovery)
+    if kind == "fault_lifted":
+        return Intervention(action.at_ms, "heal", is_recovery=True)
+    label = fault_label(action.fault) if action.fault else "fault"
+    return Intervention(action.at_ms, escape_unprintable(label), is_recovery=False)
+
+
+def fault_label(fault: LinkFault) -> str:
+    """Name a fault in a few words, such as `slow disk n2`. The caller must escape the result."""
+    if fault.nodes:
+        adjectives = {"full": fault.disk_full, "slow": fault.disk_delay_ms, "skewed": fault.skew_ms}
+        subject = f"{fault.kind} {format_names(fault.nodes)}"
+    elif fault.kind == "link":
+        adjectives = {"cut": fault.cuts, "lossy": fault.loss > 0, "slow": fault.delay_ms}
+        subject = "client link" if fault.touches(CLIENT) and not fault.node_links else "link"
+    else:
+        hubs = set(fault.links[0]).intersection(*fault.links)
+        is_named = fault.kind == "isolate" and len(hubs) == 1
+        return f"isolate {hubs.pop()}" if is_named else fault.kind
+    adjective = next((word for word, applies in adjectives.items() if applies), "faulty")
+    return f"{adjective} {subject}"

@@ -186,6 +186,11 @@ class BuiltinEngine(Engine):
 
         return NodeLogTails(self.open()[0], EVENT_FILE, nodes)
 
+    def events_and_actions(self, *nodes: str) -> NodeLogs:
+        from kvctl.processes.logs import tail_events_and_actions
+
+        return tail_events_and_actions(self.open()[0], nodes)
+
     def running_pids(self) -> dict[str, int]:
         return {node: process.pid for node, process in self._read_state().processes().items()}
 

@@ -23,6 +23,7 @@ Its arguments and results:
 * `wait_syntax`: validates the conditions of `kvctl wait`.
 * `node_selectors` and `link_selectors`: expand `n1,n2`, `@b` and `n1>n2` to nodes and links.
 * `faults`: the effect of a fault, and the results of injecting and healing one.
+* `fault_text`: describes a fault's links and effect.
 * `operator_events`: the events that record kills, pauses and other actions on nodes.
 * `restore_health`: heals all faults and starts all nodes, for `kvctl reset`.
 * `change_request`, `loss_estimate` and `execute_change`: a membership change, what it could lose,

@@ -171,6 +171,10 @@ class Engine(ABC):
         """Open the nodes' event logs, which have one JSON-encoded `NodeEvent` per line."""
         raise self._missing(Capability.EVENTS)
 
+    def events_and_actions(self, *nodes: str) -> NodeLogs:
+        """Open the same logs as `events`, and that of all `operator_events`, named `OPERATOR`."""
+        return self.events(*nodes)
+
     def running_nodes(self) -> Collection[str] | None:
         """Return the nodes that have a process, or None if the engine cannot see processes."""
         return None

@@ -12,6 +12,7 @@ from heapq import merge
 from operator import attrgetter
 
 from kvctl.engine.node_selectors import select_nodes
+from kvctl.engine.operator_events import OPERATOR
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.log_tail import LogTail, read_lines
 from kvctl_node.config.node_layout import EVENT_FILE
@@ -25,13 +26,15 @@ MEMBERSHIP_POLL_INTERVAL_S = 1.0
 def read_events(
     directory: ClusterDirectory, names: Iterable[str], *, containing: bytes = b""
 ) -> Iterator[NodeEvent]:
-    """Return the nodes' events in time order.
+    """Return the nodes' events in time order. The name `OPERATOR` selects the operator log.
 
     Only lines that include the text `containing` are parsed.
     """
 
     def node_events(name: str) -> Iterator[NodeEvent]:
-        for line in read_lines(directory.node(name) / EVENT_FILE):
+        is_node = name != OPERATOR
+        path = directory.node(name) / EVENT_FILE if is_node else directory.operator_log_path
+        for line in read_lines(path):
             if containing in line and (event := read_event(line)) is not None:
                 yield event
 
@@ -80,3 +83,10 @@ class NodeLogTails:
         """Close all files."""
         for file in self.by_name.values():
             file.close()
+
+
+def tail_events_and_actions(directory: ClusterDirectory, selectors: Sequence[str]) -> NodeLogTails:
+    """Tail the event logs of the selected nodes, and the entire operator log."""
+    tails = NodeLogTails(directory, EVENT_FILE, selectors)
+    tails.by_name[OPERATOR] = LogTail(directory.operator_log_path)
+    return tails

@@ -18,6 +18,7 @@ from kvctl.cli.commands.events import format_event
 from kvctl.cli.commands.faults import FAULT_COLUMNS
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult, Version
+from kvctl.engine.operator_events import OPERATOR
 from kvctl.engine.reports import UP
 from kvctl.gateway.error_log import read_errors
 from kvctl.gateway.gateway_types import GATEWAYS
@@ -102,7 +103,7 @@ def _gateway_errors(cluster: Cluster, gateway: str, since_ms: int) -> list[str]:
 
 
 def _events(cluster: Cluster, since_ms: int) -> Iterator[str]:
-    events = read_events(cluster.directory, cluster.nodes)
+    events = read_events(cluster.directory, (OPERATOR, *cluster.nodes))
     recent = (event for event in events if event.at_ms >= since_ms)
     yield from map(format_event, deque(recent, maxlen=EVENTS_MAX))
 

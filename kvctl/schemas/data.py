@@ -412,7 +412,7 @@ class EventDocument(msgspec.Struct, kw_only=True):
     at: int
     """Unix time of the event in milliseconds."""
     node: str
-    """The node that recorded the event."""
+    """The node that recorded the event, or `(operator)` for an action that kvctl took."""
     generation: int
     """The node's generation, which increases each time it starts."""
     seq: int

@@ -5,5 +5,6 @@
 * `reducer`: computes the next view from a view and an observation.
 * `connectivity`: which nodes are up, and which can reach each other.
 * `multi_dc_quorum`: quorum settings for a cluster with several data centers.
+* `event_retention`: which events the view keeps.
 * `event_sequence`: the order of a node's events.
 """

@@ -14,6 +14,7 @@ from typing import Any
 from msgspec.structs import asdict, replace
 
 from kvctl.analysis.cluster_view.connectivity import liveness_reports
+from kvctl.analysis.cluster_view.event_retention import trim_events
 from kvctl.analysis.cluster_view.event_sequence import EventPosition
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.cluster_view.observation import (
@@ -384,11 +385,13 @@ def _on_event(view: ClusterView, event: NodeEvent) -> ClusterView:
 
 
 def _with_event(view: ClusterView, event: NodeEvent) -> ClusterView:
-    is_kept = event.kind not in KEY_EVENTS  # per-key events would crowd out rarer ones
+    events = view.events if event.kind in KEY_EVENTS else (*view.events, event)
+    if len(events) > EVENTS_MAX:  # Make room for many events, because trimming is costly.
+        events = tuple(trim_events(events, EVENTS_MAX * 9 // 10))
     return replace(
         view,
         at_ms=max(view.at_ms, event.at_ms),
-        events=(*view.events[-(EVENTS_MAX - 1) :], event) if is_kept else view.events,
+        events=events,
         fault_onsets=_apply_fault_event(view.fault_onsets, event),
     )
 

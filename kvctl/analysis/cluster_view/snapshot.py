@@ -213,7 +213,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     operations: tuple[OperationObservation, ...] = ()
     """The most recent operations, oldest first."""
     events: tuple[NodeEvent, ...] = ()
-    """The most recent events, in order of arrival."""
+    """The events that `event_retention` has kept, in order of arrival."""
     events_missed: int = 0
     siblings: ConflictScan | None = None
     """The latest scan for keys with siblings, or None before the first scan."""

@@ -6,7 +6,8 @@
     12:03:07.920  ●╌╌╌┼╌╌╌◇    member_down  member=n3
 
 A filled marker is the node that reported the event, and a hollow marker is the event's subject.
-Related events from several nodes share a row, with a filled marker for each reporter.
+Related events from several nodes share a row, with a filled marker for each reporter. An action
+of kvctl, such as a kill, has only subjects.
 
 Events in the same column happened in the order shown. Across columns, the order is certain only if
 the trace clocks establish it (see `happened_before`). The diagram renders as text or as SVG, which
@@ -17,7 +18,8 @@ from __future__ import annotations
 
 import html
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from kvctl.analysis.event_format import format_event
 from kvctl.analysis.happened_before import event_key, find_causes
@@ -37,6 +39,17 @@ _TEXT_PX = 900
 REPORTER, SUBJECT, LIFELINE, LINK, CROSSING = "●◇│╌┼"
 
 
+class TimelineRow(NamedTuple):
+    """One row of the diagram, which stands for one or more events."""
+
+    at_ms: int
+    text: str
+    """A description that is safe to print on a terminal."""
+    events: Sequence[NodeEvent]
+    anchor: NodeEvent
+    """The event that gives the row its place in the diagram."""
+
+
 def column_nodes(members: Iterable[str], events: Iterable[NodeEvent]) -> tuple[str, ...]:
     """Return the current members, followed by former members that still appear in `events`."""
     known = dict.fromkeys(members)
@@ -53,13 +66,22 @@ def event_subject(event: NodeEvent, nodes: Iterable[str]) -> str | None:
     return None
 
 
+def _markers(group: Sequence[NodeEvent], nodes: Collection[str]) -> tuple[dict[str, str], bool]:
+    """Return the marker of each node in a row, and whether a line connects the markers."""
+    if group[0].node == OPERATOR:
+        return {name: SUBJECT for event in group if (name := event_subject(event, nodes))}, False
+    markers = {event.node: REPORTER for event in group if event.node in nodes}
+    subject = event_subject(group[-1], nodes)
+    if subject is None or not markers:
+        return markers, False
+    return {subject: SUBJECT} | markers, True
+
+
 def diagram_row(group: Sequence[NodeEvent], nodes: Sequence[str], column_width: int) -> str:
     """Draw one row for a group of related events, with `column_width` characters per node."""
-    markers = {nodes.index(event.node): REPORTER for event in group if event.node in nodes}
-    subject = event_subject(group[-1], nodes)
-    if subject is not None and markers:
-        markers.setdefault(nodes.index(subject), SUBJECT)
-    link = "" if subject is None else LINK
+    by_name, is_linked = _markers(group, nodes)
+    markers = {nodes.index(name): marker for name, marker in by_name.items()}
+    link = LINK if is_linked else ""
     return "".join(lane_cells(markers, [column_width] * len(nodes), link))
 
 
@@ -91,21 +113,27 @@ def format_local_time(at_ms: int) -> str:
 
 
 def timeline_text(events: Iterable[NodeEvent], nodes: Sequence[str]) -> str:
+    """Render the diagram as plain text, with a row for each event and its raw fields."""
+    rows = (TimelineRow(event.at_ms, format_event(event), [event], event) for event in events)
+    return rows_text(rows, nodes)
+
+
+def rows_text(rows: Iterable[TimelineRow], nodes: Sequence[str]) -> str:
     """Render the diagram as plain text."""
     width = max([4, *(cell_width(stabilize_width(name)) + 1 for name in nodes)])
     lines = [f"{'time':<13} {diagram_header(nodes, width)}  event"]
-    for event in events:
-        row = diagram_row([event], nodes, width)
-        lines.append(f"{format_local_time(event.at_ms):<13} {row}  {format_event(event)}")
+    for row in rows:
+        lanes = diagram_row(row.events, nodes, width)
+        lines.append(f"{format_local_time(row.at_ms):<13} {lanes}  {row.text}")
     return "\n".join(line.rstrip() for line in lines) + "\n"
 
 
-def timeline_svg(events: Sequence[NodeEvent], nodes: Sequence[str], colors: Sequence[str]) -> str:
+def timeline_svg(rows: Sequence[TimelineRow], nodes: Sequence[str], colors: Sequence[str]) -> str:
     """Render the diagram as a self-contained SVG document. `colors` has one color per node.
 
     The markers match the text version, and arrows lead from causes to their effects.
     """
-    height = _ROW_PX * (len(events) + 3)
+    height = _ROW_PX * (len(rows) + 3)
     width = _LEFT_PX + _COLUMN_PX * len(nodes) + _TEXT_PX
     node_colors = dict(zip(nodes, colors, strict=True))
     node_x = {name: _LEFT_PX + _COLUMN_PX * index + 16 for index, name in enumerate(nodes)}
@@ -124,36 +152,45 @@ def timeline_svg(events: Sequence[NodeEvent], nodes: Sequence[str], colors: Sequ
             f'<line x1="{x}" y1="{_ROW_PX + 6}" x2="{x}" y2="{height}" stroke="#cccccc"/>'
         )
     text_x = _LEFT_PX + _COLUMN_PX * len(nodes) + 8
-    event_y = {event_key(event): _ROW_PX * (index + 2) + 4 for index, event in enumerate(events)}
-    for key, event_causes in find_causes(events).items():
-        for cause in event_causes:
-            if key[0] in node_x and cause.node in node_x:
-                parts.append(
-                    f'<line class="cause" x1="{node_x[cause.node]}" '
-                    f'y1="{event_y[event_key(cause)]}" '
-                    f'x2="{node_x[key[0]]}" y2="{event_y[key]}" stroke="#777777" '
-                    'marker-end="url(#head)"/>'
-                )
-    for event in events:
-        y = event_y[event_key(event)]
-        parts.append(_svg_row(event, y, node_x, node_colors, text_x))
+    parts += _svg_arrows(rows, node_x)
+    for index, row in enumerate(rows):
+        y = _row_y(index)
+        parts.append(
+            f'<text x="8" y="{y + 4}" fill="#666666">{format_local_time(row.at_ms)}</text>'
+            f'<text x="{text_x}" y="{y + 4}">{html.escape(row.text)}</text>'
+        )
+        parts += _svg_markers(row, y, node_x, node_colors)
     return "\n".join([*parts, "</svg>\n"])
 
 
-def _svg_row(
-    event: NodeEvent, y: int, node_x: Mapping[str, int], node_colors: Mapping[str, str], text_x: int
-) -> str:
-    label = html.escape(format_event(event))
-    row = f'<text x="8" y="{y + 4}" fill="#666666">{format_local_time(event.at_ms)}</text>'
-    row += f'<text x="{text_x}" y="{y + 4}">{label}</text>'
-    if event.node not in node_x:
-        return row
-    x, color = node_x[event.node], node_colors[event.node]
-    subject = event_subject(event, node_x)
-    if subject is not None:
-        row += (
-            f'<line x1="{x}" y1="{y}" x2="{node_x[subject]}" y2="{y}" stroke="{color}" '
+def _row_y(index: int) -> int:
+    return _ROW_PX * (index + 2) + 4
+
+
+def _svg_arrows(rows: Sequence[TimelineRow], node_x: Mapping[str, int]) -> Iterator[str]:
+    """Yield an arrow to each row's anchor from the anchors that directly precede it."""
+    event_y = {event_key(row.anchor): _row_y(index) for index, row in enumerate(rows)}
+    anchors = [row.anchor for row in rows if row.anchor.node in node_x]
+    for key, causes in find_causes(anchors).items():
+        for cause in causes:
+            yield (
+                f'<line class="cause" x1="{node_x[cause.node]}" y1="{event_y[event_key(cause)]}" '
+                f'x2="{node_x[key[0]]}" y2="{event_y[key]}" stroke="#777777" '
+                'marker-end="url(#head)"/>'
+            )
+
+
+def _svg_markers(
+    row: TimelineRow, y: int, node_x: Mapping[str, int], node_colors: Mapping[str, str]
+) -> Iterator[str]:
+    markers, is_linked = _markers(row.events, node_x)
+    if is_linked:
+        ends = [node_x[name] for name in markers]
+        yield (
+            f'<line x1="{min(ends)}" y1="{y}" x2="{max(ends)}" y2="{y}" stroke="#777777" '
             'stroke-dasharray="3 2"/>'
-            f'<circle cx="{node_x[subject]}" cy="{y}" r="4" fill="#ffffff" stroke="{color}"/>'
         )
-    return row + f'<circle cx="{x}" cy="{y}" r="4" fill="{color}"/>'
+    for name, marker in markers.items():
+        color = node_colors[name]
+        fill = color if marker == REPORTER else "#ffffff"
+        yield f'<circle cx="{node_x[name]}" cy="{y}" r="4" fill="{fill}" stroke="{color}"/>'

@@ -20,10 +20,13 @@ from kvctl.cli.parameters import Names
 from kvctl.cli.registration import command
 from kvctl.client.arguments import check_key
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.operator_events import OPERATOR, OPERATOR_KINDS
 from kvctl.terminal.output import DIAGRAM_FORMATS, OutputFormat, escape_line
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent, read_event
+
+_KINDS = (*EVENT_KINDS, *OPERATOR_KINDS)
 
 
 @command("events", needs=Capability.EVENTS, diagrams=True)
@@ -31,19 +34,22 @@ def events(
     run: Invocation,
     *,
     follow: Follow = False,
-    node: Annotated[Names, "NODE,...", "Show only events from these nodes.", known_nodes] = (),
+    node: Annotated[
+        Names, "NODE,...", "Show only events from these nodes, and actions on them.", known_nodes
+    ] = (),
     key: Annotated[bytes | None, "K", "Show only events for this key."] = None,
     kind: Annotated[
         Names,
         "KIND,...",
         "Kinds of event to show; see `kvctl help events`.",
-        complete_from(EVENT_KINDS),
+        complete_from(_KINDS),
     ] = (),
     tail: Tail = None,
     since: Since = None,
 ) -> None:
     """Print structured node events in chronological order.
 
+    Actions that kvctl took on a node, such as a kill, are listed under the name (operator).
     Individual writes are included, but under heavy load only a few per second are recorded. On a
     terminal, anti-entropy exchanges that found no differences are hidden unless you pass
     --kind merkle_round.
@@ -60,16 +66,10 @@ def events(
             f"-o {run.out.format} cannot be used with --follow",
             hint="replace --follow with `--tail 50` to draw a diagram of the most recent events",
         )
-    for requested in kind:
-        if requested not in EVENT_KINDS:
-            raise InvalidRequestError(
-                f"unknown event kind {requested!r}",
-                hint=did_you_mean(requested, EVENT_KINDS)
-                or "see `kvctl help events` for the event kinds",
-            )
+    _check_kinds(kind)
     if key is not None:
         check_key(key, run.engine.config.limits.key_bytes_max)
-    files = run.engine.events(*node)
+    files = run.engine.events_and_actions(*node)
     begin_ms = (time.time() - since) * 1000 if since is not None else 0
     is_brief = run.out.format is OutputFormat.TABLE and not kind
 
@@ -78,6 +78,8 @@ def events(
             event = read_event(line)  # None for a line truncated by a full disk
             if event is None or (kind and event.kind not in kind):
                 continue
+            if node and name == OPERATOR and str(event.fields.get("member")) not in files.by_name:
+                continue
             if key is not None and not mentions_key(event, key.decode()):
                 continue
             if not (is_brief and is_clean_background_exchange(event)):
@@ -85,7 +87,8 @@ def events(
 
     entries = read_lines(run, files, read, begin_ms, tail=tail, follow=follow)
     if is_diagram:
-        _print_diagram(run, [event for _, _, event in entries], list(files.by_name))
+        nodes = [name for name in files.by_name if name != OPERATOR]
+        _print_diagram(run, [event for _, _, event in entries], nodes)
         return
     for _, _, event in entries:
         run.out.record(event.to_document)
@@ -94,6 +97,15 @@ def events(
         else:
             run.out.wrapped_line(format_event(event))
     run.out.end_items()
+
+
+def _check_kinds(kinds: Iterable[str]) -> None:
+    for kind in kinds:
+        if kind not in _KINDS:
+            raise InvalidRequestError(
+                f"unknown event kind {kind!r}",
+                hint=did_you_mean(kind, _KINDS) or "see `kvctl help events` for the event kinds",
+            )
 
 
 def _print_diagram(run: Invocation, events: list[NodeEvent], nodes: list[str]) -> None:

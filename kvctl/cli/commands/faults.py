@@ -26,11 +26,12 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Offset, Percentage
 from kvctl.cli.registration import command
-from kvctl.cli.render.faults import format_effect, format_expiry, format_links
+from kvctl.cli.render.faults import format_expiry
 from kvctl.client.client import fetch_description
 from kvctl.cluster.monitoring.partitioned_ring import PartitionedRing
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.faults import FaultOptions, Injected, disk_effect
 from kvctl.engine.link_selectors import LinkSelector, partition_links
 from kvctl.engine.node_selectors import expand_selectors, node_groups

@@ -14,8 +14,8 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.options import Explain
 from kvctl.cli.registration import command
 from kvctl.cli.render.explain import explain_gossip, group_suspicions
-from kvctl.cli.render.faults import format_effect, format_links
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP, ClusterStatus
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.logs import read_events

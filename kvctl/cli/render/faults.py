@@ -1,53 +1,13 @@
-"""Human-readable descriptions of injected faults."""
+"""Descriptions of the active faults, and of when they expire."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Iterable
 
-from kvctl.engine.link_selectors import format_links as format_link_pairs
+from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.text.durations import format_duration
 from kvctl_node.protocol.link_fault import LinkFault
-
-LINKS_SHOWN_MAX = 6
-
-
-def format_links(fault: LinkFault) -> str:
-    """Format a fault's links as `n1<>n2 n1>n3`, or else its nodes, abbreviating long lists."""
-    links = fault.nodes or format_link_pairs(fault.links)
-    if len(links) > LINKS_SHOWN_MAX:
-        return f"{' '.join(links[:LINKS_SHOWN_MAX])} and {len(links) - LINKS_SHOWN_MAX} more"
-    return " ".join(links)
-
-
-def format_effect(fault: LinkFault) -> str:
-    """Describe a fault's effect, such as `loses 10%, delays 200ms±50ms`."""
-    effects = []
-    if fault.skew_ms:
-        direction = "ahead" if fault.skew_ms > 0 else "behind"
-        effects.append(f"clock {format_duration(abs(fault.skew_ms) / 1000)} {direction}")
-    if fault.disk_full:
-        effects.append("disk full")
-    if fault.disk_delay_ms:
-        effects.append(f"delays commits {fault.disk_delay_ms}ms")
-    if fault.drop:
-        effects.append("cut" if fault.cuts else "drops")
-    if fault.reset:
-        effects.append("resets")
-    if fault.loss:
-        effects.append(f"loses {fault.loss * 100:.3g}%")
-    if fault.delay_ms:
-        jitter = f"±{fault.jitter_ms}ms" if fault.jitter_ms else ""
-        effects.append(f"delays {fault.delay_ms}ms{jitter}")
-    if fault.duplicate:
-        effects.append(f"doubles {fault.duplicate * 100:.3g}%")
-    if fault.is_selective:
-        limit = f"the first {fault.first} " if fault.first else ""
-        kind = f"{fault.messages} messages" if fault.messages else "messages"
-        if fault.first == 1 and fault.has_shared_count:
-            limit, kind = "the first ", "message"
-        effects.append(f"only {limit}{kind}")
-    return ", ".join(effects)
 
 
 def format_expiry(fault: LinkFault) -> str:

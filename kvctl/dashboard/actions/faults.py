@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.cli.render.faults import format_effect
 from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.syntax import CommandLine
+from kvctl.engine.fault_text import format_effect
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names

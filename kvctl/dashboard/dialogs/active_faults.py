@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from rich.text import Text
 
-from kvctl.cli.render.faults import format_effect, format_links
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
+from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.text.plural import pluralize
 from kvctl_node.protocol.link_fault import LinkFault
 

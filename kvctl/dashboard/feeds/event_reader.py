@@ -9,13 +9,18 @@ file nor a subscription repeats an event, so a newer event with an earlier numbe
 
 from __future__ import annotations
 
+import re
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
+from itertools import chain
 from operator import attrgetter
 
 import zmq
 
+from kvctl.analysis.cluster_view.event_retention import trim_events
+from kvctl.analysis.cluster_view.snapshot import EVENTS_MAX
+from kvctl.analysis.failure_periods import FAILURE_KIND
 from kvctl.client.sockets import NodeSockets, Socket
 from kvctl.engine.operator_events import OPERATOR
 from kvctl.paths import ClusterDirectory
@@ -25,9 +30,9 @@ from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
 
 RESUBSCRIBE_MS = 1000
-PAST_EVENTS_MAX = 200
-"""The maximum backlog of events per node, at startup or after the dashboard was suspended."""
-_KEY_EVENT_MARKERS = tuple(f'"kind":"{kind}"'.encode() for kind in KEY_EVENTS)
+BACKLOG_MIN = 200
+"""The least share of `EVENTS_MAX` that each node gets, at startup or after a suspension."""
+_KIND = re.compile(rb'"kind": ?"(\w+)"')
 
 
 class EventReader:
@@ -64,19 +69,27 @@ class EventReader:
         by_source = [self._parse(source, lines) for source, lines in sources.items()]
         return list(merge(*by_source, key=attrgetter("at_ms")))
 
-    def _parse(self, source: tuple[str, str], lines: Iterable[bytes]) -> list[NodeEvent]:
-        """Parse the most recent events in `lines`, and set `was_reset` if they reveal a reset.
+    def _select(self, lines: Iterable[bytes], limit: int) -> list[bytes]:
+        """Return the lines that are worth parsing: the last of each kind, and every failure report.
 
         Events about individual writes are skipped, because they are numerous and the traces of
         requests already cover them.
         """
-        kept = deque[bytes](maxlen=PAST_EVENTS_MAX)
-        for line in lines:
-            if any(marker in line for marker in _KEY_EVENT_MARKERS):
+        by_kind: dict[str, deque[tuple[int, bytes]]] = {}
+        for number, line in enumerate(lines):
+            kind = match[1].decode() if (match := _KIND.search(line)) else ""
+            if kind in KEY_EVENTS:
                 self.saw_writes = True
-            else:
-                kept.append(line)
-        events = [event for event in map(read_event, kept) if event is not None]
+                continue
+            if kind not in by_kind:
+                by_kind[kind] = deque(maxlen=None if kind == FAILURE_KIND else limit)
+            by_kind[kind].append((number, line))
+        return [line for _, line in sorted(chain(*by_kind.values()))]
+
+    def _parse(self, source: tuple[str, str], lines: Iterable[bytes]) -> Sequence[NodeEvent]:
+        """Parse the events to keep from `lines`, and set `was_reset` if they reveal a reset."""
+        limit = max(BACKLOG_MIN, EVENTS_MAX // len(self._files))
+        events = [event for line in self._select(lines, limit) if (event := read_event(line))]
         for event in events:
             previous = self._latest.get(source, event)
             is_renumbered = (event.generation, event.seq) <= (previous.generation, previous.seq)
@@ -84,7 +97,7 @@ class EventReader:
             # are older as well.
             self.was_reset |= is_renumbered and event.at_ms > previous.at_ms
             self._latest[source] = event
-        return events
+        return trim_events(events, limit)
 
 
 def subscribe(sockets: NodeSockets, node: NodeSpec) -> Socket:

@@ -19,6 +19,8 @@ from pathlib import Path
 import msgspec
 
 from kvctl.analysis.cluster_view.observation import EventsMissed, Observation
+from kvctl.analysis.failure_periods import FAILURE_KIND
+from kvctl.analysis.interventions import INTERVENTION_KINDS
 from kvctl.dashboard.feeds.base import FeedError
 from kvctl_node.protocol.events import NodeEvent
 
@@ -68,7 +70,7 @@ class FeedRecorder:
 
     def record(self, observation: Observation) -> None:
         """Append an observation, unless it is an event that exceeds the rate limit."""
-        if isinstance(observation, NodeEvent) and not self._admit_event(observation.at_ms):
+        if isinstance(observation, NodeEvent) and not self._admit_event(observation):
             self._dropped += 1
             return
         if self._dropped:
@@ -82,8 +84,10 @@ class FeedRecorder:
             self._closed = True
             os.close(self._descriptor)
 
-    def _admit_event(self, at_ms: int) -> bool:
-        second = at_ms // 1000
+    def _admit_event(self, event: NodeEvent) -> bool:
+        if event.kind == FAILURE_KIND or event.kind in INTERVENTION_KINDS:
+            return True  # The burst of events in an incident must not hide its cause or impact.
+        second = event.at_ms // 1000
         if second != self._second:
             self._second, self._events = second, 0
         self._events += 1

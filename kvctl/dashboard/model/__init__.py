@@ -19,5 +19,6 @@
 * `sibling_clocks`: why the versions of a key are concurrent.
 * `surveyed_view`: the view of a series of surveys, and the rates derived from them.
 * `throughput_history`: recent throughput and latency.
+* `timeline_rows`: the rows into which the timeline groups events.
 * `value_excerpts`: the parts of long values that tell them apart.
 """

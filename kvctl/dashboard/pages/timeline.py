@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator, Sequence
+
 from rich.text import Text
 from textual.app import ComposeResult
 
 from kvctl.analysis.diagrams.space_time import (
+    TimelineRow,
     column_nodes,
     diagram_header,
     diagram_row,
     format_local_time,
+    rows_text,
     timeline_svg,
-    timeline_text,
 )
 from kvctl.analysis.event_format import (
     describe_events,
     described_event,
     format_event,
     format_fields,
-    group_events,
     liveness_subject,
 )
+from kvctl.analysis.failure_periods import FAILURE_KIND
 from kvctl.analysis.happened_before import (
     SHIVIZ_PATTERN,
     CausalIndex,
@@ -30,9 +33,11 @@ from kvctl.analysis.happened_before import (
     shiviz_log,
     sort_causally,
 )
+from kvctl.analysis.interventions import INTERVENTION_KINDS
 from kvctl.dashboard.actions.context_menu import Menu, node_menu_items
 from kvctl.dashboard.export import write_new_file
 from kvctl.dashboard.feeds.polling_rate import is_routine
+from kvctl.dashboard.model.timeline_rows import folded_rows, plain_row
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, SCROLLBAR_WIDTH, Cell, Column, Row
@@ -41,6 +46,7 @@ from kvctl.dashboard.widgets.key_hints import Key, clickable, link_advice
 from kvctl.dashboard.widgets.node_rows import format_age
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.engine.operator_events import OPERATOR, OPERATOR_KINDS
 from kvctl.errors import HomeError
 from kvctl.text.plural import pluralize
 from kvctl.text.width import cell_width, stabilize_width
@@ -52,7 +58,7 @@ TIME_WIDTH = 12
 DESCRIPTION_WIDTH_MIN = 40
 
 _KINDS_BY_STYLE = {
-    BAD: ("member_down", "hint_dropped", "fault_set", "copy_lost"),
+    BAD: ("member_down", "hint_dropped", "fault_set", "copy_lost", FAILURE_KIND),
     WARN: ("member_suspected", "peer_unreachable", "hint_stored", "sibling_created"),
     OK: ("member_alive", "peer_reachable", "member_refuted", "hint_delivered", "fault_lifted"),
 }
@@ -72,7 +78,12 @@ class TimelinePage(Page):
         ),
         Key("end", "follow", about="Jump to the newest event and follow new events."),
         Key("f", "show all", "fold", about="Show or hide routine and repeated events."),
-        Key("E", "export", "export", about="Export the events as text, SVG and ShiViz log files."),
+        Key(
+            "E",
+            "export",
+            "export",
+            about="Export the rows as text and SVG, and their events for ShiViz.",
+        ),
     )
     DEFAULT_CSS = """
     TimelinePage #events { height: 1fr; }
@@ -82,10 +93,10 @@ class TimelinePage(Page):
     def __init__(self) -> None:
         super().__init__()
         self._last_context: RenderContext | None = None
-        self._events: dict[str, list[NodeEvent]] = {}
-        """The events in each row, by row key. A folded row has several."""
-        self._rows: dict[tuple[str, int], Row] = {}
-        """Cached rows by (first event, event count), since most rows never change."""
+        self._entries: dict[str, TimelineRow] = {}
+        """The content of each row, by row key."""
+        self._rows: dict[tuple[str, int, str], Row] = {}
+        """Cached rows by (key, event count, text), since most rows never change."""
         self._is_folded = True
         self._columns: tuple[str, ...] = ()
         """The nodes that have a column: current members, then former members."""
@@ -102,23 +113,33 @@ class TimelinePage(Page):
         return self.query_one(TailTable)
 
     @property
-    def selected_events(self) -> list[NodeEvent]:
+    def selected_events(self) -> Sequence[NodeEvent]:
         """The events in the row under the cursor."""
-        return self._events.get(self.table.cursor_key, [])
+        entry = self._entries.get(self.table.cursor_key)
+        return entry.events if entry else ()
 
     @property
     def event(self) -> NodeEvent | None:
         """The event that the row under the cursor describes."""
-        return described_event(self.selected_events) if self.selected_events else None
+        entry = self._entries.get(self.table.cursor_key)
+        if entry is None:
+            return None
+        # A row about several keys has the time of the first, but names the latest.
+        return described_event(entry.events) if "key" in entry.anchor.fields else entry.anchor
 
     @property
     def cursor_node(self) -> str:
         """The node that the selected event refers to.
 
-        For a liveness event, this is the node that went up or down. For any other event, it is the
-        node that reported the event.
+        For a liveness event, this is the node that went up or down, and for an action, its target.
+        For any other event, it is the node that reported the event.
         """
-        return "" if self.event is None else liveness_subject(self.event) or self.event.node
+        event = self.event
+        if event is None:
+            return ""
+        if event.node == OPERATOR:
+            return str(event.fields.get("member", ""))
+        return liveness_subject(event) or event.node
 
     def menu(self, context: RenderContext) -> Menu | None:
         """Return a menu that shows every event of the selected row in full."""
@@ -130,7 +151,7 @@ class TimelinePage(Page):
         ]
         node = self.cursor_node
         choices = node_menu_items(context, node) if node in context.view.nodes else ()
-        return Menu(describe_events(self.selected_events), lines, choices)
+        return Menu(self._entries[self.table.cursor_key].text, lines, choices)
 
     def paint(self, context: RenderContext) -> None:
         self._last_context = context
@@ -145,22 +166,25 @@ class TimelinePage(Page):
         events, table = sort_causally(context.view.events), self.table
         self._columns = column_nodes(context.view.nodes, events)
         self._causal_index = CausalIndex(events)
-        matching = [event for event in events if _matches_filter(context, event)]
-        visible = [event for event in matching if not (self._is_folded and is_routine(event))]
-        groups = group_events(visible) if self._is_folded else [[event] for event in visible]
-        hidden = len(matching) - len(visible)
+        if self._is_folded:
+            entries = folded_rows([event for event in events if not is_routine(event)])
+            hidden = sum(_matches_filter(context, event) for event in filter(is_routine, events))
+        else:
+            entries, hidden = [plain_row([event]) for event in events], 0
+        entries = list(_filter_entries(context, entries))[-EVENTS_SHOWN_MAX:]
         table.border_title = (
             link_advice(f"events ({hidden} hidden; press f to show all)") if hidden else "events"
         )
-        self._events = {_key(group[0]): group for group in groups[-EVENTS_SHOWN_MAX:]}
+        self._entries = {_key(entry.events[0]): entry for entry in entries}
         width = _column_width(self._columns, table.size.width)
         columns = _columns(self._columns, width)
         cached = self._rows if columns == table.columns else {}
-        groups_by_row = {(key, len(group)): group for key, group in self._events.items()}
-        self._rows = {
-            row: cached.get(row) or _row(context, row[0], group, self._columns, width)
-            for row, group in groups_by_row.items()
-        }
+        self._rows = {}
+        for key, entry in self._entries.items():
+            version = key, len(entry.events), entry.text
+            self._rows[version] = cached.get(version) or _row(
+                context, key, entry, self._columns, width
+            )
         rows = tuple(self._rows.values())
         table.show(columns, rows, context.empty_message("no events yet"))
 
@@ -169,9 +193,8 @@ class TimelinePage(Page):
         if event is None:
             return []
         heading = Text(f"{format_local_time(event.at_ms)} {event.node} {event.kind}", "bold")
-        heading = Text.assemble(
-            heading, (f"  generation {event.generation}, event {event.seq}", DIM)
-        )
+        generation = "" if event.node == OPERATOR else f"generation {event.generation}, "
+        heading = Text.assemble(heading, (f"  {generation}event {event.seq}", DIM))
         if len(group := self.selected_events) > 1:
             span = format_age(max(0, group[-1].at_ms - group[0].at_ms))
             heading.append(f"  (1 of {len(group)} in {span})", DIM)
@@ -193,20 +216,20 @@ class TimelinePage(Page):
         self._is_folded = not self._is_folded
 
     def action_export(self) -> None:
-        """Export the displayed events to the working directory as text, SVG and a ShiViz log."""
-        if self._last_context is None or not self._events:
+        """Export the rows to the working directory as text and SVG, and their events for ShiViz."""
+        if self._last_context is None or not self._entries:
             self.show_message("no events to export")
             return
         if self.app.is_web:
             self.show_message("the web dashboard cannot save files")
             return
-        nodes = self._columns
-        events = [event for group in self._events.values() for event in group]
+        nodes, entries = self._columns, list(self._entries.values())
+        events = sort_causally(event for entry in entries for event in entry.events)
         colors = [_column_color(self._last_context, name) for name in nodes]
         details = {event_key(event): format_fields(event.fields) for event in events}
         texts = {
-            "txt": timeline_text(events, nodes),
-            "svg": timeline_svg(events, nodes, colors),
+            "txt": rows_text(entries, nodes),
+            "svg": timeline_svg(entries, nodes, colors),
             "shiviz.log": shiviz_log(events, details),
         }
         stem = f"kvctl-timeline-{self._last_context.view.cluster}"
@@ -217,7 +240,7 @@ class TimelinePage(Page):
         except HomeError as error:
             self.show_message(error.message, error.hint)
         else:
-            message = f"exported {pluralize(len(events), 'event')} to {text}, {svg} and {log}"
+            message = f"exported {pluralize(len(entries), 'row')} to {text}, {svg} and {log}"
             self.show_message(message, f"in ShiViz, parse the log with {SHIVIZ_PATTERN}")
 
 
@@ -229,6 +252,21 @@ def _matches_filter(context: RenderContext, event: NodeEvent) -> bool:
     return not context.filter or context.matches(
         event.kind, event.node, format_fields(event.fields), describe_events([event])
     )
+
+
+def _filter_entries(
+    context: RenderContext, entries: Iterable[TimelineRow]
+) -> Iterator[TimelineRow]:
+    """Yield the rows that match the filter, or have an event that does.
+
+    A row about several keys is narrowed to its matching events. Any other row keeps its totals.
+    """
+    for entry in entries:
+        matching = [event for event in entry.events if _matches_filter(context, event)]
+        if 0 < len(matching) < len(entry.events) and "key" in entry.anchor.fields:
+            yield plain_row(matching)
+        elif matching or context.matches(entry.text):
+            yield entry
 
 
 def _column_width(nodes: tuple[str, ...], width: int) -> int:
@@ -251,10 +289,12 @@ def _columns(nodes: tuple[str, ...], column_width: int) -> tuple[Column, ...]:
     return (Column("TIME", TIME_WIDTH), diagram, Column("EVENT", 10, max_width=FILL_WIDTH))
 
 
-def _group_style(group: list[NodeEvent]) -> str:
+def _group_style(group: Sequence[NodeEvent]) -> str:
     """Return the color of the group's most severe event, or the dim style for routine events."""
     if is_routine(group[-1]):
         return DIM
+    if action := OPERATOR_KINDS.get(group[0].kind):
+        return OK if action.is_recovery else BAD
     present = {event.kind for event in group}
     return next(
         (style for style, kinds in _KINDS_BY_STYLE.items() if present.intersection(kinds)), PLAIN
@@ -270,11 +310,13 @@ def _column_color(context: RenderContext, name: str) -> str:
 def _row(
     context: RenderContext,
     key: str,
-    group: list[NodeEvent],
+    entry: TimelineRow,
     nodes: tuple[str, ...],
     column_width: int,
 ) -> Row:
-    event = group[0]
+    event, style = entry.anchor, _group_style(entry.events)
+    if event.kind in INTERVENTION_KINDS:
+        style = f"bold {style}"
     link_color = _column_color(context, event.node)
     parts = [
         part
@@ -284,10 +326,10 @@ def _row(
     return Row(
         key,
         (
-            Cell(format_local_time(event.at_ms), DIM),
-            Cell(diagram_row(group, nodes, column_width), parts=tuple(parts))
+            Cell(format_local_time(entry.at_ms), DIM),
+            Cell(diagram_row(entry.events, nodes, column_width), parts=tuple(parts))
             if column_width
-            else Cell(event.node, link_color),
-            Cell(describe_events(group), _group_style(group)),
+            else Cell("" if event.node == OPERATOR else event.node, link_color),
+            Cell(entry.text, style),
         ),
     )

@@ -15,7 +15,6 @@ from textual.containers import Container
 
 from kvctl.analysis.cluster_view.connectivity import cut_links, outage_onset
 from kvctl.analysis.verdict import ROUTINE_STATES
-from kvctl.cli.render.faults import format_effect, format_links
 from kvctl.dashboard.model.fault_summary import common_endpoints, endpoints, partition_groups
 from kvctl.dashboard.model.outages import outage
 from kvctl.dashboard.render_context import RenderContext
@@ -25,6 +24,7 @@ from kvctl.dashboard.widgets.glyphs import ALARM, DIM, PARTITIONED, WARN, side_c
 from kvctl.dashboard.widgets.key_hints import clickable
 from kvctl.dashboard.widgets.node_rows import format_age, format_onset
 from kvctl.dashboard.widgets.wrapped_text import TextPane, escape_line, last_size
+from kvctl.engine.fault_text import format_effect, format_links
 from kvctl.text.node_names import format_names
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 

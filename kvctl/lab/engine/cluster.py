@@ -20,7 +20,8 @@ from kvctl.engine.faults import FaultOptions, Healed, Injected, require_supporte
 from kvctl.engine.key_copies import KeyCopies
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
-from kvctl.engine.protocols import Membership, NodeLogs, Ring
+from kvctl.engine.operator_events import OPERATOR
+from kvctl.engine.protocols import LineSource, Membership, NodeLogs, Ring
 from kvctl.engine.reports import (
     DEAD,
     JOINING,
@@ -177,6 +178,10 @@ class LabEngine(Engine):
                 logs[event.node].unread.append(msgspec.json.encode(event.to_document()))
         return _EventLogs(logs)
 
+    def events_and_actions(self, *nodes: str) -> NodeLogs:
+        actions = _Lines([event.to_line() for event in self._driver.cluster.operator_events])
+        return _EventLogs({**self.events(*nodes).by_name, OPERATOR: actions})
+
     def running_nodes(self) -> Collection[str]:
         return self._driver.cluster.running()
 
@@ -313,7 +318,7 @@ class _Lines(NamedTuple):
 class _EventLogs(NamedTuple):
     """The `NodeLogs` for the events that the nodes have emitted so far."""
 
-    by_name: Mapping[str, _Lines]
+    by_name: Mapping[str, LineSource]
 
     def refresh_nodes(self) -> None:
         """Do nothing, because the cluster cannot change while a command reads its events."""

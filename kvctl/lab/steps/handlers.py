@@ -19,6 +19,7 @@ from kvctl.engine.change_request import (
 )
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import node_groups
+from kvctl.engine.operator_events import OperatorAction
 from kvctl.errors import RefutedError
 from kvctl.lab.assertions.parser import parse_assertion
 from kvctl.lab.steps.args import ParsedArgs, StepError
@@ -90,12 +91,16 @@ def restart(cluster: SteppedCluster, args: ParsedArgs) -> None:
 
 def pause(cluster: SteppedCluster, args: ParsedArgs) -> None:
     name = cluster.require_running(args.positional[0])
+    if not cluster.hosts[name].paused:
+        cluster.log_action(OperatorAction.PAUSE, name)
     cluster.pause(name)
     cluster.note(name, "is paused; its incoming messages will be queued")
 
 
 def resume(cluster: SteppedCluster, args: ParsedArgs) -> None:
     name = cluster.require_running(args.positional[0])
+    if cluster.hosts[name].paused:
+        cluster.log_action(OperatorAction.RESUME, name)
     cluster.hosts[name].paused = False  # The note records this, and precedes the queued work.
     cluster.note(name, "resumed")
     cluster.resume(name)
@@ -103,6 +108,7 @@ def resume(cluster: SteppedCluster, args: ParsedArgs) -> None:
 
 def wipe(cluster: SteppedCluster, args: ParsedArgs) -> None:
     name = cluster.require_stopped(args.positional[0])
+    cluster.log_action(OperatorAction.WIPE, name)
     cluster.wipe(name)
     cluster.note(name, "lost all data on its disk")
 

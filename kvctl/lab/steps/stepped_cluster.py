@@ -19,6 +19,7 @@ from kvctl.cluster.membership.restore_votes import are_disks_known, forced_admis
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.config_diff import with_capacities
 from kvctl.engine.node_selectors import check_names
+from kvctl.engine.operator_events import OperatorAction
 from kvctl.lab.steps.admin_client import LabAdminClient
 from kvctl.lab.steps.args import StepError
 from kvctl.lab.steps.event_log import EntryKind, JournalEntry
@@ -394,6 +395,7 @@ class SteppedCluster(TracedCluster):
 
     def crash(self, name: str) -> None:
         """Kill a node immediately, as with SIGKILL."""
+        self.log_action(OperatorAction.KILL, name)
         self.kill(name, "crashed with its disk intact")
 
     def crash_during_write(self, name: str, step: CrashMoment) -> None:
@@ -404,7 +406,9 @@ class SteppedCluster(TracedCluster):
     def restart(self, name: str) -> None:
         """Start a node on its existing disk, stopping it first if it is running."""
         if self.hosts[name].node is not None:
+            self.log_action(OperatorAction.STOP, name)
             self.kill(name, "stopped")
+        self.log_action(OperatorAction.START, name)
         self.start(name)
 
     def reboot(self, name: str) -> None:
@@ -413,7 +417,9 @@ class SteppedCluster(TracedCluster):
         A power failure can lose recent commits, so the node versions later writes as a new actor.
         """
         if self.hosts[name].node is not None:
+            self.log_action(OperatorAction.KILL, name)
             self.kill(name, "lost power")
+        self.log_action(OperatorAction.START, name)
         self.hosts[name].boots += 1
         self.start(name)
 

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from kvctl.analysis.event_format import describe_events
 from kvctl.bench.meter import Measurement
 from kvctl.bench.workload import WorkloadOptions
+from kvctl.engine.operator_events import OperatorAction
 from kvctl.lab.assertions.client_request_log import ClientLog
 from kvctl.lab.steps.event_log import EntryKind, JournalEntry, Outages, message_entry
 from kvctl.lab.steps.in_flight import InFlightMessage, InFlightMessages
@@ -74,6 +75,7 @@ class TracedCluster(SimulatedCluster):
         self.journal: list[JournalEntry] = []
         self.node_events: list[NodeEvent] = []
         """Every event that the nodes have emitted."""
+        self.operator_events: list[NodeEvent] = []
         self.steps = 0
         """The number of steps executed, including the one in progress."""
         self.auto_groups = set(DEFAULT_AUTO_GROUPS)
@@ -219,6 +221,11 @@ class TracedCluster(SimulatedCluster):
         self.node_events.append(node_event)
         if event.kind not in REDUNDANT_EVENTS:
             self.note(name, describe_events([node_event]).removeprefix(f"{name} "))
+
+    def log_action(self, action: OperatorAction, name: str) -> None:
+        """Record an action on a node, as the operator log of a real cluster does."""
+        seq = len(self.operator_events) + 1
+        self.operator_events.append(action.event(name, at_ms=self.wall_ms, seq=seq))
 
     def on_reply(self, name: str, reply: ClientReply) -> None:
         super().on_reply(name, reply)

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.connectivity import serving_nodes
+from kvctl.analysis.cluster_view.event_retention import trim_events
 from kvctl.analysis.cluster_view.observation import (
     ClusterObservation,
     DeclaredNode,
@@ -82,7 +83,10 @@ def build_view(run: Run) -> ClusterView:
     loads = _load_samples(cluster)
     nodes = {name: replace(node, load=loads[name]) for name, node in view.nodes.items()}
     return replace(
-        view, events=tuple(events[-EVENTS_MAX:]), operations=tuple(operations), nodes=nodes
+        view,
+        events=tuple(trim_events([*cluster.operator_events, *events], EVENTS_MAX)),
+        operations=tuple(operations),
+        nodes=nodes,
     )
 
 

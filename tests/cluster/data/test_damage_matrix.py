@@ -41,7 +41,7 @@ SHARED_FILES = {
         "../../registry.lock",
     ),
     "registry": ("../../registry.sqlite*", "../../registry.unreadable"),
-    "sidecars": ("*gateway*", "autoscale.json", "deferred-*.log"),
+    "sidecars": ("*gateway*", "autoscale.json", "deferred-*.log", "operator.jsonl*"),
     "lost+found": ("lost+found/*/*",),
 }
 """Patterns relative to the cluster's directory."""

@@ -32,6 +32,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     no_response,
     node_response,
 )
+from tests.unit.analysis.incidents import two_kills
 
 
 def event_rows(dashboard: Dashboard) -> list[str]:
@@ -114,6 +115,26 @@ def test_table_follows_the_newest_row_unless_scrolled_back(page: str) -> None:
     run_dashboard(scenario, *all_up(), *events(1, 60), size=(80, 24), reader=reader)
 
 
+def test_export_has_the_rows_on_the_screen_and_raw_events_for_shiviz(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("6", "home", "E")
+        assert dashboard.app.page.cursor_node == "n2"
+        header, *lines = Path("kvctl-timeline-demo.txt").read_text().splitlines()
+        assert [line.split() for line in lines] == [row.split() for row in event_rows(dashboard)]
+        assert len(lines) == 8 and lines == sorted(lines, key=lambda line: line.split()[0])
+        assert "operator" not in header
+        assert Path("kvctl-timeline-demo.shiviz.log").read_text().count("requests_failed") == 10
+        await dashboard.press("slash")
+        await dashboard.type("caught up")
+        assert len(event_rows(dashboard)) == 1
+
+    run_dashboard(scenario, *all_up(), *two_kills().events)
+
+
 def test_exports_go_to_new_files_and_have_no_external_resources(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -122,7 +143,7 @@ def test_exports_go_to_new_files_and_have_no_external_resources(
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("6", "E")
-        assert "exported 5 events" in dashboard.notice
+        assert "exported 5 rows" in dashboard.notice
         await dashboard.play(("E", None, "-2.txt"), ("s", None, "kvctl-timeline.svg"))
         with files_cannot_grow():
             await dashboard.play(
@@ -139,7 +160,7 @@ def test_exports_go_to_new_files_and_have_no_external_resources(
     extensions = ("shiviz.log", "svg", "txt")
     names = {f"{stem}{number}.{extension}" for extension in extensions for number in ("", "-2")}
     assert written.keys() == {*names, "kvctl-timeline.svg"}
-    assert "member_down" in written[f"{stem}.txt"]
+    assert "n4 marked n1 down" in written[f"{stem}.txt"]
     assert 'class="cause"' in written[f"{stem}.svg"], "n1 knew that n3 had started"
     assert 'n1 {"n1":1,"n3":1}\nmember_alive' in written[f"{stem}.shiviz.log"]
     screenshot = written["kvctl-timeline.svg"]
@@ -260,7 +281,7 @@ def test_replay_bar_marks_events_and_seeks_on_click() -> None:
 
 
 @pytest.mark.ci
-def test_a_grouped_outage_is_listed_at_its_start() -> None:
+def test_a_suspicion_and_its_verdict_are_listed_at_their_own_times() -> None:
     events = [
         event("n1", 1, "member_suspected", at_ms=BEGAN_MS + 100, member="n3"),
         event("n1", 2, "sibling_created", at_ms=BEGAN_MS + 200, key="cart"),
@@ -271,8 +292,8 @@ def test_a_grouped_outage_is_listed_at_its_start() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("6")
         rows = dashboard.app.page.table.rows
-        assert [row.cells[0].text[-3:] for row in rows] == ["100", "200"]
-        assert rows[0].cells[2].text.startswith("n3 is down")
+        assert [row.cells[0].text[-3:] for row in rows] == ["100", "200", "300"]
+        assert rows[2].cells[2].text.startswith("n3 is down")
 
     run_dashboard(scenario, *all_up(), *events)
 

@@ -86,14 +86,14 @@ def test_related_events_are_grouped_into_one_sentence() -> None:
         make_event("n2", "hint_stored", target="n4", count=1, queued=5),
         make_event("n1", "hint_stored", target="n3", count=1, queued=9),
         make_event("n1", "hint_stored", target="n4", count=1, queued=1),
-        make_event("n1", "fault_set", fault="f1", fault_kind="drop", links=["n1>n2"]),
-        make_event("n2", "fault_set", fault="f1", fault_kind="drop", links=["n1>n2"]),
+        make_event("n1", "member_left", member="n5"),
+        make_event("n2", "member_left", member="n5"),
     ]
     assert sentences(*events) == [
         "n1 has siblings for b and 1 other key",
         "n1 stored 2 hints for n3 (9 pending)",
         "n1,n2 stored 2 hints for n4 (6 pending)",
-        "n2 applied a fault (drop) to n1>n2  (also n1)",
+        "n2 learned that n5 left the cluster  (also n1)",
     ]
 
 

@@ -92,7 +92,8 @@ def test_the_timeline_is_bounded() -> None:
     view = view_after(*all_up())
     for seq in range(1, EVENTS_MAX + 50):
         view = reduce(view, event("n1", seq, "x"))
-    assert (len(view.events), view.events[-1].seq) == (EVENTS_MAX, EVENTS_MAX + 49)
+    assert 0.9 * EVENTS_MAX <= len(view.events) <= EVENTS_MAX
+    assert view.events[-1].seq == EVENTS_MAX + 49
 
 
 # ------------------------------------------------------------------ metrics

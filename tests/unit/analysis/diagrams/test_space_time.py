@@ -7,11 +7,13 @@ from xml.etree import ElementTree
 import pytest
 
 from kvctl.analysis.diagrams.space_time import (
+    TimelineRow,
     column_nodes,
     diagram_row,
     timeline_svg,
     timeline_text,
 )
+from kvctl.engine.operator_events import OPERATOR
 from kvctl_node.protocol.events import NodeEvent
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, NAMES
 
@@ -33,6 +35,7 @@ def make_event(node: str, kind: str = "member_down", **fields: object) -> NodeEv
         ([make_event("n1", member="n9")], "●  │  │  │  │  "),
         ([make_event("n1", member="n1")], "●  │  │  │  │  "),
         ([make_event("n9", member="n2")], "│  │  │  │  │  "),
+        ([make_event(OPERATOR, member=name) for name in ("n2", "n4")], "│  ◇  │  ◇  │  "),
     ],
 )
 def test_event_is_drawn_in_its_node_column_and_linked_to_its_subject(
@@ -56,7 +59,8 @@ def test_text_has_one_line_per_event_with_details() -> None:
 
 
 def test_svg_is_well_formed_escaped_and_self_contained() -> None:
-    svg = timeline_svg([make_event("n2", "put", key='<b a="&">', member="n4")], NAMES, COLORS)
+    event = make_event("n2", member="n4")
+    svg = timeline_svg([TimelineRow(BEGAN_MS, '<b a="&">', [event], event)], NAMES, COLORS)
     root = ElementTree.fromstring(svg)
     texts = [element.text or "" for element in root.iter() if element.tag.endswith("text")]
     assert any('<b a="&">' in text for text in texts)

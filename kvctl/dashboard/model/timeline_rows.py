@@ -1,0 +1,126 @@
+"""The rows of the timeline, which give an incident's cause, detection, impact and recovery.
+
+    12:00:10.080  kvctl killed n2
+    12:00:10.089  n2 is suspect: connection closed  (reported by n1,n3)
+    12:00:14.277  n2 is down  (reported by n1,n3)
+    12:00:20.720  kvctl killed n3
+    12:00:20.729  4,512 attempts failed in 15s: no quorum  (4,512 rejected)
+    12:00:34.535  kvctl started n2,n3
+    12:00:37.565  n2 caught up on 3,342 hints from n1,n3
+
+Each event belongs to exactly one row, and a row has the time of what its sentence describes.
+"""
+
+from __future__ import annotations
+
+from bisect import insort_left
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from operator import attrgetter
+
+from kvctl.analysis.diagrams.space_time import TimelineRow
+from kvctl.analysis.event_format import (
+    describe_events,
+    described_event,
+    group_events,
+    integer_field,
+    liveness_subject,
+)
+from kvctl.analysis.failure_periods import failure_periods, read_failures
+from kvctl.analysis.happened_before import EventKey, event_key
+from kvctl.analysis.interventions import INTERVENTION_KINDS, Action, fault_label, find_actions
+from kvctl.dashboard.model.fault_summary import partition_groups
+from kvctl.engine.fault_text import format_effect, format_links
+from kvctl.text.escaping import escape_unprintable
+from kvctl.text.node_names import format_names
+from kvctl.text.plural import pluralize
+from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.link_fault import LinkFault
+
+
+def folded_rows(events: Sequence[NodeEvent]) -> list[TimelineRow]:
+    """Group events that are in causal order into rows."""
+    reactions = [
+        event
+        for event in events
+        if event.kind not in INTERVENTION_KINDS and read_failures(event) is None
+    ]
+    positions = {event_key(event): index for index, event in enumerate(reactions)}
+    final_deliveries = set(_final_deliveries(reactions))
+    rows = [row for group in group_events(reactions) for row in _rows_of(group, final_deliveries)]
+    rows.sort(key=lambda row: positions[event_key(row.anchor)])
+    periods = [
+        TimelineRow(failures.first_ms, failures.describe(), group, group[0])
+        for failures, group in failure_periods(events)
+    ]
+    # Among rows with the same time, the one that is inserted last comes first.
+    for row in reversed([*map(_action_row, find_actions(events)), *periods]):
+        insort_left(rows, row, key=attrgetter("at_ms"))
+    return rows
+
+
+def plain_row(group: Sequence[NodeEvent]) -> TimelineRow:
+    """Return the row for one event, or for related events that need no special wording."""
+    anchor = described_event(group) if liveness_subject(group[0]) else group[0]
+    return TimelineRow(anchor.at_ms, describe_events(group), group, anchor)
+
+
+def _rows_of(
+    group: Sequence[NodeEvent], final_deliveries: Collection[EventKey]
+) -> list[TimelineRow]:
+    if event_key(group[-1]) in final_deliveries:
+        return [_caught_up_row(group)]
+    down = [event for event in group if event.kind == "member_down"]
+    others = [event for event in group if event.kind != "member_down"]
+    return [plain_row(part) for part in (others, down) if part]
+
+
+def _final_deliveries(events: Sequence[NodeEvent]) -> Iterator[EventKey]:
+    """Yield the deliveries that left no node with hints for the target, unless some were lost."""
+    holders: defaultdict[str, set[str]] = defaultdict(set)
+    incomplete: set[str] = set()
+    for event in events:
+        target = str(event.fields.get("target"))
+        if event.kind == "hint_dropped":
+            incomplete.add(target)
+        elif event.kind in ("hint_stored", "hint_delivered"):
+            if event.fields.get("queued") == 0:
+                holders[target].discard(event.node)
+            else:
+                holders[target].add(event.node)
+            if event.kind == "hint_delivered" and not holders[target]:
+                if target not in incomplete:
+                    yield event_key(event)
+                incomplete.discard(target)
+
+
+def _caught_up_row(deliveries: Sequence[NodeEvent]) -> TimelineRow:
+    last = deliveries[-1]
+    hints = pluralize(sum(integer_field(event, "count") for event in deliveries), "hint")
+    holders = format_names({event.node for event in deliveries})
+    text = f"{last.fields.get('target')} caught up on {hints} from {holders}"
+    return TimelineRow(last.at_ms, escape_unprintable(text), deliveries, last)
+
+
+def _action_row(action: Action) -> TimelineRow:
+    first, fault = action.events[0], action.fault
+    if fault is None:
+        text = describe_events(action.events)
+    elif first.kind == "fault_set":
+        text = escape_unprintable(f"kvctl injected {fault.id}: {_describe_fault(fault)}")
+    else:
+        has_expired = first.fields.get("by") == "expired"
+        ending = f"{fault.id} expired" if has_expired else f"kvctl healed {fault.id}"
+        text = escape_unprintable(f"{ending}: {fault_label(fault)}")
+    return TimelineRow(action.at_ms, text, action.events, first)
+
+
+def _describe_fault(fault: LinkFault) -> str:
+    if fault.kind == "partition" and (groups := partition_groups(fault)):
+        return f"partition {' | '.join(sorted(map(format_names, groups)))}"
+    text = fault_label(fault)
+    if fault.kind in ("link", "partition"):
+        text += f" {format_links(fault)}"
+    is_implied = fault.cuts or (fault.disk_full and not fault.disk_delay_ms)
+    effect = "" if is_implied else format_effect(fault)
+    return f"{text}  ({effect})" if effect else text

@@ -1,0 +1,87 @@
+"""Tests for the rows in which the timeline presents an incident."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.analysis.happened_before import sort_causally
+from kvctl.dashboard.model.timeline_rows import folded_rows
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
+from tests.unit.analysis.incidents import History, two_kills
+
+
+def rows(history: History) -> list[tuple[float, str]]:
+    found = folded_rows(sort_causally(history.events))
+    assert sum(len(row.events) for row in found) == len(history.events)
+    return [((row.at_ms - BEGAN_MS) / 1000, row.text) for row in found]
+
+
+def test_cause_detection_impact_and_recovery_each_have_a_row_with_their_own_time() -> None:
+    assert rows(two_kills()) == [
+        (1, "kvctl killed n2"),
+        (1, "n2 is suspect: closed  (reported by n1,n3)"),
+        (2, "n1,n3 stored 20 hints for n2 (20 pending)"),
+        (5, "n2 is down  (reported by n1,n3)"),
+        (10, "kvctl killed n3"),
+        (10, "3,000 attempts failed in 10s: no quorum  (3,000 rejected)"),
+        (19, "kvctl started n2,n3"),
+        (23, "n2 caught up on 20 hints from n1,n3"),
+    ]
+
+
+def test_a_period_adds_up_all_nodes_and_ends_after_a_pause() -> None:
+    history = History()
+    history.fail("n1", 1, 2, unknown=2, cause="replica timeout")
+    history.fail("n2", 0, 3, rejected=5)
+    history.fail("n1", 6, 7, rejected=1)
+    history.fail("n1", 11, 11, rejected=1)
+    assert rows(history) == [
+        (0, "8 attempts failed in 7s: no quorum, replica timeout  (6 rejected, 2 unknown)"),
+        (11, "1 attempt failed: no quorum  (1 rejected)"),
+    ]
+
+
+@pytest.mark.parametrize("kind", ["hint_stored", "hint_dropped"])
+def test_a_replica_has_not_caught_up_if_hints_are_pending_elsewhere_or_lost(kind: str) -> None:
+    history = History()
+    history.add("n3", 1, kind, target="n2", count=4, queued=4)
+    history.add("n1", 2, "hint_delivered", target="n2", count=9, queued=0)
+    assert rows(history)[-1] == (2, "n1 delivered 9 hints to n2 (0 pending)")
+
+
+def test_a_fault_is_described_in_full_and_once_despite_a_restart() -> None:
+    history = History()
+    for node, at_s in (("n2", 1), ("n3", 1), ("n2", 40)):
+        history.inject(node, at_s, "f1", "partition", f"n1>{node}", f"{node}>n1", drop=True)
+    history.inject("n1", 41, "f2", "link", "n1>n2", delay_ms=50)
+    history.add("n2", 50, "fault_lifted", fault="f1", by="command")
+    history.add("n1", 51, "fault_lifted", fault="f2", by="expired")
+    assert rows(history) == [
+        (1, "kvctl injected f1: partition n1 | n2,n3"),
+        (41, "kvctl injected f2: slow link n1>n2  (delays 50ms)"),
+        (50, "kvctl healed f1: partition"),
+        (51, "f2 expired: slow link"),
+    ]
+
+
+def test_read_repairs_share_a_row_but_successive_quorum_changes_do_not() -> None:
+    history = History()
+    for w in (1, 2):
+        for node in ("n1", "n2"):
+            history.add(node, w, "quorum_changed", r=2, w=w, mode="sloppy")
+            history.add(node, w, "read_repaired", key=f"k{w}", nodes=["n3"])
+    assert rows(history) == [
+        (1, "n2 changed its quorums to R=2 W=1 (sloppy)  (also n1)"),
+        (1, "n1,n2 started read repairs of 2 keys"),
+        (2, "n2 changed its quorums to R=2 W=2 (sloppy)  (also n1)"),
+    ]
+
+
+@pytest.mark.parametrize(
+    "kind", ["requests_failed", "fault_set", "fault_lifted", "operator_killed"]
+)
+def test_a_malformed_event_gets_a_printable_row(kind: str) -> None:
+    history = History()
+    history.add("n1", 1, kind, links=7, first_ms="soon", member="\x1b[2J")
+    [(_, text)] = rows(history)
+    assert text.isprintable()

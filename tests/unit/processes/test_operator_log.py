@@ -1,0 +1,51 @@
+"""Tests for the operator log's size and numbering, and for the signals that it records."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from kvctl.engine.operator_events import OperatorAction
+from kvctl.processes import discovery, operator_log, supervisor
+from kvctl.processes.log_tail import read_lines
+from kvctl_node.protocol.events import read_event
+
+
+def test_numbers_continue_across_rotations_and_torn_lines(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(operator_log, "FILE_BYTES_MAX", 1000)
+    path = tmp_path / "operator.jsonl"
+    for _ in range(20):
+        operator_log.append_action(path, OperatorAction.KILL, ["a", "b"], at_ms=1, scheduled=False)
+        with path.open("ab") as file:
+            file.write(b'{"at"')
+    numbers = [event.seq for line in read_lines(path) if (event := read_event(line))]
+    assert numbers == list(range(numbers[0], 41))
+    assert sum(file.stat().st_size for file in tmp_path.iterdir()) <= 2000
+    operator_log.erase_log(path)
+    assert not list(tmp_path.iterdir())
+
+
+def test_only_delivered_signals_are_logged_with_the_time_before_them(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster, sent = mock.Mock(), []
+    processes = cluster.processes.return_value = {"n1": "just crashed", "n2": "ignores SIGTERM"}
+
+    def send_signal(process: str, number: int) -> bool:
+        sent.append(number)
+        return process == processes["n2"]
+
+    monkeypatch.setattr(supervisor, "select_nodes", lambda _, names: names)
+    monkeypatch.setattr(supervisor, "send_signal", send_signal)
+    monkeypatch.setattr(supervisor, "time", mock.Mock(time_ns=lambda: len(sent) * 1_000_000))
+    monkeypatch.setattr(discovery, "send_signal", mock.Mock())
+    monkeypatch.setattr(discovery, "wait_for_state", mock.Mock(side_effect=[[processes["n2"]], []]))
+    supervisor.terminate_nodes(cluster, ["n1", "n2"], grace_s=0)
+    assert [call.args for call in cluster.log_action.call_args_list] == [
+        (OperatorAction.STOP, ["n2"], 0),
+        (OperatorAction.KILL, ["n2"], 2),
+    ]
