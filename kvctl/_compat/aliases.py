@@ -400,7 +400,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.analysis.cluster_view.reducer": {
         "EMPTIED_SHOWN_MS": "EMPTY_QUEUE_RETENTION_MS",
-        "SERVED": "SUCCESS_OUTCOMES",
+        "SERVED": "kvctl._compat.constants:SUCCESS_OUTCOMES",
     },
     "kvctl.analysis.diagrams.sequence_diagram": {"mermaid_text": "escape_mermaid"},
     "kvctl.analysis.diagrams.space_time": {
@@ -904,7 +904,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.dashboard.model.throughput_history": {
         "Figures": "LoadSummary",
-        "STEP_MS": "BUCKET_MS",
+        "STEP_MS": "kvctl._compat.constants:LOAD_BUCKET_MS",
         "Step": "LoadBucket",
         "recent_figures": "summarize_recent_load",
         "steps_of": "bucket_load",
@@ -979,7 +979,7 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl.dashboard.widgets.ring_pane": {
         "Inside": "RingOverlay",
         "MARK_REACH": "kvctl._compat.constants:RING_MARK_HALF_WIDTH",
-        "SERVED": "kvctl.analysis.cluster_view.reducer:SUCCESS_OUTCOMES",
+        "SERVED": "kvctl._compat.constants:SUCCESS_OUTCOMES",
         "drawn_inside": "draw_overlay",
     },
     "kvctl.dashboard.widgets.sibling_panes": {

@@ -117,7 +117,6 @@ class KvctlApp(GuardedApp):
     .panel:focus { border-top: solid $primary; border-title-color: $text; }
     .-wide .panel, .-vast .panel { border: round $rule; }
     .-wide .panel:focus, .-vast .panel:focus { border: round $primary; }
-    .-wide .panel.-empty, .-vast .panel.-empty { border: blank; }
     .-low .panel, .-narrow RingPane, .-narrow #nodes, .-tiny #nodes { border: none !important; }
     CommandList:nocolor > .option-list--option-highlighted { text-style: underline; }
     .-ascii SearchIcon { display: none; }

@@ -14,11 +14,14 @@ from kvctl.analysis.cluster_view.connectivity import (
     node_conditions,
 )
 from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.interventions import Intervention
 from kvctl.analysis.request_model import AVAILABLE, RangeHealth, RequestModel
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
 from kvctl.dashboard.model.convergence import Convergence, convergence
 from kvctl.dashboard.model.fault_summary import lettered_sides, letters_by_node, link_problems
+from kvctl.dashboard.model.incident_marks import incident_marks
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress, estimate_rebalance
+from kvctl.dashboard.model.throughput_history import Window, choose_window
 from kvctl.dashboard.shell_commands import ShellCommands
 
 
@@ -95,6 +98,15 @@ class RenderContext:
     def rebalance(self) -> RebalanceProgress | None:
         """The progress of the pending topology change, or None if there is none."""
         return estimate_rebalance(self.view)
+
+    @cached_property
+    def incident_marks(self) -> list[Intervention]:
+        return incident_marks(self.view)
+
+    @cached_property
+    def load_window(self) -> Window:
+        """The period that the load charts and their failure counts cover."""
+        return choose_window(self.view, (mark.at_ms for mark in self.incident_marks))
 
     @cached_property
     def node_indexes(self) -> Mapping[str, int]:

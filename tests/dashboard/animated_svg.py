@@ -20,7 +20,9 @@ from rich.style import Style
 CELL_WIDTH, CELL_HEIGHT, BASELINE, MARGIN = 9, 18, 14, 8
 BACKGROUND, FOREGROUND = "#121212", "#e0e0e0"
 FONT = "15px ui-monospace,Menlo,Consolas,'DejaVu Sans Mono',monospace"
-_WORDS = re.compile(r"[^ ▀▄]+(?: [^ ▀▄]+)*")
+_WORDS = re.compile(r"[^ ▀-█]+(?: [^ ▀-█]+)*")
+_BARS = re.compile(r"([▁▂▃▅▆▇█])\1*")
+"""A run of equal blocks other than half blocks. Their code points count eighths of a cell."""
 
 Frame = Sequence[Iterable[Segment]]
 """The lines of a screen."""
@@ -35,12 +37,13 @@ def animated_svg(frames: Sequence[Frame], size: tuple[int, int], frame_s: float,
                 appearances[shape].add(number)
     groups: dict[tuple[bool, tuple[int, ...]], list[str]] = defaultdict(list)
     for shape, numbers in appearances.items():
-        groups[shape.startswith("<text"), tuple(sorted(numbers))].append(shape)  # text goes on top
+        is_foreground = not shape.startswith("<path")
+        groups[is_foreground, tuple(sorted(numbers))].append(shape)
     width, height = size[0] * CELL_WIDTH + 2 * MARGIN, size[1] * CELL_HEIGHT + 2 * MARGIN
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}">',
         f"<title>{escape(title)}</title>",
-        f"<style>text{{font:{FONT}}}.b{{font-weight:bold}}path{{shape-rendering:crispEdges}}</style>",
+        f"<style>text{{font:{FONT}}}.b{{font-weight:bold}}g{{shape-rendering:crispEdges}}</style>",
         f'<rect width="{width}" height="{height}" rx="6" fill="{BACKGROUND}"/>',
         f'<g transform="translate({MARGIN} {MARGIN})">',
         *(
@@ -70,7 +73,7 @@ def _group(shapes: list[str], visible: Sequence[int], frame_count: int, frame_s:
 def _shapes(line: Iterable[Segment], y: int) -> Iterator[str]:
     """Yield the SVG shapes for a line's text and colored areas.
 
-    Half-block characters are drawn as areas, because fonts would leave gaps between them.
+    Block characters are drawn as areas, because fonts would leave gaps between them.
     """
     halves: list[tuple[str, str]] = []
     for segment in Segment.simplify(line):
@@ -84,6 +87,13 @@ def _shapes(line: Iterable[Segment], y: int) -> Iterator[str]:
             yield (
                 f'<text x="{x}" y="{y + BASELINE}" textLength="{cell_len(words[0]) * CELL_WIDTH}" '
                 f'fill="{color}"{bold}>{escape(words[0])}</text>'
+            )
+        for bar in _BARS.finditer(text):
+            x = (len(halves) + cell_len(text[: bar.start()])) * CELL_WIDTH
+            height = CELL_HEIGHT * (ord(bar[1]) - ord("▀")) // 8
+            yield (
+                f'<rect x="{x}" y="{y + CELL_HEIGHT - height}" width="{len(bar[0]) * CELL_WIDTH}" '
+                f'height="{height}" fill="{color}"/>'
             )
         blocks = {"▀": (color, background), "▄": (background, color)}
         for character in text:

@@ -1,15 +1,18 @@
-"""Regenerate the README's screenshots: `python -m tests.dashboard.make_pictures`.
+"""Regenerate the README's screenshots: `python -m tests.dashboard.make_pictures [NAME...]`.
 
 `overview.svg` shows the dashboard on a real five-node cluster in which one node is down, another is
 rebuilding its disk, and two keys have siblings. `lab.svg` shows the lab with messages in flight.
-Both apps run headless, and the files go to `.github/pictures`.
+`outage.svg` shows the load page after the faults of `kvctl demo outage`.
+The apps run headless, and the files go to `.github/pictures`.
 """
 
 from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -33,6 +36,9 @@ TIMEOUT_S = 20.0
 WARM_UP_S = 12.0
 """Long enough to fill the heartbeat plots."""
 KEYS = 30_000
+OUTAGE_SIZE = (120, 32)
+OUTAGE_PHASE_S = 8
+OUTAGE_BENCH = ("bench", "--workload", "mixed", "--rate", "300", "--keys", "100", "--time", "1m")
 LAB_STEPS = (
     "put cart apples --via n1 --as ann",
     "deliver n1>n2 put cart",
@@ -101,6 +107,23 @@ async def take_overview(app: KvctlApp, cluster: kvctl.Cluster) -> None:
         save(app, "overview", "The kvctl dashboard during a failure")
 
 
+async def take_outage(app: KvctlApp, cluster: kvctl.Cluster) -> None:
+    """Kill two of three nodes under load, lower the quorums, start both, and save the load page."""
+    command = (sys.executable, "-m", "kvctl", "-c", cluster.name)
+    async with app.run_test(size=OUTAGE_SIZE) as pilot:
+        await app.navigator.finish_loading()
+        await pilot.press("8")
+        bench = await asyncio.create_subprocess_exec(*command, *OUTAGE_BENCH)
+        try:
+            for step in ("kill n3", "kill n2", "config set r=1 w=1", "start n2 n3"):
+                await asyncio.sleep(OUTAGE_PHASE_S)
+                await asyncio.to_thread(subprocess.run, [*command, *step.split()], check=True)
+            await asyncio.sleep(OUTAGE_PHASE_S)
+            save(app, "outage", "The kvctl dashboard's load page after an outage")
+        finally:
+            await bench.wait()
+
+
 async def take_lab() -> None:
     """Open the lab, run `LAB_STEPS` and save the screen."""
     app = LabApp(Run())
@@ -137,17 +160,23 @@ def open_dashboard(cluster: kvctl.Cluster) -> KvctlApp:
     )
 
 
-def main() -> None:
-    """Write both screenshots."""
+def main(names: Sequence[str]) -> None:
+    """Write the named screenshots."""
     PICTURES.mkdir(exist_ok=True)
     use_colors()
-    asyncio.run(take_lab())
-    with kvctl.Cluster(nodes=5) as cluster:
-        prepare(cluster, KEYS)
-        create_siblings(cluster)
-        os.environ["KVCTL_HOME"] = str(cluster.home)
-        asyncio.run(take_overview(open_dashboard(cluster), cluster))
+    if "lab" in names:
+        asyncio.run(take_lab())
+    if "overview" in names:
+        with kvctl.Cluster(nodes=5) as cluster:
+            prepare(cluster, KEYS)
+            create_siblings(cluster)
+            os.environ["KVCTL_HOME"] = str(cluster.home)
+            asyncio.run(take_overview(open_dashboard(cluster), cluster))
+    if "outage" in names:
+        with kvctl.Cluster(nodes=3) as cluster:
+            os.environ["KVCTL_HOME"] = str(cluster.home)
+            asyncio.run(take_outage(open_dashboard(cluster), cluster))
 
 
 if __name__ == "__main__":
-    main()
+    main(sys.argv[1:] or ("lab", "overview", "outage"))

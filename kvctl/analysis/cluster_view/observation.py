@@ -12,6 +12,7 @@ rename a field.
 from __future__ import annotations
 
 from enum import Enum
+from typing import Annotated
 
 import msgspec
 
@@ -232,6 +233,16 @@ class AutoscaleReport(msgspec.Struct, frozen=True, tag="autoscale"):
     """None if autoscaling is off."""
 
 
+class TrafficErrors(msgspec.Struct, frozen=True, tag="traffic_errors"):
+    """The requests of the background traffic that did not succeed, as its clients count them."""
+
+    at_ms: int
+    duration_ms: Annotated[int, msgspec.Meta(gt=0)]
+    """The length of the interval that ends at `at_ms`."""
+    failed: int
+    unknown: int
+
+
 Observation = (
     ClusterObservation
     | NodeResponse
@@ -243,4 +254,5 @@ Observation = (
     | DivergenceReport
     | DivergentKeys
     | AutoscaleReport
+    | TrafficErrors
 )

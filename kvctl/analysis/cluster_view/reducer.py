@@ -16,6 +16,7 @@ from msgspec.structs import asdict, replace
 from kvctl.analysis.cluster_view.connectivity import liveness_reports
 from kvctl.analysis.cluster_view.event_retention import trim_events
 from kvctl.analysis.cluster_view.event_sequence import EventPosition
+from kvctl.analysis.cluster_view.load_samples import extend_load
 from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.analysis.cluster_view.observation import (
     AutoscaleReport,
@@ -29,12 +30,14 @@ from kvctl.analysis.cluster_view.observation import (
     Observation,
     OperationObservation,
     ProcessStatus,
+    TrafficErrors,
 )
 from kvctl.analysis.cluster_view.snapshot import (
     EVENTS_MAX,
     HISTORY_MAX,
     LOAD_MAX,
     OPERATIONS_MAX,
+    STATE_CHANGES_MAX,
     ClusterView,
     HintQueueView,
     LoadSample,
@@ -42,16 +45,16 @@ from kvctl.analysis.cluster_view.snapshot import (
     Onset,
     Rates,
     RingChange,
+    StateChange,
 )
 from kvctl.engine.operator_events import OPERATOR
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow, OperationRow, is_notable
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
+from kvctl_node.protocol.request_counts import RequestCounts
 from kvctl_node.ring.ownership import replica_shares
 from kvctl_node.ring.partition_map import PartitionMap
 
-SUCCESS_OUTCOMES = frozenset(("ok", "degraded", "not found", "conflict"))
-"""The operation outcomes that do not count as failures."""
 EMPTY_QUEUE_RETENTION_MS = 60_000
 """How long a hint queue stays visible after it has drained."""
 
@@ -139,7 +142,7 @@ def _on_response(view: ClusterView, response: NodeResponse) -> ClusterView:
         version=response.version,
         answer=response,
         rates=_compute_rates(response, node.answer),
-        load=_extend_load(view, node, response),
+        load=extend_load(node, response),
     )
     reported = response.snapshot.quorum
     quorum = replace(view.quorum, n=reported.n, r=reported.r, w=reported.w, mode=reported.mode)
@@ -192,7 +195,22 @@ def _with_node(view: ClusterView, node: NodeView, at_ms: int) -> ClusterView:
     reported_ms = (report.age_ms for report in liveness_reports(view, name).values())
     ages_ms = (*node.heartbeat_ages_ms[-(HISTORY_MAX - 1) :], min(reported_ms, default=None))
     updated = replace(node, seen_ms=at_ms, heartbeat_ages_ms=ages_ms)
-    return replace(view, at_ms=max(view.at_ms, at_ms), nodes={**view.nodes, name: updated})
+    changes = view.state_changes
+    if what := _describe_transition(view.nodes[name].process, node.process):
+        changes = (*changes[-(STATE_CHANGES_MAX - 1) :], StateChange(at_ms, name, what))
+    nodes = {**view.nodes, name: updated}
+    return replace(view, at_ms=max(view.at_ms, at_ms), nodes=nodes, state_changes=changes)
+
+
+def _describe_transition(before: ProcessStatus | None, after: ProcessStatus | None) -> str:
+    """Return what happened to a process between two polls, or "" if nothing did."""
+    if before is None or before is after:
+        return ""
+    if after is ProcessStatus.RUNNING:
+        return "resumed" if before is ProcessStatus.PAUSED else "started"
+    if after is ProcessStatus.PAUSED:
+        return "paused"
+    return "exited" if before in (ProcessStatus.RUNNING, ProcessStatus.PAUSED) else ""
 
 
 def _without_healed_faults(view: ClusterView, response: NodeResponse) -> ClusterView:
@@ -303,27 +321,6 @@ def _compute_rates(response: NodeResponse, previous: NodeResponse) -> Rates:
         turns=(now.turns - before.turns) / elapsed_s,
         messages=(peer_count + client_count - peer_before - client_before) / elapsed_s,
     )
-
-
-def _extend_load(
-    view: ClusterView, node: NodeView, response: NodeResponse
-) -> tuple[LoadSample, ...]:
-    """Return the node's load history with a new sample appended.
-
-    The sample covers the interval between the previous response and this one.
-    """
-    if not node.answers:
-        return node.load  # the interval that the count covers is unknown
-    # A restart resets the count.
-    before = node.answer.answered if response.answered >= node.answer.answered else 0
-    sample = LoadSample(
-        response.at_ms,
-        (response.answered - before) * 1000 / (response.at_ms - node.responded_ms),
-        tuple(item.took_ms for item in response.operations),
-        sum(item.outcome not in SUCCESS_OUTCOMES for item in response.operations),
-        bool(view.faults) or not all(item.answers for item in view.nodes.values()),
-    )
-    return (*node.load[-(LOAD_MAX - 1) :], sample)
 
 
 def _update_hints(
@@ -448,6 +445,14 @@ def _on_autoscale(view: ClusterView, report: AutoscaleReport) -> ClusterView:
     return replace(view, autoscale=report)
 
 
+def _on_traffic_errors(view: ClusterView, errors: TrafficErrors) -> ClusterView:
+    if view.traffic_errors and errors.at_ms <= view.traffic_errors[-1].at_ms:
+        return view
+    counts = RequestCounts(rejected=errors.failed, unknown=errors.unknown)
+    sample = LoadSample(errors.at_ms - errors.duration_ms, errors.at_ms, counts)
+    return replace(view, traffic_errors=(*view.traffic_errors[-(LOAD_MAX - 1) :], sample))
+
+
 def _on_missed(view: ClusterView, missed: EventsMissed) -> ClusterView:
     return replace(view, events_missed=view.events_missed + missed.count)
 
@@ -463,4 +468,5 @@ _REDUCERS: dict[type, Callable[[ClusterView, Any], ClusterView]] = {
     DivergenceReport: _on_divergence,
     DivergentKeys: _on_divergent_keys,
     AutoscaleReport: _on_autoscale,
+    TrafficErrors: _on_traffic_errors,
 }

@@ -36,13 +36,15 @@ from kvctl_node.config.sections import TimingConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow, HintQueueRow
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import Link, LinkFault, merge_fault_reports
+from kvctl_node.protocol.request_counts import RequestCounts
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 from kvctl_node.ring.partition_map import PartitionMap
 
 HISTORY_MAX = 32
 """Maximum number of samples for a sparkline."""
-LOAD_MAX = 300
-"""Maximum number of load samples for a node."""
+LOAD_MAX = 400
+"""Maximum number of load samples for a node: five minutes of polls, including early ones."""
+STATE_CHANGES_MAX = 100
 EVENTS_MAX = 2000
 OPERATIONS_MAX = 32
 
@@ -90,17 +92,40 @@ class Rates(msgspec.Struct, frozen=True):
 
 
 class LoadSample(msgspec.Struct, frozen=True):
-    """A node's load between two consecutive responses."""
+    """The requests that were completed from `began_ms` to `at_ms`."""
+
+    began_ms: int
+    at_ms: int
+    counts: RequestCounts
+    is_estimate: bool = False
+    """Whether the counts were extrapolated from a sample of the requests."""
+
+    @property
+    def duration_ms(self) -> int:
+        return self.at_ms - self.began_ms
+
+    @property
+    def failed(self) -> int:
+        """The number of rejections and unknown outcomes."""
+        return self.counts.rejected + self.counts.unknown
+
+    @property
+    def is_idle(self) -> bool:
+        return not (self.counts.ok or self.failed)
+
+
+class StateChange(NamedTuple):
+    """A fault or a recovery that was observed directly, whether or not an event reports it."""
 
     at_ms: int
-    operations_per_s: float
-    """The rate of operations that the node coordinated."""
-    took_ms: tuple[float, ...] = ()
-    """The latencies of a sample of those operations."""
-    failed: int = 0
-    """The number of failed operations in the sample."""
-    is_disturbed: bool = False
-    """Whether a fault was active or any node was not responding."""
+    node: str
+    """The node whose process changed state, or "" for a link fault in the lab."""
+    what: str
+    """`exited`, `started`, `paused` or `resumed`. For a link fault, a short name or `heal`."""
+
+    @property
+    def is_recovery(self) -> bool:
+        return self.what in ("started", "resumed", "heal")
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
@@ -215,6 +240,10 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     events: tuple[NodeEvent, ...] = ()
     """The events that `event_retention` has kept, in order of arrival."""
     events_missed: int = 0
+    state_changes: tuple[StateChange, ...] = ()
+    """The most recent changes, oldest first."""
+    traffic_errors: tuple[LoadSample, ...] = ()
+    """The failed requests of the dashboard's background traffic, oldest first."""
     siblings: ConflictScan | None = None
     """The latest scan for keys with siblings, or None before the first scan."""
     divergence: DivergenceReport | None = None

@@ -1,89 +1,192 @@
-"""Recent throughput and latency, aggregated into fixed time buckets.
+"""Request rates, latency and failures over a window of time.
 
-Nodes are polled every second, or every two seconds when idle. A bucket spans two seconds, so an
-empty bucket means that the node was not responding. Latencies come from a sample of the operations
-(see `kvctl_node.coordinator.recent_operations`).
+A sample covers the interval between two polls of a node. Its requests are spread evenly over the
+buckets that it overlaps, so a bucket can have any duration. Rates and totals come from the nodes'
+counters, and percentiles from their histograms of successful requests.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import zip_longest
 from typing import NamedTuple
 
-from kvctl.analysis.cluster_view.snapshot import LoadSample
+from kvctl.analysis.cluster_view.snapshot import ClusterView, LoadSample
+from kvctl_node.protocol.request_counts import RequestCounts
 
-BUCKET_MS = 2000
-RECENT_MS = 10_000
-"""The time window of `summarize_recent_load`."""
+Histories = Sequence[Sequence[LoadSample]]
+"""The samples of several nodes, each oldest first."""
+
+RECENT_MS = 3000
+"""The period that the current rate and latency cover."""
+SPANS_MS = (30_000, 45_000, 60_000, 90_000, 120_000, 180_000, 240_000, 300_000)
+"""The durations that a window can have."""
+UNEVENTFUL_SPAN_MS = 120_000
+"""The longest window, unless an incident is older."""
+LEAD_IN_MS = 5000
+"""How much a window shows of the time before an incident."""
+FAILURE_GAP_MS = 2000
+"""The longest time without a failure that does not end a period of failures."""
+
+
+class Window(NamedTuple):
+    """The period that a chart covers."""
+
+    end_ms: int
+    span_ms: int
+
+    @property
+    def start_ms(self) -> int:
+        return self.end_ms - self.span_ms
+
+    def position(self, at_ms: int, count: int) -> float:
+        """Return a time's fractional index among `count` buckets, of which the last is partial.
+
+        The buckets are aligned to the clock, so that a chart scrolls without changing its shape.
+        """
+        first = (self.end_ms - 1) * count // self.span_ms - count + 1
+        return (at_ms * count - first * self.span_ms) / self.span_ms
 
 
 class LoadBucket(NamedTuple):
-    """The load during one time bucket."""
+    """The rates per second during one time bucket, which are None if no node responded."""
 
-    rate: float | None = None
-    """Operations per second, or None if no node responded."""
-    slowest_ms: float | None = None
-    """The maximum latency, or None if no node responded."""
-    is_disturbed: bool = False
-    """Whether a fault was active or a node was not responding."""
+    ok: float | None = None
+    rejected: float | None = None
+    unknown: float | None = None
+    p99_ms: float | None = None
+    """The latency of the successful requests, or None if there were none."""
 
 
 class LoadSummary(NamedTuple):
-    """Throughput, latency and failures over the last `RECENT_MS`."""
+    """The successful requests of the last `RECENT_MS`, and the failures of an entire window."""
 
-    operations_per_s: float
+    ok_per_s: float | None
+    """None if no node responded."""
     p50_ms: float | None
-    """The median latency, or None if there were no operations."""
+    """None if no request succeeded."""
     p99_ms: float | None
+    rejected: int
+    unknown: int
+    is_estimate: bool
+
+
+class FailurePeriod(NamedTuple):
+    """A run of samples with failures."""
+
+    began_ms: int
+    ended_ms: int
     failed: int
-    """The number of failed operations in the sample."""
 
 
-def bucket_load(nodes: Sequence[Sequence[LoadSample]], now_ms: int, count: int) -> list[LoadBucket]:
-    """Return the combined load of `nodes` in the last `count` complete buckets, oldest first."""
-    end = now_ms // BUCKET_MS
-    buckets = [LoadBucket()] * count
-    for samples in nodes:
-        by_bucket: dict[int, list[LoadSample]] = defaultdict(list)
-        for sample in reversed(samples):
-            index = sample.at_ms // BUCKET_MS - end + count
-            if index < 0:
-                break
-            if index < count:
-                by_bucket[index].append(sample)
-        for index, in_bucket in by_bucket.items():
-            before = buckets[index]
-            rate = sum(item.operations_per_s for item in in_bucket) / len(in_bucket)
-            buckets[index] = LoadBucket(
-                (before.rate or 0.0) + rate,
-                max(
-                    before.slowest_ms or 0.0,
-                    *(max(item.took_ms, default=0.0) for item in in_bucket),
-                ),
-                before.is_disturbed or any(item.is_disturbed for item in in_bucket),
-            )
-    return buckets
+def reported_until_ms(view: ClusterView) -> int:
+    """Return the time up to which every responding node has reported its requests."""
+    nodes = view.nodes.values()
+    return min(
+        (node.responded_ms for node in nodes if node.answers),
+        default=max((node.seen_ms for node in nodes), default=0),
+    )
 
 
-def summarize_recent_load(nodes: Sequence[Sequence[LoadSample]], now_ms: int) -> LoadSummary:
-    """Summarize the combined load of `nodes` over the last `RECENT_MS`."""
-    rate, took_ms, failed = 0.0, list[float](), 0
-    for samples in nodes:
-        recent = [
-            sample for sample in samples[-RECENT_MS // 1000 :] if sample.at_ms > now_ms - RECENT_MS
-        ]
-        if recent:
-            rate += sum(sample.operations_per_s for sample in recent) / len(recent)
-        for sample in recent:
-            took_ms += sample.took_ms
-            failed += sample.failed
-    return LoadSummary(rate, percentile(took_ms, 0.5), percentile(took_ms, 0.99), failed)
+def choose_window(view: ClusterView, marked_ms: Iterable[int]) -> Window:
+    """Return the shortest window that shows the recent requests, failures and marked times."""
+    longest = Window(reported_until_ms(view), SPANS_MS[-1])
+    histories = [view.traffic_errors, *(node.load for node in view.nodes.values())]
+    busy = [sample for sample in samples_in(histories, longest) if not sample.is_idle]
+    busy_since_ms = min((sample.began_ms for sample in busy), default=longest.end_ms)
+    incidents_ms = [sample.began_ms for sample in busy if sample.failed]
+    incidents_ms += [at_ms for at_ms in marked_ms if at_ms > longest.start_ms]
+    needed_ms = max(
+        min(longest.end_ms - busy_since_ms, UNEVENTFUL_SPAN_MS),
+        longest.end_ms - min(incidents_ms, default=longest.end_ms) + LEAD_IN_MS,
+    )
+    return next((Window(longest.end_ms, span) for span in SPANS_MS if span >= needed_ms), longest)
 
 
-def percentile(values: Iterable[float], fraction: float) -> float | None:
-    """Return the quantile `fraction` (0 to 1) of `values`, or None if there are no values."""
-    ordered = sorted(values)
-    if not ordered:
-        return None
-    return ordered[min(len(ordered) - 1, int(fraction * len(ordered)))]
+def samples_in(histories: Histories, window: Window) -> Iterator[LoadSample]:
+    """Yield the samples that end after the start of `window`."""
+    for samples in histories:
+        yield from samples[bisect_right(samples, window.start_ms, key=lambda item: item.at_ms) :]
+
+
+def bucket_load(histories: Histories, window: Window, count: int) -> list[LoadBucket]:
+    """Return the combined load in each of `count` buckets, oldest first."""
+    shares: list[list[tuple[LoadSample, float]]] = [[] for _ in range(count)]
+    # The fraction of each bucket for which there are samples, according to the node with the most.
+    coverage = [0.0] * count
+    for samples in histories:
+        covered = [0.0] * count
+        for sample in samples_in([samples], window):
+            start = max(0.0, window.position(sample.began_ms, count))
+            end = window.position(min(sample.at_ms, window.end_ms), count)
+            is_busy = not sample.is_idle
+            while start < end:
+                index = int(start)
+                overlap = min(end, index + 1) - start
+                covered[index] += overlap
+                if is_busy:
+                    shares[index].append((sample, overlap))
+                start = index + 1
+        coverage = list(map(max, coverage, covered))
+    return list(map(_combine, shares, coverage))
+
+
+def _combine(shares: Sequence[tuple[LoadSample, float]], coverage: float) -> LoadBucket:
+    """Return a bucket's load, given each sample and the fraction of the bucket that it covers."""
+    if not coverage:
+        return LoadBucket()
+    ok = rejected = unknown = 0.0
+    for sample, overlap in shares:
+        per_s = overlap / coverage * 1000 / sample.duration_ms
+        ok += sample.counts.ok * per_s
+        rejected += sample.counts.rejected * per_s
+        unknown += sample.counts.unknown * per_s
+    p99_ms = _latency_ms([sample for sample, _ in shares], 0.99) if ok else None
+    return LoadBucket(ok, rejected, unknown, p99_ms)
+
+
+def _latency_ms(samples: Sequence[LoadSample], quantile: float) -> float | None:
+    histograms = (sample.counts.latency_buckets for sample in samples)
+    merged = tuple(map(sum, zip_longest(*histograms, fillvalue=0)))
+    # An estimate has fewer latencies than successes, so the histogram supplies its own total.
+    seconds = RequestCounts(ok=sum(merged), latency_buckets=merged).latency_quantile_s(quantile)
+    return None if seconds is None else seconds * 1000
+
+
+def summarize_recent_load(histories: Histories, window: Window) -> LoadSummary:
+    """Summarize the combined load at the end of `window`, and the failures within it."""
+    recent, visible = Window(window.end_ms, RECENT_MS), list(samples_in(histories, window))
+    latest = [item for item in samples_in(histories, recent) if item.began_ms < window.end_ms]
+    return LoadSummary(
+        _success_rate(latest, recent) if latest else None,
+        _latency_ms(latest, 0.5),
+        _latency_ms(latest, 0.99),
+        sum(sample.counts.rejected for sample in visible),
+        sum(sample.counts.unknown for sample in visible),
+        any(sample.is_estimate and not sample.is_idle for sample in visible),
+    )
+
+
+def _success_rate(samples: Sequence[LoadSample], window: Window) -> float:
+    """Return the successes per second, from the first of the samples to the end of `window`."""
+    start_ms = max(window.start_ms, min(sample.began_ms for sample in samples))
+    successes = 0.0
+    for sample in samples:
+        overlap_ms = min(sample.at_ms, window.end_ms) - max(sample.began_ms, start_ms)
+        successes += sample.counts.ok * overlap_ms / sample.duration_ms
+    return successes * 1000 / (window.end_ms - start_ms)
+
+
+def failure_periods(histories: Histories, window: Window) -> list[FailurePeriod]:
+    """Return the periods with failures in `window`, oldest first."""
+    failing = [sample for sample in samples_in(histories, window) if sample.failed]
+    periods: list[FailurePeriod] = []
+    for sample in sorted(failing, key=lambda sample: sample.began_ms):
+        if periods and sample.began_ms - periods[-1].ended_ms <= FAILURE_GAP_MS:
+            began_ms, ended_ms, failed = periods[-1]
+            ended_ms = max(ended_ms, sample.at_ms)
+            periods[-1] = FailurePeriod(began_ms, ended_ms, failed + sample.failed)
+        else:
+            periods.append(FailurePeriod(sample.began_ms, sample.at_ms, sample.failed))
+    return periods

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 from textual.app import App
 
+from kvctl.analysis.cluster_view.observation import TrafficErrors
 from kvctl.dashboard.actions.controller import notify_read_only
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.model.fault_summary import lettered_sides
@@ -41,6 +42,8 @@ if TYPE_CHECKING:
     from kvctl.engine.base import Engine
 
 REFRESH_S = 0.3
+REPORT_INTERVAL_MS = 800
+"""The shortest time between two reports of errors to the load page."""
 QUIT_TIMEOUT_S = 5.0
 """How long quitting waits for the keys to be deleted."""
 SIDES_MAX = 4
@@ -131,6 +134,29 @@ class TrafficRun:
             thread.join(max(0, deadline_s - time.monotonic()))
 
 
+class ErrorReporter:
+    """Adds a run's errors to the view, because nodes cannot count requests that reach none."""
+
+    def __init__(self, monitor: FeedMonitor) -> None:
+        self._monitor = monitor
+        self._reported = Counter[Outcome]()
+        self._reported_ms = monitor.clock()
+
+    def report(self, totals: Counter[Outcome], *, is_final: bool = False) -> None:
+        """Report the errors since the previous report, if one is due.
+
+        An interval lasts until a request has ended, so a series of timeouts leaves no gaps.
+        """
+        now_ms, added = self._monitor.clock(), totals - self._reported
+        elapsed_ms = max(1, now_ms - self._reported_ms)
+        if not added or (elapsed_ms < REPORT_INTERVAL_MS and not is_final):
+            return
+        self._reported, self._reported_ms = totals, now_ms
+        failed, unknown = added[Outcome.FAILED], added[Outcome.UNKNOWN]
+        if (failed or unknown) and not self._monitor.problem:  # An observation would clear it.
+            self._monitor.observe(TrafficErrors(now_ms, elapsed_ms, failed, unknown))
+
+
 class TrafficControl:
     """Runs at most one `TrafficRun` at a time, and displays its progress."""
 
@@ -182,7 +208,7 @@ class TrafficControl:
             client.abandon()
 
     async def _display(self, run: TrafficRun) -> None:
-        pane = TextPane(id="traffic")
+        pane, errors = TextPane(id="traffic"), ErrorReporter(self._monitor)
         await self._app.query_one("#bottom").mount(pane, before="#notice")
         while run.is_alive:
             if any(client.error for client in run.clients.values()):
@@ -191,6 +217,7 @@ class TrafficControl:
                 run.route(lettered_sides(self._monitor.view))
             pane.show(traffic_line(run, self._app.size.width))
             await asyncio.sleep(REFRESH_S)
+            errors.report(run.totals, is_final=run.is_stopping)
         if not self._app.is_running:
             return
         await pane.remove()

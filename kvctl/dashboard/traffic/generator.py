@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 
 KEY_COUNT = 50
 SHARED_KEY_COUNT = 3
+SHARED_RETRY_TURNS = 10
+"""How often a side that rejects writes retries a shared key, whose read counts as a success."""
 REQUEST_INTERVAL_S = 0.05
 TIMEOUT_S = 1.0
 CLEANUP_RETRY_S = 2.0
@@ -141,7 +143,9 @@ class TrafficGenerator:
             turn, is_read = divmod(next(numbers), 2)
             nodes = tally.nodes
             via = nodes[turn % len(nodes)] if nodes else None
-            if self._side and has_contexts and not is_read:
+            is_rejecting = tally.recent["put"][-1:] == (Outcome.FAILED,)
+            may_update = not is_rejecting or turn % SHARED_RETRY_TURNS == 0
+            if self._side and has_contexts and not is_read and may_update:
                 self._update_shared_keys(engine, client, tally)
             if is_read:
                 key = f"{self._prefix}{(turn + KEY_COUNT // 2) % KEY_COUNT}".encode()

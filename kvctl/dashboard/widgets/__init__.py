@@ -26,7 +26,8 @@ Page content:
 * `pair_rows`: the sync state of each pair of nodes. `merkle_tree` compares the trees of one pair,
   and `tree_browser` navigates them.
 * `repair_bar`: the progress of a rebuild, join or repair.
-* `load_chart`: throughput and latency over time. `autoscale_pane` shows the autoscaler.
+* `load_chart`: requests and latency over time, between a `load_headline` and a `time_axis`.
+* `autoscale_pane`: the autoscaler.
 * `sibling_panes`: a key's siblings side by side. `conflict_guide` previews their resolution.
 * `divergent_text`: the concurrent versions that have not met, and the nodes that hold them.
 

@@ -1,10 +1,9 @@
-"""The autoscaler's state: whether it is on, the load against its thresholds, and its next step."""
+"""The autoscaler's state: the load against its thresholds, and its next step."""
 
 from __future__ import annotations
 
 from rich.text import Text
 
-from kvctl.analysis.cluster_view.observation import AutoscaleReport
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, EMPTY, FULL, OK, SEPARATOR, WARN
@@ -14,13 +13,8 @@ from kvctl.text.plural import pluralize
 GAUGE_WIDTH = 25
 
 
-def autoscale_lines(report: AutoscaleReport, node_count: int, shell: ShellCommands) -> list[Text]:
+def autoscale_lines(status: AutoscaleDocument, node_count: int, shell: ShellCommands) -> list[Text]:
     """Describe the autoscaler in at most four lines."""
-    status = report.status
-    if status is None:
-        return [
-            Text(shell.advice("autoscaling is off; run `kvctl autoscale on` to enable it"), DIM)
-        ]
     summary = Text.assemble(
         "autoscaling is ",
         ("on", f"bold {OK}"),

@@ -1,74 +1,178 @@
-"""Line charts of throughput, maximum latency and other values over time."""
+"""The chart of successful requests, failed attempts and latency, and the trends in table rows.
+
+    400/s ┤▄▄▄▄▄▄▄▄▄▄▄▄▄▄▄▄┊       ┊▄▄▄▄▄▄ 300/s ok
+        0 ┤████████████████▃_______▅██████ requests
+    400/s ┤_____┊__________▄▆▆▆▆▆▆▆▂______ 2,412 rejected
+          └──┴ 12:00:15 ────┴ 12:00:30 ───
+                ▲ kill n2  ▲ kill n3
+
+Each outcome has its own plot. A client retries a failed request on other nodes, so a sum of
+successes and failures would mean nothing.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from itertools import groupby
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
 
 from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import LoadSample
+from kvctl.analysis.interventions import Intervention
+from kvctl.dashboard.charts.area_chart import area_chart
 from kvctl.dashboard.charts.line_chart import axis_top, line_chart
 from kvctl.dashboard.charts.sparkline import sparkline
-from kvctl.dashboard.model.throughput_history import BUCKET_MS, LoadBucket, bucket_load
-from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.widgets.glyphs import DIM, INFO, LINE, OK, SEPARATOR, THICK_LINE, WARN
-from kvctl.dashboard.widgets.node_rows import format_latency
+from kvctl.dashboard.model.throughput_history import (
+    Histories,
+    Window,
+    bucket_load,
+    samples_in,
+    summarize_recent_load,
+)
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, INFO, LINE, OK, PARTITIONED, SEPARATOR, WARN
+from kvctl.dashboard.widgets.node_rows import format_count, format_latency
+from kvctl.dashboard.widgets.time_axis import axis_labels, axis_line, label_lines, with_guides
+from kvctl.text.plural import pluralize
 
-SCALE_WIDTH = 9
-LATENCY_COLOR = INFO
-BUCKETS_MIN = 30
-"""The shortest time span of a chart, in buckets. The span grows with the history."""
+SCALE_WIDTH, LEGEND_WIDTH, PLOT_WIDTH_MIN = 8, 17, 10
 TREND_HEADROOM = 1.4
 """The top of a trend's scale relative to its peak, which leaves a gap to the row above."""
-_MIDDLE_TICK_HEIGHT = 5
+PLOT_HEADROOM = 1.1
+"""The same for a plot, at least."""
+SPACED_HEIGHT = 4
+"""The number of lines per plot from which a blank line separates the plots."""
+RARE_FRACTION = 0.05
+"""Failures whose peak is below this fraction of their scale get only one line."""
+
+
+def _format_rate(rate: float) -> str:
+    return f"{rate:.0f}/s" if rate < 10_000 else f"{rate / 1000:.0f}k/s"
+
+
+def _format_latency_tick(milliseconds: float) -> str:
+    return f"{milliseconds:g}ms" if milliseconds < 1000 else f"{milliseconds / 1000:g}s"
+
+
+class _Plot(NamedTuple):
+    """One series of a chart."""
+
+    values: Sequence[float | None]
+    top: float
+    color: str
+    legend: tuple[str, str]
+    """A label, and its continuation if the plot has a second line."""
+    weight: int
+    """The plot's share of the height."""
+    is_latency: bool = False
 
 
 def chart_lines(
-    context: RenderContext, history: Sequence[Sequence[LoadSample]], width: int, height: int
-) -> list[Text]:
-    """Chart the combined throughput and latency of some nodes, and mark faults on the time axis.
-
-    If only one plot fits, omit the latency. Return an empty list if none does.
-    """
-    has_latency, plot_width = height >= 8, width - SCALE_WIDTH
-    plot_height = (height - 4) // 2 if has_latency else height - 3
-    if plot_height < 2 or plot_width < 1:
-        return []
-    buckets = bucket_load(history, context.now_ms, plot_width)
-    unused = next((i for i, item in enumerate(buckets) if item.rate is not None), len(buckets))
-    buckets = buckets[-BUCKETS_MIN * max(1, -((unused - len(buckets)) // BUCKETS_MIN)) :]
-    rates, slowest = [item.rate for item in buckets], [item.slowest_ms for item in buckets]
-    size = (width, plot_height)
-    latency = _titled_chart("max latency", slowest, format_latency, LATENCY_COLOR, size)
-    return [
-        *_titled_chart("throughput", rates, _format_rate, OK, size),
-        *(latency if has_latency else ()),
-        *_time_axis(buckets, plot_width),
-    ]
-
-
-def _titled_chart(
-    title: str,
-    values: Sequence[float | None],
-    format_value: Callable[[float], str],
-    color: str,
+    histories: Histories,
+    window: Window,
+    marks: Sequence[Intervention],
     size: tuple[int, int],
+    traffic_errors: Sequence[LoadSample] = (),
 ) -> list[Text]:
-    """Return a line with the title and the latest and peak values, then a plot of `size`."""
+    """Chart the combined load of some nodes, and label the `marks` on the time axis.
+
+    If there are more plots than lines, omit the last ones. Return no lines if two do not fit.
+    """
     width, height = size
-    peak = peak_of(values)
-    latest = "-" if not values or values[-1] is None else format_value(values[-1])
-    figures = f"  latest {latest}  peak {format_value(peak)}"
-    lines = [Text.assemble(" " * SCALE_WIDTH, (title, f"bold {color}"), (figures, DIM))]
-    top = axis_top(peak)
-    ticks = {0: format_value(top), height - 1: "0"}
-    if height >= _MIDDLE_TICK_HEIGHT and height % 2 and top % 2 == 0:
-        ticks[height // 2] = format_value(top / 2)
-    for row, dots in enumerate(line_chart(values, width - SCALE_WIDTH, height, top)):
-        scale = f"{ticks.get(row, ''):>{SCALE_WIDTH - 2}} {SEPARATOR}"
-        lines.append(Text.assemble((scale, DIM), (dots, color)))
-    return lines
+    plot_width = width - SCALE_WIDTH - LEGEND_WIDTH
+    if height < 4 or plot_width < PLOT_WIDTH_MIN:
+        return []
+    *rates, latency = _node_plots(histories, window, plot_width)
+    plots = [*rates, *_traffic_plots(traffic_errors, window, plot_width), latency]
+    labels = axis_labels(marks, window, plot_width)
+    footer = label_lines(labels, width - SCALE_WIDTH, max(1, (height - len(plots)) // 2))
+    room = height - 1 - max(1, len(footer))
+    plots = plots[:room]
+    gap = 1 if room >= SPACED_HEIGHT * len(plots) else 0
+    guides = [label.column for label in labels]
+    spacer = Text(" " * SCALE_WIDTH) + with_guides(" " * plot_width, guides, "")
+    lines = []
+    for plot, rows in zip(plots, _share_height(plots, room - gap * len(plots)), strict=True):
+        lines += [spacer] * gap + _plot_lines(plot, rows, guides)
+    # An empty chart has no ticks, because scrolling them would keep an idle dashboard busy.
+    is_empty = not labels and not any(any(plot.values) for plot in plots)
+    axis = LINE * plot_width if is_empty else axis_line(window, plot_width)
+    lines.append(Text(f"{'└':>{SCALE_WIDTH}}{axis} now", DIM))
+    return lines + [Text(" " * SCALE_WIDTH) + line for line in footer]
+
+
+def _node_plots(histories: Histories, window: Window, width: int) -> list[_Plot]:
+    """Return the plots of the successes, of each kind of failure that occurred, and of latency."""
+    ok, rejected, unknown, p99_ms = zip(*bucket_load(histories, window, width), strict=True)
+    summary = summarize_recent_load(histories, window)
+    prefix = "~" if summary.is_estimate else ""
+    rate = "-" if summary.ok_per_s is None else prefix + _format_rate(summary.ok_per_s)
+    plots = [_Plot(ok, _scale_top(ok), OK, (f"{rate} ok", "requests"), weight=6)]
+    for name, values, total, color in (
+        ("rejected", rejected, summary.rejected, BAD),
+        ("unknown", unknown, summary.unknown, WARN),
+    ):
+        if total:
+            top = _scale_top(values, ok)  # On a scale of its own, one failure would fill the plot.
+            legend = (f"{prefix}{_format_total(total)} {name}", "attempts")
+            weight = 0 if peak_of(values) < RARE_FRACTION * top else 4
+            plots.append(_Plot(values, top, color, legend, weight))
+    p99 = "-" if summary.p99_ms is None else format_latency(summary.p99_ms)
+    legend = (f"p99 {p99}", "of ok requests")
+    top = axis_top(peak_of(p99_ms))
+    return [*plots, _Plot(p99_ms, top, INFO, legend, weight=3, is_latency=True)]
+
+
+def _traffic_plots(errors: Sequence[LoadSample], window: Window, width: int) -> list[_Plot]:
+    """Return a plot of the background traffic's errors, if it had any."""
+    total = sum(sample.failed for sample in samples_in([errors], window))
+    if not total:
+        return []
+    buckets = bucket_load([errors], window, width)
+    rates = ((bucket.rejected or 0.0) + (bucket.unknown or 0.0) for bucket in buckets)
+    values = [rate or None for rate in rates]  # The traffic may not have been running.
+    legend = (f"T: {pluralize(total, 'error')}", "at the client")
+    return [_Plot(values, _scale_top(values), PARTITIONED, legend, weight=2)]
+
+
+def _scale_top(*series: Iterable[float | None]) -> float:
+    return axis_top(max(1.0, peak_of(*series) * PLOT_HEADROOM))
+
+
+def _format_total(count: int) -> str:
+    return f"{count:,}" if count < 100_000 else format_count(count)
+
+
+def _share_height(plots: Sequence[_Plot], height: int) -> list[int]:
+    """Give each plot one line, and divide the remaining lines by weight."""
+    heights = [1] * len(plots)
+    for _ in range(height - len(plots)):
+        claims = [plot.weight / (rows + 1) for plot, rows in zip(plots, heights, strict=True)]
+        heights[claims.index(max(claims))] += 1
+    return heights
+
+
+def _plot_lines(plot: _Plot, height: int, guides: Collection[int]) -> list[Text]:
+    """Draw a plot between its scale and its legend."""
+    if plot.is_latency:
+        rows = line_chart(plot.values, len(plot.values), height, plot.top)
+        top = _format_latency_tick(plot.top)
+    else:
+        rows = area_chart(plot.values, height, plot.top)
+        top = _format_rate(plot.top)
+    ticks = {height - 1: "0 ┤", 0: f"{top} ┤"}
+    middle = (height - 1) // 2
+    legend = {
+        middle: Text(f" {plot.legend[0]}", f"bold {plot.color}"),
+        middle + 1: Text(f" {plot.legend[1]}", DIM),
+    }
+    return [
+        Text.assemble(
+            (ticks.get(index, SEPARATOR).rjust(SCALE_WIDTH), DIM),
+            with_guides(row, guides, plot.color),
+            legend.get(index, ""),
+        )
+        for index, row in enumerate(rows)
+    ]
 
 
 def trend(values: Sequence[float | None], width: int, peak: float) -> str:
@@ -84,28 +188,6 @@ def peak_of(*series: Iterable[float | None]) -> float:
     return max((value or 0.0 for values in series for value in values), default=0.0)
 
 
-def _format_rate(rate: float) -> str:
-    return f"{rate:.{int(0 < rate < 10)}f}/s" if rate < 100_000 else f"{rate / 1000:.0f}k/s"
-
-
-def _time_axis(buckets: list[LoadBucket], width: int) -> list[Text]:
-    """Return a time axis with labeled ends, emphasized during faults and outages."""
-    axis = Text(" " * SCALE_WIDTH)
-    columns = (buckets[x * len(buckets) // width].is_disturbed for x in range(width))
-    for is_disturbed, segment in groupby(columns):
-        glyph = THICK_LINE if is_disturbed else LINE
-        axis.append(glyph * len(list(segment)), WARN if is_disturbed else DIM)
-    start, now = f"{format_span(len(buckets))} ago", "now"
-    legend = ""
-    if any(bucket.is_disturbed for bucket in buckets):
-        legend = f"{THICK_LINE} fault active or node down"
-    times = Text(" " * SCALE_WIDTH + start, DIM)
-    times.append(f"{legend:^{max(0, width - len(start) - len(now))}}", WARN)
-    times.append(now)
-    return [axis, times]
-
-
-def format_span(bucket_count: int) -> str:
-    """Format the duration of `bucket_count` load buckets."""
-    seconds = bucket_count * BUCKET_MS / 1000
-    return f"{seconds:.0f}s" if seconds < 60 else f"{seconds / 60:.1f} min"
+def format_span(span_ms: int) -> str:
+    """Format the duration of a window."""
+    return f"{span_ms // 1000}s" if span_ms < 120_000 else f"{span_ms // 60_000} min"

@@ -8,7 +8,12 @@ from rich.text import Text
 
 from kvctl.analysis.cluster_view.snapshot import NodeView
 from kvctl.dashboard.charts.sparkline import sparkline
-from kvctl.dashboard.model.throughput_history import bucket_load, summarize_recent_load
+from kvctl.dashboard.model.throughput_history import (
+    Window,
+    bucket_load,
+    reported_until_ms,
+    summarize_recent_load,
+)
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, EMPTY, FULL, WARN
 from kvctl.dashboard.widgets.load_chart import chart_lines
@@ -26,6 +31,7 @@ from kvctl_node.protocol.status import StorageStats
 
 _LABEL_WIDTH = 12
 TREND_WIDTH = 10
+TREND_SPAN_MS = 20_000
 BAR_WIDTH = 8
 CHART_HEIGHT_MIN, CHART_HEIGHT_MAX = 9, 25
 
@@ -125,13 +131,16 @@ def _storage_fields(context: RenderContext, node: NodeView) -> list[tuple[str, s
 
 
 def _format_operations(context: RenderContext, node: NodeView) -> str:
-    """Format the node's throughput and p99 latency, each followed by a sparkline."""
-    summary = summarize_recent_load([node.load], context.now_ms)
-    buckets = bucket_load([node.load], context.now_ms, TREND_WIDTH)
-    rates = sparkline([bucket.rate for bucket in buckets], TREND_WIDTH)
-    slowest = sparkline([bucket.slowest_ms for bucket in buckets], TREND_WIDTH)
+    """Format the rate and p99 latency of the successful requests, each with a sparkline."""
+    window = Window(reported_until_ms(context.view), TREND_SPAN_MS)
+    summary = summarize_recent_load([node.load], window)
+    buckets = bucket_load([node.load], window, TREND_WIDTH)
+    rates = sparkline([bucket.ok for bucket in buckets], TREND_WIDTH)
+    latencies = sparkline([bucket.p99_ms for bucket in buckets], TREND_WIDTH)
+    prefix = "~" if summary.is_estimate else ""
+    rate = "-" if summary.ok_per_s is None else f"{prefix}{summary.ok_per_s:.0f}/s ok"
     latency = "-" if summary.p99_ms is None else format_latency(summary.p99_ms)
-    return f"{summary.operations_per_s:.0f}/s {rates}  p99 {latency} {slowest}"
+    return f"{rate} {rates}  p99 {latency} {latencies}"
 
 
 def _size_bar(
@@ -165,6 +174,7 @@ class NodeDetail(TextPane):
         remaining = height - len(lines) - 1
         if name in context.view.nodes and remaining >= CHART_HEIGHT_MIN:
             history = [context.view.nodes[name].load]
-            chart = chart_lines(context, history, width, min(remaining, CHART_HEIGHT_MAX))
+            size = (width, min(remaining, CHART_HEIGHT_MAX))
+            chart = chart_lines(history, context.load_window, context.incident_marks, size)
             lines += [Text(), *chart]
         self.show(*lines)

@@ -13,6 +13,7 @@ from functools import partial
 
 from msgspec.structs import asdict, replace
 
+from kvctl.analysis.cluster_view.snapshot import StateChange
 from kvctl.bench.workload import KEY_PREFIX, WorkloadClient, WorkloadOptions
 from kvctl.cluster.membership.finalize import removable_nodes
 from kvctl.cluster.membership.restore_votes import are_disks_known, forced_admission_request
@@ -446,6 +447,8 @@ class SteppedCluster(TracedCluster):
             f"`{kind}` messages will be dropped on {description}" if kind else f"cut {description}"
         )
         self.note("", f"{text} (fault {fault.id})")
+        label = "cut links" if fault.cuts else "link fault"
+        self.state_changes.append(StateChange(self.wall_ms, "", label))
 
     def heal_links(self, fault_id: str = "") -> None:
         """Heal one fault, or all faults if `fault_id` is empty."""
@@ -453,6 +456,7 @@ class SteppedCluster(TracedCluster):
         active = join_names(fault.id for fault in self.faults)
         text = f"healed fault {fault_id} (still active: {active})"
         self.note("", text if self.faults else "healed all links")
+        self.state_changes.append(StateChange(self.wall_ms, "", "heal"))
 
     def backup(self, name: str) -> None:
         """Save a snapshot of a node's disk."""

@@ -11,6 +11,7 @@ from collections import Counter
 
 from msgspec.structs import replace
 
+from kvctl.analysis.cluster_view.snapshot import StateChange
 from kvctl.analysis.event_format import describe_events
 from kvctl.bench.meter import Measurement
 from kvctl.bench.workload import WorkloadOptions
@@ -91,8 +92,8 @@ class TracedCluster(SimulatedCluster):
         """Requests held back by `--with-next` to share a frame with the next request, by node."""
         self.backups: dict[str, DiskImage] = {}
         """Disk snapshots by node."""
-        self.degraded_by_second: list[bool] = []
-        """For each second of the run, whether a link was cut or a node was down."""
+        self.state_changes: list[StateChange] = []
+        """Every exit of a node, link fault and heal."""
         self.last_plan: PlanAnswer | None = None
         """The most recently planned membership change."""
         self.last_bench: tuple[WorkloadOptions, list[Measurement]] | None = None
@@ -108,7 +109,6 @@ class TracedCluster(SimulatedCluster):
         for host in self.hosts.values():
             self.on_new_host(host)
         self.journal.clear()
-        self._sample_health()
         self.network.intercept = self._intercept
         self.network.tap = self._passes_faults
         self.network.observer = self._on_message
@@ -145,12 +145,6 @@ class TracedCluster(SimulatedCluster):
     def responsive_nodes(self) -> list[str]:
         """Return the names of the nodes that are running and not paused."""
         return [name for name in self.running() if not self.hosts[name].paused]
-
-    def _sample_health(self) -> None:
-        self.degraded_by_second.append(
-            bool(self.faults) or len(self.running()) < len(self.config.names)
-        )
-        self.time.after(1.0, self._sample_health)
 
     def stored_content(self, name: str, key: bytes) -> bytes:
         """Return the encoded record that a node has committed for a key, or b"" if it has none."""
@@ -193,6 +187,7 @@ class TracedCluster(SimulatedCluster):
     def on_exit(self, name: str, reason: str) -> None:
         text = _CRASHES.get(reason) or reason.replace("ended:", "exited:", 1)
         self.note(name, text, is_failure=True)
+        self.state_changes.append(StateChange(self.wall_ms, name, "exited"))
 
     def send(self, via: str, *requests: ClientRequest) -> None:
         for request in requests:

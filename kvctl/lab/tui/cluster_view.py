@@ -7,13 +7,14 @@ displaying a run never changes its outcome.
 from __future__ import annotations
 
 import asyncio
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator
 
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.connectivity import serving_nodes
 from kvctl.analysis.cluster_view.event_retention import trim_events
+from kvctl.analysis.cluster_view.load_samples import count_outcomes
 from kvctl.analysis.cluster_view.observation import (
     ClusterObservation,
     DeclaredNode,
@@ -28,6 +29,7 @@ from kvctl.analysis.cluster_view.snapshot import (
     EVENTS_MAX,
     LOAD_MAX,
     OPERATIONS_MAX,
+    STATE_CHANGES_MAX,
     ClusterView,
     LoadSample,
 )
@@ -87,32 +89,26 @@ def build_view(run: Run) -> ClusterView:
         events=tuple(trim_events([*cluster.operator_events, *events], EVENTS_MAX)),
         operations=tuple(operations),
         nodes=nodes,
+        state_changes=tuple(cluster.state_changes[-STATE_CHANGES_MAX:]),
     )
 
 
 def _load_samples(cluster: SteppedCluster) -> dict[str, tuple[LoadSample, ...]]:
     """Return each node's recent client load, with one sample per second."""
-    seconds = range(len(cluster.degraded_by_second))[-LOAD_MAX:]
-    took_ms: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
-    failed: Counter[tuple[str, int]] = Counter()
+    seconds = range((cluster.wall_ms - WALL_START_MS) // 1000 + 1)[-LOAD_MAX:]
+    completed: defaultdict[tuple[str, int], list[tuple[str, float]]] = defaultdict(list)
     for logged in reversed(cluster.log.requests):
-        second = (logged.at_ms - WALL_START_MS) // 1000
-        if second < seconds.start:
+        if (logged.at_ms - WALL_START_MS) // 1000 < seconds.start:
             break
         logged_reply = cluster.log.replies.get(logged.request.id)
         if logged_reply is not None:
-            took_ms[logged.node, second].append(logged_reply.at_ms - logged.at_ms)
-            if isinstance(logged_reply.reply, Failed):
-                failed[logged.node, second] += 1
+            reply, second = logged_reply.reply, (logged_reply.at_ms - WALL_START_MS) // 1000
+            outcome = describe_outcome(reply) if isinstance(reply, Failed) else "ok"
+            completed[logged.node, second].append((outcome, logged_reply.at_ms - logged.at_ms))
 
     def sample(name: str, second: int) -> LoadSample:
-        return LoadSample(
-            at_ms=WALL_START_MS + 1000 * second,
-            operations_per_s=len(took_ms[name, second]),
-            took_ms=tuple(took_ms[name, second]),
-            failed=failed[name, second],
-            is_disturbed=cluster.degraded_by_second[second],
-        )
+        began_ms = WALL_START_MS + 1000 * second
+        return LoadSample(began_ms, began_ms + 1000, count_outcomes(completed[name, second]))
 
     return {
         name: tuple(sample(name, second) for second in seconds) for name in cluster.config.names

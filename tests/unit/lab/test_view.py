@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.dashboard.model.incident_marks import incident_marks
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.cluster_view import build_view
 from kvctl.lab.tui.lookups import LabLookups
@@ -27,10 +28,15 @@ def test_log_shows_node_messages_and_rewinds_on_undo() -> None:
 def test_load_is_sampled_for_each_simulated_second() -> None:
     run = Run(None, ["time 2s", "bench --time 3s", "crash n3", "time 2s"])
     load = build_view(run).nodes["n1"].load
-    assert load[0].operations_per_s == 0
-    assert max(sample.operations_per_s for sample in load) > 10
+    assert load[0].is_idle
+    assert max(sample.counts.ok for sample in load) > 10
     assert not any(sample.failed for sample in load)
-    assert [sample.is_disturbed for sample in load[-3:]] == [False, True, True]
+
+
+def test_faults_and_recoveries_are_marked() -> None:
+    steps = ["crash n3", "pause n2", "restart n3", "resume n2", "partition n1", "heal"]
+    labels = [mark.label for mark in incident_marks(build_view(Run(None, steps)))]
+    assert labels == ["kill n3", "pause n2", "start n3", "resume n2", "cut links", "heal"]
 
 
 def test_failed_request_is_counted_on_its_coordinator() -> None:

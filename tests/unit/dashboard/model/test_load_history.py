@@ -1,102 +1,121 @@
-"""Tests for load history, derived from node counters and sampled operations."""
+"""Tests for the load history, which is derived from the nodes' counters."""
 
 from __future__ import annotations
 
-from typing import Any
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.observation import NodeResponse
-from kvctl.analysis.cluster_view.snapshot import ClusterView, LoadSample
+from kvctl.analysis.cluster_view.observation import ProcessStatus, TrafficErrors
+from kvctl.dashboard.feeds.recorder import FeedRecorder
+from kvctl.dashboard.feeds.replay import read_recording
 from kvctl.dashboard.model.throughput_history import (
+    LoadBucket,
     LoadSummary,
+    Window,
     bucket_load,
-    percentile,
     summarize_recent_load,
 )
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
-    no_response,
     node_response,
+    put_observation,
     view_after,
 )
-
-AT_MS = BEGAN_MS + 1000  # time of every node's first response
-
-
-def load_response(after_ms: int, count: int, *took_ms: float, outcome: str = "ok") -> NodeResponse:
-    """Return a response from n1 with `count` total operations and the given sampled latencies."""
-    operations: list[dict[str, Any]] = [
-        {"at_ms": AT_MS, "op": "put", "key": "k", "took_ms": latency_ms, "outcome": outcome}
-        for latency_ms in took_ms
-    ]
-    return replace(node_response("n1", AT_MS + after_ms, operations=operations), answered=count)
+from tests.unit.dashboard.scripted_load import (
+    IDLE,
+    REJECTING,
+    SERVING,
+    ScriptedLoad,
+    outage,
+    served,
+)
 
 
-def load_samples(view: ClusterView) -> list[tuple[float, int]]:
-    return [(sample.operations_per_s, sample.failed) for sample in view.nodes["n1"].load]
+def buckets(load: ScriptedLoad, seconds: int, count: int = 0) -> list[LoadBucket]:
+    histories = [node.load for node in load.context().view.nodes.values()]
+    return bucket_load(histories, Window(load.now_ms, 1000 * seconds), count or seconds)
 
 
-def test_rate_is_derived_from_the_counter_delta() -> None:
-    view = view_after(
-        *all_up(), load_response(1000, 50), load_response(3000, 90, 2.0, outcome="unavailable")
-    )
-    assert load_samples(view) == [(50.0, 0), (20.0, 1)]
+def summary(load: ScriptedLoad) -> LoadSummary:
+    context = load.context()
+    histories = [node.load for node in context.view.nodes.values()]
+    return summarize_recent_load(histories, context.load_window)
 
 
-def test_counter_reset_after_restart_is_handled() -> None:
-    view = view_after(*all_up(), load_response(1000, 500), load_response(2000, 30))
-    assert load_samples(view)[-1] == (30.0, 0)
+def test_an_outage_has_no_successes_and_no_latency() -> None:
+    found = buckets(outage(), 30)
+    assert [bucket.ok for bucket in found] == [300] * 15 + [0] * 10 + [300] * 5
+    assert [bucket.rejected for bucket in found] == [0] * 15 + [300] * 10 + [0] * 5
+    assert all((bucket.p99_ms is None) == (bucket.ok == 0) for bucket in found)
 
 
-def test_operations_during_a_polling_gap_are_not_counted_as_a_burst() -> None:
-    observations = [
-        load_response(1000, 500),
-        no_response("n1", AT_MS + 2000),
-        load_response(60_000, 900),
-        load_response(61_000, 910),
-    ]
-    assert load_samples(view_after(*all_up(), *observations)) == [(500.0, 0), (10.0, 0)]
+@pytest.mark.parametrize("count", [7, 55, 113])
+def test_a_steady_rate_is_flat_at_any_width(count: int) -> None:
+    found = buckets(ScriptedLoad().run(41, n1=SERVING, n2=SERVING), 30, count)
+    assert [bucket.ok for bucket in found] == pytest.approx([200] * count)
 
 
-def test_unresponsive_node_marks_other_nodes_samples_as_disturbed() -> None:
-    view = view_after(
-        *all_up(), load_response(1000, 1), no_response("n2", AT_MS + 1500), load_response(2000, 2)
-    )
-    assert [sample.is_disturbed for sample in view.nodes["n1"].load] == [False, True]
+@pytest.mark.parametrize("state", [ProcessStatus.DEAD, ProcessStatus.PAUSED])
+def test_a_time_without_responses_is_a_gap_and_idleness_is_zero(state: ProcessStatus) -> None:
+    load = ScriptedLoad().run(1, n1=SERVING).run(2, n1=state).run(1, n1=served(500)).run(2, n1=IDLE)
+    assert [bucket.ok for bucket in buckets(load, 6)] == [100, None, None, 500, 0, 0]
 
 
-def test_buckets_combine_nodes_and_leave_gaps_without_samples() -> None:
-    first_node = [
-        LoadSample(2000, 10.0, (1.0,)),
-        LoadSample(3000, 20.0, (9.0,)),
-        LoadSample(6000, 7.0),
-    ]
-    second_node = [LoadSample(2500, 5.0, (2.0,), 0, True), LoadSample(8000, 99.0)]
-    steps = bucket_load([first_node, second_node], 8000, 4)
-    assert [step.rate is None for step in steps] == [True, False, True, False]
-    assert steps[1] == (20.0, 9.0, True), "the mean of a node, the sum of all"
-    assert steps[3].rate == 7.0, "the step that is not over is left out"
+def test_the_counts_of_a_slow_node_are_spread_over_the_polls_that_it_missed() -> None:
+    load = ScriptedLoad().run(2, n1=ProcessStatus.RUNNING).run(1, n1=REJECTING)
+    assert [bucket.rejected for bucket in buckets(load, 3)] == pytest.approx([100] * 3)
 
 
-def test_recent_load_covers_the_last_ten_seconds() -> None:
-    samples = [LoadSample(1000, 900.0, (500.0,), 3), LoadSample(14_000, 10.0, (1.0, 3.0), 1)]
-    assert summarize_recent_load([samples], 15_000) == LoadSummary(10.0, 3.0, 3.0, 1)
-    assert summarize_recent_load([[]], 15_000) == LoadSummary(0.0, None, None, 0)
+def test_the_rate_does_not_dip_while_a_poll_is_in_flight() -> None:
+    load = outage()
+    del load.observations[-1]
+    assert summary(load).ok_per_s == 300
 
 
-def test_a_bucket_keeps_a_latency_below_a_millisecond() -> None:
-    (bucket,) = bucket_load([[LoadSample(1000, 1.0, (0.25,))]], 2000, 1)
-    assert bucket.slowest_ms == 0.25
+def test_percentiles_combine_the_histograms_of_the_nodes() -> None:
+    found = summary(ScriptedLoad().run(3, n1=served(90, 2), n2=served(10, 100), n3=REJECTING))
+    assert 1.5 < found.p50_ms <= 2 and 70 < found.p99_ms <= 100
 
 
-def test_the_p99_of_recent_load_is_not_the_maximum() -> None:
-    summary = summarize_recent_load([[LoadSample(1000, 1.0, tuple(range(200)))]], 2000)
-    assert (summary.p50_ms, summary.p99_ms) == (100, 198)
+def test_failures_stay_in_the_window_for_five_minutes() -> None:
+    load = ScriptedLoad().run(10, n1=REJECTING).run(285, n1=SERVING)
+    assert summary(load).rejected == 3000
+    assert summary(load.run(15, n1=SERVING)).rejected == 0
+    assert load.context().load_window.span_ms == 120_000
 
 
-@pytest.mark.parametrize(("share", "expected"), [(0.0, 1), (0.5, 51), (0.99, 100)])
-def test_a_percentile_is_one_of_the_values(share: float, expected: int) -> None:
-    assert percentile(range(1, 101), share) == expected
+@pytest.mark.parametrize(
+    ("sampled", "expected"),
+    [
+        (["ok", "not found"], (300, 0, 0)),
+        (["ok", "unavailable", "indeterminate"], (298, 1, 1)),
+        (["unavailable", "overloaded"], (0, 300, 0)),
+        (["indeterminate"], (0, 0, 300)),
+    ],
+)
+def test_an_older_node_is_estimated(sampled: list[str], expected: tuple[int, int, int]) -> None:
+    at_ms = BEGAN_MS + 2000
+    rows = tuple(replace(put_observation("k", at_ms), outcome=outcome) for outcome in sampled)
+    view = view_after(*all_up(), replace(node_response("n1", at_ms), operations=rows, answered=300))
+    found = summarize_recent_load([view.nodes["n1"].load], Window(at_ms, 30_000))
+    assert found.is_estimate and (found.ok_per_s, found.rejected, found.unknown) == expected
+    assert found.p99_ms == (pytest.approx(3, abs=0.1) if found.ok_per_s else None)
+
+
+def test_a_crash_is_marked_but_not_attributed_to_the_operator() -> None:
+    marks = outage().run(1, n2=IDLE, n3=IDLE).context().incident_marks
+    assert [mark.label for mark in marks] == ["kill n2", "kill n3", "start n2,n3", "n1 exited"]
+
+
+def test_a_recording_keeps_the_counts_and_the_errors_of_the_traffic(tmp_path: Path) -> None:
+    load, path = outage(), tmp_path / "outage.jsonl"
+    load.observations.append(TrafficErrors(load.now_ms, 1000, failed=2, unknown=1))
+    with FeedRecorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
+        for observation in load.observations:
+            recorder.record(observation)
+    replayed = read_recording(path).view_at(load.now_ms)
+    assert replayed.nodes == load.context().view.nodes
+    assert [sample.failed for sample in replayed.traffic_errors] == [3]

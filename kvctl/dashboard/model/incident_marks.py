@@ -1,0 +1,40 @@
+"""The faults and recoveries that label the time axis of a load chart."""
+
+from __future__ import annotations
+
+from kvctl.analysis.cluster_view.snapshot import ClusterView, StateChange
+from kvctl.analysis.interventions import Intervention, interventions
+
+DETECTION_MS = 10_000
+"""How long an operator's action may take to show in a node's process."""
+_CAUSES = {
+    "exited": ("operator_killed", "operator_stopped", "operator_wiped"),
+    "started": ("operator_started", "operator_wiped"),
+    "paused": ("operator_paused",),
+    "resumed": ("operator_resumed", "operator_started"),
+}
+
+
+def incident_marks(view: ClusterView) -> list[Intervention]:
+    """Return the faults and recoveries since the load history began, oldest first.
+
+    An operator's action reads `kill n2`. A change that no action explains reads `n2 exited`.
+    """
+    marks = interventions(view.events) + [
+        Intervention(change.at_ms, f"{change.node} {change.what}".strip(), change.is_recovery)
+        for change in view.state_changes
+        if not _is_explained(view, change)
+    ]
+    began_ms = min(
+        (node.load[0].began_ms for node in view.nodes.values() if node.load), default=view.at_ms
+    )
+    return sorted((mark for mark in marks if mark.at_ms >= began_ms), key=lambda mark: mark.at_ms)
+
+
+def _is_explained(view: ClusterView, change: StateChange) -> bool:
+    causes = _CAUSES.get(change.what, ())
+    return any(
+        event.fields.get("member") == change.node and abs(change.at_ms - event.at_ms) < DETECTION_MS
+        for event in view.events
+        if event.kind in causes
+    )

@@ -1,0 +1,70 @@
+"""Tests for the load page's chart and headline, as they read without color."""
+
+from __future__ import annotations
+
+from itertools import product
+
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.load_chart import chart_lines
+from kvctl.dashboard.widgets.load_headline import load_headline
+from kvctl_node.protocol.request_counts import RequestCounts
+from tests.unit.dashboard.scripted_load import IDLE, REJECTING, SERVING, ScriptedLoad, outage
+
+
+def chart(context: RenderContext, width: int = 55, height: int = 9) -> list[str]:
+    histories = [node.load for node in context.view.nodes.values()]
+    lines = chart_lines(histories, context.load_window, context.incident_marks, (width, height))
+    return [line.plain.rstrip() for line in lines]
+
+
+def test_an_outage_is_a_hole_between_its_labels() -> None:
+    *plots, _, labels = chart(outage().context(), height=10)
+    assert [*plots, labels] == [
+        " 400/s ┤     ┊         ┊         ┊",
+        "       │███████████████┊         █████ 300/s ok",
+        "       │███████████████┊         █████ requests",
+        "     0 ┤███████████████┊_________█████",
+        " 400/s ┤     ┊         ▄▄▄▄▄▄▄▄▄▄┊     3,000 rejected",
+        "     0 ┤_____┊_________██████████┊____ attempts",
+        "   2ms ┤⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉┊         ⠉⠉⠉⠉⠉ p99 2.0ms",
+        "     0 ┤     ┊         ┊         ┊     of ok requests",
+        "             ▲ kill n2 ▲ kill n3 ▲ start n2,n3",
+    ]
+
+
+def test_a_single_failure_is_visible_but_small() -> None:
+    load = ScriptedLoad().run(1, n1=RequestCounts(unknown=1)).run(9, n1=SERVING)
+    (line,) = [line for line in chart(load.context(), height=20) if "1 unknown" in line]
+    assert line.count("▁") == 1
+
+
+def test_crowded_labels_are_stacked_and_fit_any_size() -> None:
+    load = outage()
+    for number in range(6):
+        load.operator("paused", f"long-node-name-{number}").run(1, n1=IDLE, n2=IDLE, n3=IDLE)
+    context = load.context()
+    assert all(mark.label in "".join(chart(context, 80, 24)) for mark in context.incident_marks)
+    for width, height in product((0, 35, 36, 80), range(14)):
+        lines = chart(context, width, height)
+        assert len(lines) <= height and all(len(line) <= width for line in lines)
+
+
+def test_an_idle_chart_does_not_change() -> None:
+    load = ScriptedLoad().run(40, n1=IDLE, n2=IDLE, n3=IDLE)
+    before = chart(load.context())
+    assert chart(load.run(7, n1=IDLE, n2=IDLE, n3=IDLE).context()) == before
+
+
+def test_the_headline_follows_an_incident() -> None:
+    load = ScriptedLoad()
+
+    def headline(seconds: int, **nodes: RequestCounts) -> str:
+        return load_headline(load.run(seconds, **nodes).context()).plain
+
+    assert "no requests" in headline(2, n1=IDLE)
+    assert "no failed attempts" in headline(2, n1=SERVING)
+    assert "FAILING  1,200 attempts failed in the last 4s" in headline(4, n1=REJECTING)
+    assert "no node is responding" in headline(5)
+    assert "FAILING  300 attempts" in headline(1, n1=REJECTING)
+    afterward = headline(60, n1=SERVING)
+    assert afterward.startswith("1,200 attempts failed within 4s") and "300 at other" in afterward
