@@ -2,6 +2,8 @@
 
 * `output`: prints results in the format selected with `-o`.
 * `streams`: accesses the standard streams and handles closed pipes.
+* `stderr_relay`: prints the messages of a program that kvctl runs.
+* `controlling_terminal`: restores the terminal's modes after such a program is interrupted.
 * `display`: finds the terminal's width and encoding.
 * `pager`: shows long text in the user's pager.
 * `progress`: shows a progress indicator on stderr.

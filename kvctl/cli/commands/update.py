@@ -10,12 +10,12 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import closing
 from functools import partial
 from typing import Annotated
 
 from kvctl.cli.context import Invocation
-from kvctl.cli.merge_command import run_update_command
 from kvctl.cli.options import DcOptions, Key, ReadQuorum, RequestMode, Via, WriteQuorum
 from kvctl.cli.parameters import Parameter, RawValues, Ttl
 from kvctl.cli.parsing import extract_options
@@ -24,6 +24,8 @@ from kvctl.cli.render.siblings import KeyNotFoundError, show_put
 from kvctl.client import GetResult, PutResult
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
+from kvctl.processes.filter_job import run_filter
+from kvctl.terminal.stderr_relay import StderrRelay, can_inherit_stderr
 from kvctl.text.command_hints import kvctl_command
 from kvctl_node.errors import (
     ConditionFailedError,
@@ -36,6 +38,19 @@ ATTEMPTS_MAX = 100
 """Each conflict means that another write succeeded, so this many concurrent updates all finish."""
 _BACKOFF_MIN_S = 0.01
 _BACKOFF_MAX_S = 0.5
+
+
+class CommandFailedError(KvctlError):
+    """The command could not start or did not succeed, so nothing was written."""
+
+    kind = "command_failed"
+    exit_code = ExitCode.NO
+
+
+class EmptyOutputError(CommandFailedError):
+    """The command printed nothing, so nothing was written."""
+
+    kind = "empty_output"
 
 
 class KeyExpiredError(KvctlError):
@@ -100,6 +115,9 @@ def update(
     does not exist and there is no --default, or if the value expires while the command runs. The
     exit code is 6 if the key has siblings, and 2 for a counter, a set or too much output.
 
+    The command shares kvctl's terminal, standard error and environment. -c does not apply to a
+    kvctl call inside it; set KVCTL_CLUSTER to select the cluster for both.
+
     If the key can start with a dash, use `kvctl update -- KEY -- CMD`.
 
     Examples:
@@ -122,6 +140,34 @@ def update(
 
         result = _retry_conflicts(read, replace)
     show_put(run, result, "updated", siblings_hint=_siblings_hint(result.text))
+
+
+def run_update_command(words: Sequence[str], value: bytes, bytes_max: int) -> bytes:
+    """Pipe a value to a program without a shell, and return its output.
+
+    Raises `CommandFailedError`, or `TooLargeError` as soon as the output exceeds `bytes_max`.
+    """
+    try:
+        with closing(StderrRelay()) as relay:
+            on_stderr = None if can_inherit_stderr() else relay.write
+            done = run_filter(words, value, bytes_max, on_stderr)
+    except OSError as error:
+        raise CommandFailedError(
+            f"cannot run {words[0]!r}: {error.strerror}; nothing was written",
+            hint="pass a program and its arguments as separate words, or run a pipeline with "
+            "`-- bash -o pipefail -c 'PIPELINE'`",
+        ) from error
+    if done.failure:
+        raise CommandFailedError(
+            f"{words[0]!r} {done.failure}; nothing was written",
+            hint="use a command that reads the value from stdin and prints the new value",
+        )
+    if not done.stdout:
+        raise EmptyOutputError(
+            f"{words[0]!r} printed no value; nothing was written",
+            hint="use `kvctl put KEY ''` if you intend to store an empty value",
+        )
+    return done.stdout
 
 
 def _siblings_hint(key: str) -> str:

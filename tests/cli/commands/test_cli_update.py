@@ -191,3 +191,8 @@ def test_an_aborted_command_leaves_no_process(kvctl, simulated, tmp_path):
     with suppress(psutil.NoSuchProcess):
         child = psutil.Process(int((tmp_path / "pid").read_text()))
         wait_until(lambda: child.status() == psutil.STATUS_ZOMBIE)
+
+
+def test_a_replaced_stderr_receives_the_messages_of_the_command(kvctl, simulated):
+    result = kvctl("update", "doc", "--default", "", "--", "sh", "-c", r"printf 'a\033' >&2")
+    assert result.stderr.startswith("a\\x1b\nerror:")
