@@ -77,7 +77,9 @@ def get(
 
     The exit code is 1 if a key is not found, and 6 if a key has siblings. The siblings are listed
     if the output is a terminal or you pass -o json. With --wait, the command polls one key, even
-    during an outage, and exits with code 124 if it does not find the key in time.
+    during an outage, and exits with code 124 if it does not find the key in time. It also waits
+    for a concurrent `kvctl up`, but exits with code 5 if none starts to create the cluster within
+    three seconds.
 
     Examples:
       kvctl get user:1
