@@ -15,16 +15,15 @@ line's `op` is not, because a concurrent put survives a delete.
 
 from __future__ import annotations
 
-import math
-import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 from kvctl.cli.context import Invocation
 from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between, Seconds
 from kvctl.cli.registration import command
+from kvctl.cli.watch.discrepancies import MissedWrites, OutdatedLines
 from kvctl.cli.watch.feed import ChangeFeed, parse_position
 from kvctl.cli.watch.lines import Change, show_change, show_initial
 from kvctl.cli.watch.registration import notify_nodes, registered
@@ -37,18 +36,21 @@ from kvctl.terminal.output import Output
 from kvctl.terminal.streams import sleep_while_stdout_open
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.protocol.events import NodeEvent
 
 POLL_INTERVAL_S = 0.1
 CONFIRM_TIMEOUT_S = 2.0
 START_DELAY_MAX_S = 0.5
 """How long an unresponsive node may delay the start, unless a scan will cover that time."""
-WARNING_INTERVAL_S = 1.0
-"""Minimum time between warnings about missed writes."""
-_MISSED_HINT = (
-    "nodes sample writes until they learn of a watch, and always before release 0.16.0; "
-    "start a new watch with --initial to read all keys again"
-)
+
+
+class _KeyFilter(NamedTuple):
+    """The keys that a watch follows."""
+
+    prefix: str
+    is_exact: bool
+
+    def matches(self, key: str) -> bool:
+        return key == self.prefix if self.is_exact else key.startswith(self.prefix)
 
 
 @command("watch", needs=Capability.KEY_HISTORY)
@@ -56,6 +58,7 @@ def watch(
     run: Invocation,
     prefix: Prefix = b"",
     *,
+    exact: Annotated[bool, "Follow only the key that equals PREFIX."] = False,
     initial: Annotated[
         bool, "Print the existing keys first, as puts that do not count toward --limit."
     ] = False,
@@ -91,38 +94,40 @@ def watch(
     Examples:
       kvctl watch                            print changes until Ctrl-C
       kvctl watch user: --initial -o jsonl   print the keys, then their changes
-      kvctl watch job:1 --limit 1 --for 1m   wait up to a minute for a change
+      kvctl watch job:1 --exact --limit 1 --for 1m   wait for one change
     """
     if initial and after is not None:
         raise InvalidRequestError(
             "--initial and --after cannot be used together",
             hint="use --after to resume a watch, or --initial to start over",
         )
+    if exact and not prefix:
+        raise InvalidRequestError("--exact requires a key", hint="use `kvctl watch KEY --exact`")
     start = None if after is None else parse_position(after)
     directory, config = run.builtin().open()
-    run.warn_if_pattern("watch", prefix)
+    if not exact:
+        run.warn_if_pattern("watch", prefix)
     if run.options.timeout is not None and for_ is None:
         run.out.note("--timeout limits each read of a value; use --for DURATION to end the watch")
-    text = prefix.decode("utf-8", "replace")
+    keys = _KeyFilter(prefix.decode("utf-8", "replace"), exact)
     with ExitStack() as stack:
         try:
-            stack.enter_context(registered(directory, text))
+            stack.enter_context(registered(directory, keys.prefix))
         except HomeError as error:
             run.out.warn(f"writes may be missed under heavy load: {error.message}")
         timeout_s = CONFIRM_TIMEOUT_S if initial else START_DELAY_MAX_S
-        confirmed = notify_nodes(directory, text, timeout_s)
+        confirmed = notify_nodes(directory, keys.prefix, timeout_s)
         feed = stack.enter_context(closing(ChangeFeed(directory, start, for_, run.out.warn)))
-        gaps = stack.enter_context(closing(_MissedWrites(run.out, text)))
         if config.limits.writes_told_per_s:
             _warn_if_running(run, [name for name in config.names if name not in confirmed])
         client = stack.enter_context(run.connect_builtin())
         if initial:
-            _print_initial(run.out, client, text, keys_only=keys_only)
+            _print_initial(run.out, client, keys, keys_only=keys_only)
         elif confirmed:
             run.out.note_if_table("watching for changes; press Ctrl-C to stop")
         else:
             run.note_if_stopped()
-        count = _follow(run.out, None if keys_only else client, feed, gaps, limit)
+        count = _follow(run.out, None if keys_only else client, feed, keys, limit)
     run.out.end_items()
     if for_ is not None and limit is not None and count < limit:
         raise WaitTimeoutError(
@@ -141,45 +146,52 @@ def _warn_if_running(run: Invocation, unconfirmed: Sequence[str]) -> None:
         )
 
 
-def _print_initial(out: Output, client: Client, prefix: str, *, keys_only: bool) -> None:
-    for page in pages_of(client.scan(prefix, keys_only=keys_only, complete=True)):
+def _print_initial(out: Output, client: Client, keys: _KeyFilter, *, keys_only: bool) -> None:
+    # Even a single key is scanned, because a get can miss a write that only fallback nodes hold.
+    for page in pages_of(client.scan(keys.prefix, keys_only=keys_only, complete=True)):
         with out.batched():
             for result in page:
-                show_initial(out, result, keys_only=keys_only)
+                if keys.matches(result.text):
+                    show_initial(out, result, keys_only=keys_only)
 
 
 def _follow(
-    out: Output, client: Client | None, feed: ChangeFeed, gaps: _MissedWrites, limit: int | None
+    out: Output, client: Client | None, feed: ChangeFeed, keys: _KeyFilter, limit: int | None
 ) -> int:
     """Print changes until the feed ends or `limit` is reached, and return their number."""
     count = 0
-    while True:
-        changes: list[Change] = []
-        try:
-            for change in _poll_changes(feed, gaps):
-                changes.append(change)
-                count += 1
-                if count == limit:
-                    break
-        except MissedChangesError:
-            _print_changes(out, client, changes)
-            raise
-        _print_changes(out, client, changes)
-        gaps.warn_if_due()
-        if count == limit or (feed.is_idle and feed.is_ending):
-            return count
-        sleep_while_stdout_open(POLL_INTERVAL_S if feed.is_idle else 0)
+    with closing(MissedWrites(out, keys.prefix)) as gaps, closing(OutdatedLines(out)) as outdated:
+        while True:
+            changes: list[Change] = []
+            try:
+                for change in _poll_changes(feed, keys, gaps):
+                    changes.append(change)
+                    count += 1
+                    if count == limit:
+                        break
+            except MissedChangesError:
+                _print_changes(out, client, changes, outdated)
+                raise
+            _print_changes(out, client, changes, outdated)
+            gaps.warn_if_due()
+            if count == limit or (feed.is_idle and feed.is_ending):
+                return count
+            if feed.is_idle:
+                outdated.on_caught_up()
+            sleep_while_stdout_open(POLL_INTERVAL_S if feed.is_idle else 0)
 
 
-def _poll_changes(feed: ChangeFeed, gaps: _MissedWrites) -> Iterator[Change]:
+def _poll_changes(feed: ChangeFeed, keys: _KeyFilter, gaps: MissedWrites) -> Iterator[Change]:
     for event in feed.poll():
         if event.kind == "writes_skipped":
             gaps.add(event)
-        elif event.kind == "key_written" and str(event.fields.get("key")).startswith(gaps.prefix):
+        elif event.kind == "key_written" and keys.matches(str(event.fields.get("key"))):
             yield Change(event, feed.position, gaps.take())
 
 
-def _print_changes(out: Output, client: Client | None, changes: Sequence[Change]) -> None:
+def _print_changes(
+    out: Output, client: Client | None, changes: Sequence[Change], outdated: OutdatedLines
+) -> None:
     """Print the changes in order, with their values unless `client` is None."""
     keys = [change.key for change in changes]
     groups: Iterable[Sequence[Outcome | None]]
@@ -188,42 +200,6 @@ def _print_changes(out: Output, client: Client | None, changes: Sequence[Change]
     for outcomes in groups:
         with out.batched():
             for outcome in outcomes:
-                show_change(out, next(unprinted), outcome)
-
-
-class _MissedWrites:
-    """A counter of skipped writes, reported on stderr and in the next output record."""
-
-    def __init__(self, out: Output, prefix: str) -> None:
-        self.prefix = prefix
-        self._out = out
-        self._scope = " (counting all keys, not only the prefix)" if prefix else ""
-        self._since_record = self._since_warning = 0
-        self._next_warning_s = -math.inf
-        self._hint = _MISSED_HINT
-
-    def add(self, event: NodeEvent) -> None:
-        """Count a `writes_skipped` event, unless it excludes the prefix."""
-        count = event.fields.get("count")
-        is_excluded = self.prefix.startswith(tuple(event.fields.get("watched", ())))
-        if isinstance(count, int) and not is_excluded:
-            self._since_record += count
-            self._since_warning += count
-
-    def take(self) -> int:
-        """Return the number of writes missed since the previous call."""
-        missed, self._since_record = self._since_record, 0
-        return missed
-
-    def warn_if_due(self) -> None:
-        """Warn about missed writes, unless the previous warning was too recent."""
-        if time.monotonic() >= self._next_warning_s:
-            self.close()
-
-    def close(self) -> None:
-        """Warn about any missed writes that have not been reported yet."""
-        if self._since_warning:
-            missed = pluralize(self._since_warning, "write")
-            self._out.warn(f"missed {missed} under heavy load{self._scope}", self._hint)
-            self._since_warning, self._hint = 0, ""
-            self._next_warning_s = time.monotonic() + WARNING_INTERVAL_S
+                change = next(unprinted)
+                show_change(out, change, outcome)
+                outdated.record(change, outcome)

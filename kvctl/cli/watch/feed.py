@@ -10,8 +10,9 @@ Invariants:
 * A node's log is deleted when it leaves the cluster. The feed reads what it still can, checks the
   other nodes' event clocks for later events, and then drops the node from its position.
 * The start and the deadline are positions in the logs, so a node's clock affects neither.
-* Timestamps only order the events of different nodes. After an event is read, every log is read
-  again before the merge has to yield it, so that it does not overtake an older one.
+* After an event is read, every log is read again before that event is yielded, so that it does not
+  overtake an older one.
+* The feed fails if its cluster is deleted, even if another one has taken its name.
 """
 
 from __future__ import annotations
@@ -22,9 +23,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from heapq import merge
 from itertools import islice
-from operator import attrgetter
 
 from kvctl.analysis.cluster_view.event_sequence import EventPosition
 from kvctl.cli.watch.cursor import (
@@ -34,10 +33,12 @@ from kvctl.cli.watch.cursor import (
     last_events,
     position_of,
 )
-from kvctl.errors import MissedChangesError
+from kvctl.cli.watch.order import merge_causally
+from kvctl.errors import ClusterNotFoundError, MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl.processes.logs import MEMBERSHIP_POLL_INTERVAL_S
 from kvctl_node.errors import InvalidRequestError
+from kvctl_node.membership.rebuild_reason import RebuildReason
 from kvctl_node.protocol.events import NodeEvent
 
 _POSITION = re.compile(r"([^:]+):([0-9]{1,19}):([0-9]{1,19})")
@@ -71,9 +72,10 @@ class ChangeFeed:
 
         Nodes that are absent from `after` are treated as new and read from the start. Raises
         `MissedChangesError` if a node in `after` has left the cluster or lacks the given event.
-        `warn` receives a message and a hint if a node's log starts over.
+        `warn` receives a message and a hint if a node is reset or wiped.
         """
         self._directory = directory
+        self._cluster_id = directory.load().cluster_id
         self._warn = warn
         self._logs: dict[str, EventCursor] = {}
         self._dropped: set[str] = set()
@@ -106,11 +108,12 @@ class ChangeFeed:
     def poll(self) -> Iterator[NodeEvent]:
         """Yield the next events without waiting. More may be ready, unless `is_idle` is then true.
 
-        Raises `MissedChangesError` if events were deleted before they could be read.
+        Raises `MissedChangesError` if events were deleted before they could be read, and
+        `ClusterNotFoundError` if the cluster was deleted.
         """
         if time.monotonic() >= self._next_refresh_s and not self.is_ending:
             self._refresh_nodes()
-        due = {name: len(log.unread) for name, log in self._logs.items() if log.unread}
+        due = {name: len(log.unread) for name, log in self._logs.items()}
         for log in self._logs.values():
             log.read_ahead()
         if self._deadline is not None and self._deadline.has_passed and not self.is_ending:
@@ -118,17 +121,15 @@ class ChangeFeed:
             self.is_idle = False
             return
         self._drop_departed()
-        queues = [list(log.unread) for log in self._logs.values()]
+        queues = [log.unread for log in self._logs.values()]
         self.is_idle = not any(queues)
-        for event in islice(merge(*queues, key=attrgetter("at_ms")), EVENTS_PER_POLL):
-            if not due:
+        for event in islice(merge_causally(queues), EVENTS_PER_POLL):
+            if not due.get(event.node):
                 return
+            due[event.node] -= 1
             log = self._logs[event.node]
-            if event.seq == 1 and position_of(event) <= position_of(log.last):
-                self._warn(f"{event.node} was reset, so keys may have been erased", RESTART_HINT)
+            self._warn_if_erased(event, log.last)
             log.advance()
-            if (remaining := due.pop(event.node, 0) - 1) > 0:
-                due[event.node] = remaining
             if event.kind == "peer_reachable":
                 self._require_log(str(event.fields.get("peer")))
             yield event
@@ -139,6 +140,13 @@ class ChangeFeed:
             self._deadline.cancel()
         for log in self._logs.values():
             log.close()
+
+    def _warn_if_erased(self, event: NodeEvent, previous: NodeEvent | None) -> None:
+        if event.seq == 1 and position_of(event) <= position_of(previous):
+            self._warn(f"{event.node} was reset, so keys may have been erased", RESTART_HINT)
+        elif event.kind == "rebuild_started" and event.fields["reason"] == RebuildReason.WIPED:
+            message = f"{event.node} was wiped, which erased any keys that no other node holds"
+            self._warn(message, RESTART_HINT)
 
     def _seek(self, after: dict[str, EventPosition] | None) -> None:
         if after is None:
@@ -156,7 +164,13 @@ class ChangeFeed:
 
     def _refresh_nodes(self) -> None:
         self._next_refresh_s = time.monotonic() + MEMBERSHIP_POLL_INTERVAL_S
-        names = self._directory.load().names
+        config = self._directory.load()
+        if config.cluster_id != self._cluster_id:
+            raise ClusterNotFoundError(
+                f"cluster {self._directory.name!r} was deleted and recreated during the watch",
+                hint=RESTART_HINT,
+            )
+        names = config.names
         self._follow(names)
         departed = self._logs.keys() - set(names)
         events = last_events(self._directory, names) if departed else {}

@@ -75,6 +75,13 @@ def show_change(out: Output, change: Change, outcome: Outcome | None) -> None:
         _print_text(out, "put", key, _format_values(out, current.siblings))
 
 
+def expects_later_line(change: Change, outcome: Outcome | None) -> bool:
+    """Return True if the read contradicts the change's `op`, and `show_change` gives no warning."""
+    if not isinstance(outcome, GetResult) or outcome.found == (change.event.fields["op"] == "put"):
+        return False
+    return not (lacks_write(outcome, change.event) or _has_tombstone(outcome))
+
+
 def _print_json(out: Output, change: Change, current: GetResult | None) -> None:
     event, fields = change.event, change.event.fields
     out.json_line(

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import takewhile
 
+from kvctl.cli.watch.order import written_dot
 from kvctl.client import Client, GetResult
 from kvctl.client.observing import needs_ordinary_read
 from kvctl.client.read_window import WINDOW_BYTES
 from kvctl.client.results import stored_object
-from kvctl_node.causality.causal_context import split_actor
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import GetDone
 from kvctl_node.protocol.events import NodeEvent
@@ -71,12 +71,5 @@ def lacks_write(current: GetResult, event: NodeEvent) -> bool:
     fields = event.fields
     if fields.get("how") == "paxos" or (fields["op"] == "del" and not current.found):
         return False
-    # The displayed counter continues across the node's actors, in the order of their epochs.
-    node, counter = fields["dot"]
-    actors: dict[str, int] = fields.get("actors", {})
-    for (actor_node, _), actor in sorted((split_actor(actor), actor) for actor in actors):
-        if actor_node == node:
-            if counter <= actors[actor]:
-                return not stored_object(current).context.covers(actor, counter)
-            counter -= actors[actor]
-    return False
+    dot = written_dot(event)
+    return dot is not None and not stored_object(current).context.covers(*dot)

@@ -10,10 +10,11 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from kvctl.cli.watch import cursor
 from kvctl.cli.watch.feed import ChangeFeed, parse_position
-from kvctl.errors import MissedChangesError
+from kvctl.errors import ClusterNotFoundError, MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EVENT_FILE
@@ -98,7 +99,7 @@ def test_running_watch_drains_a_leaving_node_and_drops_it_from_the_position(
     cluster.append_events("n2", 2)
     cluster.append_events("n1", 2, clock={"n1": 2, "n2": 2})
     cluster.set_nodes("n1")
-    assert drain(feed) == ["n1:2", "n2:2"]
+    assert drain(feed) == ["n2:2", "n1:2"]
     assert feed.position == "n1:1:2"
 
 
@@ -183,3 +184,51 @@ def test_a_reset_causes_a_warning_but_a_restart_does_not(cluster: EventLogCluste
         cluster.log("n1").unlink()
         cluster.append_events("n1", 1)
         assert (drain(feed), warn.call_count) == (["n1:1"], 1)
+
+
+def test_a_recreated_cluster_ends_the_feed(cluster: EventLogCluster) -> None:
+    feed = cluster.open_feed()
+    cluster.directory.save(replace(cluster.directory.load(), cluster_id="another"))
+    with pytest.raises(ClusterNotFoundError):
+        drain(feed)
+
+
+def test_event_clocks_outrank_timestamps(cluster: EventLogCluster) -> None:
+    feed = cluster.open_feed()
+    cluster.append_events("n1", 2, 3, at=900)
+    cluster.append_events("n2", 2, clock={"n1": 2, "n2": 2})
+    assert drain(feed) == ["n1:2", "n2:2", "n1:3"]
+
+
+FIRST_WRITE = {"dot": ["n1", 1], "actors": {"n1#1": 1}}
+SECOND_WRITE = {"dot": ["n2", 1], "actors": {"n1#1": 1, "n2#1": 1}}
+
+
+@pytest.mark.parametrize(
+    "writes",
+    [(FIRST_WRITE, SECOND_WRITE), [{"how": "paxos", "dot": ["revision", n]} for n in (1, 2)]],
+    ids=["plain", "linearizable"],
+)
+def test_versions_order_the_writes_of_a_key(cluster: EventLogCluster, writes) -> None:
+    feed = cluster.open_feed()
+    cluster.append_events("n1", 2, at=900)
+    cluster.append_events("n1", 3, at=900, kind="key_written", key="k", **writes[0])
+    cluster.append_events("n1", 4, at=900)
+    cluster.append_events("n2", 2, kind="key_written", key="k", **writes[1])
+    assert drain(feed) == ["n1:2", "n1:3", "n2:2", "n1:4"]
+
+
+def test_contradictory_orders_lose_no_event(cluster: EventLogCluster) -> None:
+    feed = cluster.open_feed()
+    late = {"n1": 2, "n2": 2}
+    cluster.append_events("n1", 2, kind="key_written", key="k", clock=late, **FIRST_WRITE)
+    cluster.append_events("n2", 2, kind="key_written", key="k", **SECOND_WRITE)
+    assert sorted(drain(feed)) == ["n1:2", "n2:2"]
+
+
+def test_an_event_waits_until_every_log_has_been_read_again(cluster: EventLogCluster) -> None:
+    feed = cluster.open_feed()
+    cluster.append_events("n2", 2, clock={"n1": 2, "n2": 2})
+    assert not list(feed.poll())
+    cluster.append_events("n1", 2)
+    assert drain(feed) == ["n1:2", "n2:2"]

@@ -30,6 +30,9 @@ class Workload:
     def __init__(self, cluster, seed):
         self.acknowledged = Counter()
         """The number of acknowledged writes per (op, key)."""
+        self.sequences = {}
+        """The ops of each key that `alternate` wrote, in order."""
+        self._seed = seed
         self._cluster = cluster
         self._rng = random.Random(seed)
         self._rounds = 0
@@ -54,6 +57,18 @@ class Workload:
         records = "".join(json.dumps({"key": key, "value": key}) + "\n" for key in keys)
         subprocess.run([*KVCTL, "load", "-"], input=records.encode(), check=True)
         self.acknowledged.update(("put", key) for key in keys)
+
+    def alternate(self):
+        """Put and delete keys one request at a time, each through a different node."""
+        rng = random.Random(self._seed)
+        with self._cluster.client() as client:
+            for number in range(20):
+                key = f"{PREFIX}{rng.choice(['plain', 'lock'])}:sequence:{number}"
+                first, second, third = rng.sample(["n1", "n2", "n3"], 3)
+                client.put(key, "old", via=first)
+                client.delete(key, via=second)
+                client.put(key, "new", via=third)
+                self.sequences[key] = ["put", "del", "put"]
 
     def _write_until(self, stop):
         with self._cluster.client() as client:
@@ -125,6 +140,8 @@ def test_every_acknowledged_write_has_a_line_despite_faults(cluster, tmp_path, s
     workload = Workload(cluster, seed)
     killed, isolated, other = random.Random(seed).sample(["n1", "n2", "n3"], 3)
     steps = [
+        lambda: cluster.clock(other, skew="200ms"),
+        workload.alternate,
         lambda: workload.load("before"),
         lambda: cluster.kill(killed),
         lambda: cluster.start(killed),
@@ -143,6 +160,8 @@ def test_every_acknowledged_write_has_a_line_despite_faults(cluster, tmp_path, s
     assert not workload.acknowledged - Counter((line["op"], line["key"]) for line in changes)
     assert {line["node"] for line in changes} == {"n1", "n2", "n3", "n4"}
     assert all(line["key"].startswith(PREFIX) for line in lines)
+    for key, ops in workload.sequences.items():
+        assert [line["op"] for line in changes if line["key"] == key] == ops
 
 
 def test_a_mirror_that_starts_under_load_equals_a_dump(cluster, tmp_path, monkeypatch):
@@ -174,5 +193,7 @@ def test_initial_lines_are_complete_and_do_not_count_as_changes(cluster, monkeyp
     cluster.kill("n3")
     warning = run("watch", "--for", "1ms").stderr
     assert "n2" in warning and "n3" not in warning
-    cluster.kill("n2")
+    cluster.resume("n2")
+    assert run("config", "set", "w", "1").code == 0  # n3 alone may now hold a write.
+    wait_until(lambda: run("scan").code == 0, "an ordinary scan")
     assert run("watch", "--initial", "--for", "1ms").code == 3

@@ -155,6 +155,15 @@ def test_get_or_and_wait_for(script, sample):
         assert script("get_or", key, CODE) == script("wait_for", key, "1m") == expected
 
 
+def test_wait_for_value(script):
+    key = script.prefix + "job:1"
+    script.client.put(key, "running")
+    script.client.put(key + "0", CODE)
+    assert script("wait_for_value", key, CODE, "1ms") == (124, b"")
+    script.client.put(key, CODE)
+    assert script("wait_for_value", key, CODE, "1h") == (0, b"")
+
+
 def test_export_prefix(script, sample):
     code, output = script(script.prefix, line='trap "env -0" EXIT; export_prefix "$1"')
     exported = [entry for entry in output.split(b"\0") if entry.startswith(b"APP_")]
@@ -284,6 +293,7 @@ def test_every_recipe_fails_without_a_quorum_and_changes_nothing(script, cluster
         "set_field": (key, "a", "b"),
         "get_or": (key, "default"),
         "wait_for": (key, "300ms"),
+        "wait_for_value": (key, "{}", "300ms"),
         "list_sorted": (prefix,),
         "delete_matching": (prefix, "."),
         "count_each": (prefix + "hits",),

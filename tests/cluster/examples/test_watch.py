@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
@@ -33,6 +34,11 @@ def cluster(running: Cluster, monkeypatch: pytest.MonkeyPatch) -> Cluster:
     return running
 
 
+def current_position(cluster: Cluster) -> str:
+    with closing(ChangeFeed(cluster.directory, None)) as feed:
+        return feed.position
+
+
 def test_watch_reports_each_write_once_across_node_and_watch_restarts(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -42,7 +48,7 @@ def test_watch_reports_each_write_once_across_node_and_watch_restarts(
         arguments = ("watch", "--after", after, "--limit", str(count), "-o", "jsonl", *options)
         return command(*arguments).lines
 
-    start = ChangeFeed(cluster.directory, None).position
+    start = current_position(cluster)
     with cluster.client() as client:
         with client.batch() as batch:
             batch.put_all((f"k{number}", b"v") for number in range(WRITE_COUNT))
@@ -72,6 +78,53 @@ def test_watch_reports_each_write_once_across_node_and_watch_restarts(
     lost = command("watch", "--after", "n1:99:1,n2:1:1", "--limit", "1")
     assert (lost.code, lost.text) == (1, "")
     assert "ahead of the event log of n1" in lost.stderr
+
+
+def test_exact_follows_one_key(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    command, start = Command(monkeypatch), current_position(cluster)
+    with cluster.client() as client:
+        for key in ("job:10", "job:1"):
+            client.put(key, "v")
+    for options in (("--after", start, "--limit", "1"), ("--initial", "--for", "1ms")):
+        assert command("watch", "job:1", "--exact", *options).text == "put\tjob:1\tv\n"
+    assert command("watch", "--exact", "--for", "1ms").code == 2
+
+
+def test_only_an_outdated_last_line_causes_a_warning(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    command, start = Command(monkeypatch), current_position(cluster)
+    with cluster.client() as client:
+        client.put("flag", "old")
+        client.delete("flag")
+        client.put("flag", "new")
+    assert "key exists" in command("watch", "--after", start, "--limit", "2").stderr
+    assert not command("watch", "--after", start, "--limit", "3").stderr
+
+
+def test_a_running_watch_warns_about_a_put_that_has_expired(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    command, start = Command(monkeypatch), current_position(cluster)
+    assert command("put", "brief", "v", "--ttl", "50ms").code == 0
+    wait_until(lambda: command("get", "brief").code == 1)
+    monkeypatch.setattr("kvctl.cli.watch.discrepancies.LATER_LINE_WAIT_S", 0)
+    monkeypatch.setattr("kvctl.cli.watch.discrepancies.OutdatedLines.close", lambda _: None)
+
+    def interrupt_when_idle(seconds: float) -> None:
+        if seconds:
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr("kvctl.cli.commands.watch.sleep_while_stdout_open", interrupt_when_idle)
+    assert "has expired" in command("watch", "--after", start).stderr
+
+
+def test_a_wipe_causes_a_warning(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    start = current_position(cluster)
+    cluster.wipe()
+    cluster.wait("ready")
+    warnings = Command(monkeypatch)("watch", "--after", start, "--for", "1ms").stderr
+    assert "n1 was wiped" in warnings and "n2 was wiped" in warnings
 
 
 @pytest.mark.usefixtures("cluster")
