@@ -41,3 +41,6 @@ class Clock(Protocol):
     """A time source: the operating system or a simulation."""
 
     def now(self) -> Instant: ...
+
+    def monotonic_s(self) -> float:
+        """Read only the monotonic clock, which is cheaper than `now`."""

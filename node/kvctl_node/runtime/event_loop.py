@@ -107,7 +107,7 @@ class EventLoop:
             outbox.clear()
             raise
         if core.meter.has_work:
-            core.meter.end_turn(self._clock.now().monotonic_s, now.wall_ms)
+            core.meter.end_turn(self._clock.monotonic_s(), now.wall_ms)
         if outbox.skipped_writes:
             outbox.report_skipped_writes(self._turn_started.monotonic_s)
         if outbox.events:
@@ -145,12 +145,12 @@ class EventLoop:
         """
         drain = self._core.drain
         drain.begin()
-        began_s = busy_s = self._clock.now().monotonic_s
+        began_s = busy_s = self._clock.monotonic_s()
         is_busy = has_clients = drain.poll_busy()
         self.turn(0)  # Send the announcement without waiting for input.
         while True:
             had_input = self.turn(DRAIN_QUIET_MS)
-            now_s = self._clock.now().monotonic_s
+            now_s = self._clock.monotonic_s()
             was_busy, is_busy = is_busy, drain.poll_busy()
             if was_busy or is_busy:  # The turn that sends the last response counts as busy too.
                 busy_s = now_s
@@ -168,7 +168,7 @@ class EventLoop:
         if self._core.timers.poll_requested:
             return 0
         if self._core.timers.has_polled or self._transport.has_delayed_frames:
-            wait_s = self._core.timers.next_s() - self._clock.now().monotonic_s
+            wait_s = self._core.timers.next_s() - self._clock.monotonic_s()
         else:
             wait_s = self._core.timers.next_poll_s - self._turn_started.monotonic_s
         if self._core.outbox.skipped_writes:
@@ -182,7 +182,7 @@ class EventLoop:
 
     def add_process_stats(self, snapshot: NodeSnapshot) -> None:
         """Add uptime, CPU, memory, turn and transport statistics to a node snapshot."""
-        uptime_s = self._clock.now().monotonic_s - self._started.monotonic_s
+        uptime_s = self._clock.monotonic_s() - self._started.monotonic_s
         snapshot.uptime_s = round(uptime_s, 3)
         snapshot.cpu_s = round(time.process_time(), 3)
         snapshot.rss_bytes = resident_bytes()

@@ -46,6 +46,10 @@ class SystemClock:
         slept_s = time.clock_gettime(_SINCE_BOOT_CLOCK) - monotonic_s
         return Instant(monotonic_s, time.time_ns() // 1_000_000 + self.ahead_ms, slept_s)
 
+    def monotonic_s(self) -> float:
+        """Read the monotonic clock. HOT PATH."""
+        return time.monotonic()
+
 
 class HostFaults:
     """Injector of clock, disk and crash faults. Initially, no fault is active."""

@@ -146,6 +146,9 @@ class ManualClock:
     def now(self) -> Instant:
         return Instant(self.at_s, 0)
 
+    def monotonic_s(self) -> float:
+        return self.at_s
+
 
 class FakeStorage:
     """A fake storage engine that records calls. Setting `fail` makes commits raise."""
