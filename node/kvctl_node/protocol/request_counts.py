@@ -13,7 +13,7 @@ import msgspec
 
 OPERATIONS: Final = ("get", "put", "del", "update", "scan")
 """The counted operations. An update changes a counter or a set, and a scan is one page."""
-LATENCY_BOUNDS_S: Final = (
+LATENCY_BOUNDS_S: Final[tuple[float, ...]] = (
     *(step * 10**power / 1e6 for power in range(1, 6) for step in (10, 15, 20, 30, 50, 70)),
     10.0,
 )
