@@ -85,6 +85,7 @@ class Menus:
         text = help_text(
             self._navigator.page,
             explanations,
+            shell=self._status.shell,
             symbols=symbol_lines(
                 self._navigator.page.NAME,
                 is_survey=context is not None and context.view.is_last_write_wins,

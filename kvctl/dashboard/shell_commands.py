@@ -77,6 +77,16 @@ class ShellCommands(NamedTuple):
 
         return _SPAN.sub(rewrite, text)
 
+    def prose(self, text: str) -> str:
+        """Like `advice`, but drop only the word `kvctl`, because every clause has information."""
+        if self.cluster is not None:
+            return self.advice(text)
+
+        def shorten(span: re.Match[str]) -> str:
+            return span[0].replace("kvctl ", "") if _needs_cluster(span[0]) else span[0]
+
+        return _SPAN.sub(shorten, text)
+
 
 def _is_runnable(span: re.Match[str]) -> bool:
     return span["code"] not in (None, _CAUSE_OF_DEATH)

@@ -57,5 +57,5 @@ class StatusReporter:
     def show_error(self, error: StoreError) -> None:
         """Show an error with its hint."""
         # Unlike advice, an error that is entirely about a command cannot be dropped.
-        message = self.shell.advice(error.message) or error.message.replace("`kvctl ", "`")
+        message = self.shell.advice(error.message) or self.shell.prose(error.message)
         self.show(message, BAD, error.hint)

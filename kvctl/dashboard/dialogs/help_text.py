@@ -51,6 +51,7 @@ def help_text(
     page: Page,
     explanations: Sequence[Explanation] = (),
     *,
+    shell: ShellCommands,
     symbols: Sequence[Text] = (),
     is_offered: Callable[[Key], bool] = lambda key: True,
     is_replay: bool = False,
@@ -62,7 +63,7 @@ def help_text(
     Clicking a key or a command in the text runs it. `pages` lists the keys that switch pages, and
     `commands` the (usage, summary) pairs. Advice on how to end an outage comes before the keys.
     """
-    sentences = _SENTENCES.split(page.HELP)
+    sentences = _SENTENCES.split(shell.prose(page.HELP))
     text = Text.assemble(("About this page\n", _HEADING_STYLE))
     text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n")
     _add_sentences(text, sentences[:INTRODUCTION_SENTENCES])

@@ -65,6 +65,8 @@ GAP_PIXELS, GAP_SHARE_MAX = 2.5, 0.2
 """The width of the gap at the end of an arc, and the largest part of the arc that it may take."""
 TEXT_GAP = 2
 """The cells between two texts inside the ring. With one, they would read as a single phrase."""
+LABEL_SHIFT_MAX = 3
+"""How many cells a label may move onto its arc to keep that gap."""
 
 LEGEND_HEIGHT = 2
 LEGEND_PANE_HEIGHT_MIN = 14
@@ -350,5 +352,5 @@ def draw_overlay(
         text = stabilize_width(label)
         x, y = inner_label_origin(position, cell_width(text), width, height)
         outward = 1 if position < 0.5 else -1
-        draw(text, style, [(x + outward * shift, y) for shift in range(TEXT_GAP + 1)])
+        draw(text, style, [(x + outward * shift, y) for shift in range(LABEL_SHIFT_MAX + 1)])
     return cells

@@ -9,6 +9,7 @@ import pytest
 from kvctl.dashboard.dialogs.help_text import help_text
 from kvctl.dashboard.keymap import GLOBAL_KEYS, active_keys, global_footer_keys
 from kvctl.dashboard.pages import PAGES, page_class
+from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.widgets.footer import footer_lines
 from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.lab.tui.app import LabApp
@@ -78,7 +79,7 @@ def test_a_read_only_footer_omits_keys_that_change_the_cluster() -> None:
 def test_help_explains_every_key_in_a_sentence() -> None:
     for name in PAGES.values():
         page = page_class(name)()
-        text = help_text(page).plain
+        text = help_text(page, shell=ShellCommands()).plain
         for key in {key.name: key for key in (*GLOBAL_KEYS, *page.KEYS)}.values():
             assert key.about.endswith(".") and f"{key.name:<10} {key.about}" in text, key
             assert key.label, key

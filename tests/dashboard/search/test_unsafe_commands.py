@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.dashboard.shell_commands import ShellCommands
+from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.search.session import Case, check, replay_steps
 from tests.dashboard.search.unsafe_commands import unsafe_commands
 
@@ -32,3 +34,22 @@ def test_no_advice_reaches_another_cluster(target: str) -> None:
     keys = ("enter", "escape", "X", "escape", "L", "escape", "down", "K", "escape", "8")
     steps += [("press", key) for key in keys]
     check(replay_steps(Case(target, "dead-nodes", ("plain",)), steps))
+
+
+@pytest.mark.slow
+@pytest.mark.ci
+def test_no_page_has_help_that_reaches_another_cluster() -> None:
+    """The help comes from the manual, and the search rarely scrolls through all of it."""
+
+    async def scenario(dashboard: Dashboard) -> None:
+        app = dashboard.app
+        for page in app.navigator.names:
+            app.navigator.show_page(page)
+            for cluster in ("stage", None):
+                app.status.shell = ShellCommands(cluster)
+                await dashboard.press("question_mark")
+                rows = app.screen.query_one("#help").plain.splitlines()
+                assert not unsafe_commands(rows, cluster), page
+                await dashboard.press("escape")
+
+    run_dashboard(scenario, *busy_cluster(), size=(80, 24))
