@@ -148,7 +148,7 @@ def test_set_field(script, sample):
 def test_get_or_and_wait_for(script, sample):
     key, content = script.key(sample), content_of(sample)
     if content is None:
-        assert script("get_or", key, CODE) == (0, CODE.encode())
+        assert script("get_or", key, CODE, line='"$@" 2>&1') == (0, CODE.encode())
         assert script("wait_for", key, "100ms") == (124, b"")
     else:
         expected = (6, b"") if sample in CONFLICTING else (0, content)
@@ -162,6 +162,12 @@ def test_wait_for_value(script):
     assert script("wait_for_value", key, CODE, "1ms") == (124, b"")
     script.client.put(key, CODE)
     assert script("wait_for_value", key, CODE, "1h") == (0, b"")
+
+
+@pytest.mark.ci
+def test_get_or_prints_other_errors(script):
+    code, output = script("get_or", "", "default", line='"$@" 2>&1')
+    assert (code, output[:6]) == (2, b"error:")
 
 
 def test_export_prefix(script, sample):
@@ -246,6 +252,19 @@ def test_rename_prefix_deletes_nothing_unless_every_key_was_copied(script):
         assert script.stored() == before
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("damage", ["d", "1d", "s/first/other/"])
+def test_rename_prefix_deletes_nothing_if_a_successful_load_missed_data(script, damage):
+    for key in ("a", "b"):
+        script.client.put(script.prefix + key, "first")
+    before = script.stored()
+    lossy_load = f"""kvctl() {{
+        if [ "$1" = load ]; then sed {damage} | command kvctl load; else command kvctl "$@"; fi
+    }}; "$@" """
+    assert script("rename_prefix", script.prefix, "new" + script.prefix, line=lossy_load)[0] == 1
+    assert script.stored() == before
+
+
 @pytest.mark.long
 def test_rename_prefix_keeps_a_concurrent_write(script):
     script.client.put(script.prefix + "old", "first")
@@ -284,6 +303,16 @@ def test_with_lock_serializes_updates_of_a_plain_key(script):
         runs = [threads.submit(script, "with_lock", "lock", *job, *append) for _ in range(4)]
     assert [run.result()[0] for run in runs] == [0] * 4
     assert script.client.get(script.prefix).value == b"xxxx"
+
+
+@pytest.mark.skipif(not shutil.which("flock"), reason="flock is not installed")
+def test_with_lock_is_not_held_by_a_background_child(script):
+    with script.start("with_lock", "lock", "sh", "-c", "sleep 600 &") as job:
+        try:
+            assert job.wait() == 0
+            assert script("flock", "--nonblock", "lock", "true")[0] == 0
+        finally:
+            os.killpg(job.pid, signal.SIGKILL)
 
 
 @pytest.mark.long
