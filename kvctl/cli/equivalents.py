@@ -230,6 +230,10 @@ _OPTION_NAMES = (
         ["get --linearizable", "put --linearizable"],
         "declare linearizable keys when you create the cluster: `kvctl up --linearizable PREFIX`",
     ),
+    Equivalent(
+        ["scan --count", "dump --count"],
+        "run `kvctl scan --keys-only | wc -l` to count the keys",
+    ),
     Equivalent(["get --all"], "run `kvctl scan` to list all keys"),
     Equivalent(
         ["kill -9", "kill -s", "kill --signal"],

@@ -12,6 +12,7 @@ from kvctl.cli.parsing import Command
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ClusterUnreachableError, ExitCode
+from kvctl.text.escaping import shell_join
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
 
@@ -37,6 +38,11 @@ def run_command(
                 command.path, command.parameters, given, rejected[0]
             )
             error.hint = better or error.hint
+        cluster = given.get("cluster", [""])[-1]
+        is_rejected_file = cluster.endswith((".toml", ".json")) and repr(cluster) in error.message
+        if is_rejected_file and any("--config" in param.flags for param in command.parameters):
+            corrected = shell_join("--config", cluster)
+            error.hint = f"-c selects a cluster; use `{corrected}` to read a configuration file"
         raise
 
 

@@ -33,6 +33,8 @@ class GlobalOptions(Struct, frozen=True):
         "one JSON document per item.",
         Unlisted(DIAGRAM_FORMATS),
     ] = None
+    json: Annotated[bool, "Same as `-o json`, except after `load`, where it is ambiguous."] = False
+    """Always False, because the parser records this flag as a value of `output`."""
     timeout: Annotated[
         Seconds | None,
         "Timeout, such as 500ms or 1m (default: 5s for a request, 30s when waiting for nodes).",

@@ -17,6 +17,7 @@ from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import OutputFormat
+from kvctl.text.command_hints import AMBIGUOUS_JSON_COMMAND
 from kvctl.text.dashes import SubstitutedDash, find_substituted_dash
 from kvctl_node.errors import InvalidRequestError
 
@@ -104,6 +105,8 @@ class Command:
                     Parameter(name, hints[name], parameter.default, is_argument=is_argument)
                 )
         for option in group_parameters(GlobalOptions):
+            if option.name == "json" and self.path == AMBIGUOUS_JSON_COMMAND:
+                continue
             lists_diagrams = option.name == "output" and self.diagrams
             parameters.append(output_option(self.diagrams) if lists_diagrams else option)
         return parameters
@@ -177,7 +180,8 @@ class Command:
                 raise InvalidRequestError(dash.message, hint=dash.hint) from error
             raise
         for name, group in self._groups.items():
-            values[name] = group(**{field: values.pop(field) for field in group.__struct_fields__})
+            fields = values.keys() & group.__struct_fields__
+            values[name] = group(**{field: values.pop(field) for field in fields})
         return values
 
     def find_dash(self, words: list[str]) -> SubstitutedDash | None:

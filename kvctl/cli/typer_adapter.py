@@ -149,10 +149,14 @@ def read_options(
     }
     parser = _option_parser(tuple(candidates), interspersed=interspersed)
     try:
-        found, positional, _ = parser.parse_args(list(words))
+        found, positional, order = parser.parse_args(list(words))
     except typer.TyperException as error:
         flag = str(getattr(error, "option_name", error))
         raise _usage_error(command, flag, options, words) from error
+    if found.pop("json", False):
+        formats = [option.name for option in order if option.name in ("json", "output")]
+        if formats[-1] == "json":  # The last format on the line wins.
+            found["output"] = ["json"]
     for name, values in found.items():
         given.setdefault(name, []).extend(values if isinstance(values, list) else [""])
     return list(positional)

@@ -6,6 +6,7 @@ differs, which borrows the batch's engine and client.
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -106,7 +107,7 @@ class LineRunner:
         _check_syntax(line)
         given: RawValues = {}
         words = line.words[1:] if line.words[0] == "kvctl" else line.words
-        command, rest = find_command(words, given)
+        command, rest = _find_line_command(words, given)
         if not isinstance(command, Command):
             raise InvalidRequestError("incomplete command", hint=_COMMANDS_HINT)
         if command.path not in ALLOWED_COMMANDS:
@@ -133,6 +134,19 @@ class LineRunner:
         is_conditional = "if_value" in given or "if_absent" in given
         if is_conditional and Capability.REVISIONS not in self._batch.engine.capabilities:
             time.sleep(_SERVER_CLOCK_TICK_S)
+
+
+def _find_line_command(words: Sequence[str], given: RawValues) -> tuple[Command | str, list[str]]:
+    """Like `find_command`, but never suggest a command that a batch cannot run."""
+    try:
+        return find_command(words, given)
+    except InvalidRequestError as error:
+        suggested = re.findall(r"`(?:kvctl )?([a-z][^`]*)`", error.hint)
+        if words[0].lower() in ("quit", "exit"):
+            error.hint = "a batch ends with its input; on a terminal, press Ctrl-D"
+        elif not all(command.startswith(ALLOWED_COMMANDS) for command in suggested):
+            error.hint = _COMMANDS_HINT
+        raise
 
 
 def _check_syntax(line: ScriptCommand) -> None:

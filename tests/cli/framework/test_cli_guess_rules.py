@@ -142,7 +142,10 @@ kill n1 --undo              did you mean `heal`?
 faults --clear              did you mean `heal` or `reset`?
 status --logs               did you mean `logs`?
 status --repair             omit it, or use one of: --watch, ...; see `kvctl status --help`
-status --json               did you mean -o json?
+status --jsonl              did you mean -o jsonl?
+load --json                 did you mean --format json or -o json?
+autoscale --min 3           use --min with `kvctl autoscale on`
+scan --count                run `kvctl scan --keys-only | wc -l` to count the keys
 status --format json        did you mean --output?
 status --Watch              did you mean --watch?
 status -watch               did you mean --watch?

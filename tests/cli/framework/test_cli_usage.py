@@ -142,7 +142,12 @@ def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
         ("config shwo", "unknown command 'config shwo'", "did you mean `show`?"),
         ("get k --explian", "unknown option --explian", "did you mean --explain?"),
         ("link n1>n2 --cut", "unknown option --cut", "did you mean --drop?"),
-        ("status --json", "unknown option --json", "did you mean -o json?"),
+        ("status --jsonl", "unknown option --jsonl", "did you mean -o jsonl?"),
+        (
+            "up -c three.toml",
+            "invalid cluster name 'three.toml'",
+            "-c selects a cluster; use `--config three.toml` to read a configuration file",
+        ),
         ("put k v --w 2", "unknown option --w", "did you mean -w?"),
         ("events --last 5", "unknown option --last", "did you mean --tail?"),
         ("up --node 3", "unknown option --node", "did you mean --nodes?"),
