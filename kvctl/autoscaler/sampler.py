@@ -9,6 +9,7 @@ import psutil
 
 from kvctl.autoscaler.policy import NodeLoad, Sample
 from kvctl.cluster.membership.progress import newest_response
+from kvctl.cluster.state.autoscale import HOST_BUSY
 from kvctl.engine.reports import UP, ClusterStatus
 from kvctl_node.config import AutoscaleConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer
@@ -101,7 +102,7 @@ def _obstacles(
     busy = _busy_percent()
     has_limit = host_cpu_max > 0
     if has_limit and busy >= host_cpu_max:  # A new node would only compete for the same CPUs.
-        yield f"host CPU usage is too high ({busy:.0f}%)"
+        yield f"{HOST_BUSY} ({busy:.0f}%, autoscale.host_cpu_max={host_cpu_max})"
 
 
 def _busy_percent() -> float:

@@ -320,6 +320,13 @@ def _rebuild_registry(state: LockedState) -> None:
     state.record_snapshots(state.query_running())
 
 
+def _describe_stale_process(name: str, run: NodeRun) -> str:
+    if run.was_killed:
+        return f"{name} was killed on request, and its process {run.pid} is still registered"
+    verb = "should be running" if run.wanted == RUNNING else "is stopped"
+    return f"{name} {verb}, but its registered process {run.pid} no longer exists"
+
+
 def _process_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:
     for name in state.config.names:
         node_run = state.run.node(name)
@@ -329,14 +336,13 @@ def _process_diagnoses(state: LockedState, processes: Processes) -> Iterator[Dia
             # The node exited on its own, and its exit record gives the reason and a fix.
             yield Diagnosis("ended_by_itself", name, exit_record.message, exit_record.hint)
         if actual is None and node_run.pid:
-            verb = "should be running" if node_run.wanted == RUNNING else "is stopped"
             advice = "remove the stale process record"
             if not failed_on_corruption(state, [name]):  # Otherwise, `up` would fail again.
                 advice += f"; run `kvctl -c {state.config.name} up` to start the node"
             yield Diagnosis(
                 "stale_process",
                 name,
-                f"{name} {verb}, but its registered process {node_run.pid} no longer exists",
+                _describe_stale_process(name, node_run),
                 advice,
                 partial(state.record_exited, [name]),
             )

@@ -87,12 +87,16 @@ def describe_waits(quorum: QuorumConfig) -> list[str]:
     ]
 
 
+def uses_r_and_w(config: ClusterConfig) -> bool:
+    """Return whether R and W apply to any request that uses the cluster's defaults."""
+    return "" not in config.linearizable and config.level not in ("local", "each")
+
+
 def slow_write_notes(config: ClusterConfig) -> list[str]:
     """Return a note and a hint if the cluster's plain writes wait for more than W replicas."""
     r, w = config.quorum.r, config.quorum.w
-    uses_r_and_w = "" not in config.linearizable and config.level not in ("local", "each")
     replicas = write_wait(WriteKind.OVERWRITE, r, w).replicas
-    if replicas == w or not uses_r_and_w:
+    if replicas == w or not uses_r_and_w(config):
         return []
     return [
         f"a plain put, del or incr waits for R={replicas} replicas, because it also reads the key",

@@ -11,7 +11,7 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.parameters import Between
 from kvctl.cli.registration import command
 from kvctl.cluster.lifecycle.sidecars import autoscale_document
-from kvctl.cluster.state.autoscale import AutoscaleDocument
+from kvctl.cluster.state.autoscale import HOST_BUSY, AutoscaleDocument
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
@@ -82,10 +82,13 @@ def status(run: Invocation) -> None:
     if run.out.format is OutputFormat.TABLE:
         for sentence in _status_lines(document):
             run.out.wrapped_line(run.with_cluster_option(sentence))
-        return
-    fields = msgspec.structs.asdict(document)
-    rows = [(name, _format_field(value)) for name, value in fields.items()]
-    run.out.result(document, Table(("AUTOSCALING", ""), rows))
+    else:
+        fields = msgspec.structs.asdict(document)
+        rows = [(name, _format_field(value)) for name, value in fields.items()]
+        run.out.result(document, Table(("AUTOSCALING", ""), rows))
+    is_host_busy = any(HOST_BUSY in text for text in (*document.blocked, document.next_step))
+    if document.enabled and is_host_busy and not run.out.is_json:
+        run.out.note("hint: run `kvctl config set autoscale.host_cpu_max=0` to lift the CPU limit")
 
 
 def _status_lines(state: AutoscaleDocument) -> Iterator[str]:

@@ -28,9 +28,9 @@ from kvctl.cli.registration import command
 from kvctl.cli.suggestions import equivalent_hint
 from kvctl.cluster.config.explain import explain as explain_quorum
 from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes
-from kvctl.cluster.config.quorum_overlap import describe_overlap
+from kvctl.cluster.config.quorum_overlap import describe_overlap, stale_reads_note
 from kvctl.cluster.engine import BuiltinEngine
-from kvctl.engine.capabilities import Capability
+from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.engine.config_diff import (
     CHANGEABLE,
     EXPLAINED,
@@ -47,7 +47,7 @@ from kvctl.schemas.settings import ConfigCheckDocument, ServerSettingsDocument, 
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.command_hints import quote_prefixes
 from kvctl.text.escaping import escape_unprintable
-from kvctl.text.node_names import split_list
+from kvctl.text.node_names import join_with_and, split_list
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import describe_waits, ignored_quorums_note, slow_write_notes
 from kvctl_node.config import ClusterConfig, QuorumConfig
@@ -59,6 +59,7 @@ from kvctl_node.config.permissions import is_missing
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError, StoreError
 
+_IMPLIED_SECTIONS = ("", "quorum.", "storage.", "nodes.")
 _HINT_SETTINGS_MAX = 8
 """The maximum number of setting names to list in a hint."""
 _EDIT_HEADER = """\
@@ -177,7 +178,7 @@ def _full_name(name: str, existing: Collection[str], suggestions: Collection[str
     Raises `InvalidRequestError` if there is none. Its hint draws on `suggestions`, or on `existing`
     if there are no suggestions.
     """
-    for section in ("", "quorum.", "storage.", "nodes."):
+    for section in _IMPLIED_SECTIONS:
         if (candidate := section + name.lower()) in existing:
             return candidate
     raise _unknown_setting_error(name, list(suggestions or existing))
@@ -355,7 +356,10 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
         )
         run.out.note("hint: run `kvctl wait converged` to wait until the replicas have converged")
     if any(name.startswith("quorum.") for name in settings):
-        for note in slow_write_notes(msgspec.structs.replace(before, quorum=quorum)):
+        after = msgspec.structs.replace(before, quorum=quorum)
+        if note := stale_reads_note(after):
+            run.out.note(note)
+        for note in slow_write_notes(after):
             run.out.note(note)
     confirmed_by = ",".join(change.confirmed) or "-"
     row = (str(quorum.n), str(quorum.r), str(quorum.w), quorum.mode, confirmed_by)
@@ -393,6 +397,7 @@ def explain(
       kvctl config explain r=1 w=1
       kvctl config explain n=5 r=3 w=3 mode=strict durability=fsync
     """
+    _reject_unexplained(run, _join_pairs(settings))
     config = _hypothetical_config(run, parse_settings(_join_pairs(settings), EXPLAINED))
     quorum, durability = config.quorum, config.storage.durability
     explanation = explain_quorum(
@@ -429,6 +434,23 @@ def explain(
         run.out.line(f"--level {level.level}{' (the default)' if level.is_default else ''}")
         for text in (level.waits_for, level.sees, level.dark):
             run.out.wrapped_line(f"    {text}")
+
+
+def _reject_unexplained(run: Invocation, settings: Sequence[str]) -> None:
+    """Raise `InvalidRequestError` for a setting that exists, but that `explain` does not cover."""
+    for setting in settings:
+        name = setting.partition("=")[0].lower()
+        if name in EXPLAINED or name in EXPLAINED.values():
+            continue
+        config = ClusterConfig(())
+        with suppress(ClusterNotFoundError, UnsupportedError):  # Only a cluster has node settings.
+            config = run.builtin().config
+        if any(section + name in setting_values(config) for section in _IMPLIED_SECTIONS):
+            raise InvalidRequestError(
+                f"`config explain` covers only {join_with_and(list(EXPLAINED))}, not {name!r}",
+                hint=f"run `kvctl help settings` for its meaning, or `kvctl config get {name}` "
+                "for its value",
+            )
 
 
 def _hypothetical_config(run: Invocation, settings: Mapping[str, str]) -> ClusterConfig:

@@ -96,6 +96,7 @@ def partition(
         run.out.note(
             f"{summarize_list(bridges)} can still reach all groups (not listed in any group)"
         )
+    _note_detection_delay(run)
 
 
 @command("isolate", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
@@ -125,6 +126,12 @@ def isolate(
         show_dry_run(run, selector.resolve(config.names, node_groups(config)))
         return
     _show_injected(run, run.engine.inject_fault(selector, FaultOptions(drop=True, for_s=for_)))
+    _note_detection_delay(run)
+
+
+def _note_detection_delay(run: Invocation) -> None:
+    if not run.out.is_json:
+        run.out.note("hint: run `kvctl wait noticed` first, or a write may time out (exit code 4)")
 
 
 def isolation_selector(nodes: Names, *, inward: bool, outward: bool) -> LinkSelector:

@@ -98,7 +98,7 @@ def put(
     if value == b"-" and run.batch_line is None:
         value = _read_stdin(run)
         is_empty_pipe = not value and is_stdin_piped()
-    show = partial(_show_put, run, is_empty_pipe=is_empty_pipe)
+    show = partial(_show_put, run, is_blind=blind, is_empty_pipe=is_empty_pipe)
     with run.connect(at, w=w) as client:
         write = partial(
             client.put, key, value, w=w, mode=mode, level=at.level, context=context, blind=blind,
@@ -108,9 +108,14 @@ def put(
 
 
 def _show_put(
-    run: Invocation, result: PutResult, extra: dict[str, Any], *, is_empty_pipe: bool
+    run: Invocation,
+    result: PutResult,
+    extra: dict[str, Any],
+    *,
+    is_blind: bool,
+    is_empty_pipe: bool,
 ) -> None:
-    show_put(run, result, "stored", extra)
+    show_put(run, result, "stored", extra, is_blind=is_blind)
     if not is_empty_pipe:
         return
     if Capability.SIBLINGS in run.engine.capabilities:

@@ -30,6 +30,7 @@ from kvctl.cli.registration import command
 from kvctl.cli.render.capacity_limits import describe_capacity_limits
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
+from kvctl.cluster.config.quorum_overlap import stale_reads_note
 from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.cluster.processes.orphans import stop_leftover_processes
 from kvctl.engine.base import Engine
@@ -54,6 +55,7 @@ from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import slow_write_notes
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
+from kvctl_node.config.dc_defaults import overlap_warnings
 
 _COMMON_CASSANDRA_SETTINGS = (
     *("authenticator", "authorizer", "jvm.heap_mb", "jvm.options"),
@@ -234,6 +236,8 @@ def up(
         with nullcontext() if fg else _report_running_nodes(run):
             report = engine.up(options, wait=not no_wait)
         _show_up(run, report, waited=not no_wait)
+        if requested.r or requested.w or requested.config:
+            _note_stale_reads(run, report)
         if report.in_force:
             run.out.note(active_faults_note(report.in_force))
         if redis:
@@ -289,6 +293,12 @@ def _report_running_nodes(run: Invocation) -> Iterator[None]:
                 note = f"{nodes} still running, and `kvctl down` stops the cluster"
                 error.hint = f"{error.hint}; {note}" if error.hint else note
         raise
+
+
+def _note_stale_reads(run: Invocation, report: UpReport) -> None:
+    has_warned = any(warning in report.warnings for warning in overlap_warnings(report.config))
+    if not has_warned and (note := stale_reads_note(report.config)):
+        run.out.note(note)
 
 
 def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:

@@ -91,10 +91,12 @@ def show_put(
     extra: Mapping[str, Any] | None = None,
     *,
     siblings_hint: str = "",
+    is_blind: bool = False,
 ) -> None:
     """Print a write's result as JSON, or as status messages with a warning about siblings.
 
     `extra` has fields to add to the JSON document. `siblings_hint` replaces the warning's hint.
+    `-q` hides the warning only after a blind write, which is meant to create siblings.
     """
     extra_fields = extra or {}
     run.out.record(lambda: {**result.to_json(), **extra_fields})
@@ -124,7 +126,7 @@ def show_put(
         run.out.note_if_table(
             "a primary replica is unreachable; it will receive the write by hinted handoff"
         )
-    if result.siblings > 1 and not run.out.quiet:
+    if result.siblings > 1 and not (is_blind and run.out.quiet):
         run.out.warn(
             f"key '{result.text}' now has {result.siblings} conflicting versions",
             hint=siblings_hint or f"run `{kvctl_command('resolve', result.text)}` to view them",

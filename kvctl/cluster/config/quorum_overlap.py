@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from kvctl.text.plural import pluralize
+from kvctl.text.write_waits import uses_r_and_w
+from kvctl_node.config import ClusterConfig
 
 
 def describe_overlap(n: int, r: int, w: int, mode: str) -> str:
@@ -22,3 +24,11 @@ def describe_overlap(n: int, r: int, w: int, mode: str) -> str:
             "for an unreachable replica."
         )
     return text
+
+
+def stale_reads_note(config: ClusterConfig) -> str:
+    """Return a note if the cluster's default quorums need not overlap, or else ""."""
+    n, r, w = config.quorum.n, config.quorum.r, config.quorum.w
+    if r + w > n or not uses_r_and_w(config):
+        return ""
+    return f"R+W <= N ({r}+{w} <= {n}), so reads can be stale; see `kvctl config explain`"

@@ -12,6 +12,9 @@ from kvctl_node.config.parsing import DECODE_ERRORS
 
 STATE_FILE: Final = "autoscale.json"
 
+HOST_BUSY = "host CPU usage is too high"
+"""How `blocked` and `next_step` report that `autoscale.host_cpu_max` has been reached."""
+
 
 class AutoscaleState(msgspec.Struct, frozen=True, kw_only=True):
     """The content of `autoscale.json` in the cluster's directory."""

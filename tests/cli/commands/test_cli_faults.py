@@ -51,6 +51,7 @@ def test_partition_prints_fault_id_and_reports_unresponsive_nodes(
     assert (outcome.code, outcome.text) == (0, "f3\n")
     assert "no response from n2" in outcome.stderr
     assert "n5 can still reach all groups" in outcome.stderr
+    assert "`kvctl wait noticed`" in outcome.stderr
     document = kvctl("partition", "n1,n2", "n3,n4,n5", "-o", "json").document
     assert (document["told"], document["later"]) == (["n1"], ["n2"])
 

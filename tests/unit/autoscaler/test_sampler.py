@@ -72,7 +72,7 @@ def test_busy_host_and_unresponsive_nodes_are_obstacles(processors: dict[str, fl
     sample = Sampler().take(status(0, 0.0), {"n1": changes_response("n1")}, (), 1.0)
     assert sample.obstacles == (
         "at least half of the nodes are not responding",
-        "host CPU usage is too high (97%)",
+        "host CPU usage is too high (97%, autoscale.host_cpu_max=90)",
     )
 
 

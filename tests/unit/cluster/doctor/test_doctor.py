@@ -89,11 +89,18 @@ def test_problems_that_need_manual_repair_are_only_reported(
 
 
 @pytest.mark.slow
-def test_dead_process_is_removed_from_the_registry(home: Path, shop: ClusterDirectory) -> None:
+@pytest.mark.parametrize(
+    ("killed_nonce", "cause"), [("feed", "was killed"), ("earlier", "should be running")]
+)
+def test_dead_process_is_removed_from_the_registry(
+    home: Path, shop: ClusterDirectory, killed_nonce: str, cause: str
+) -> None:
     run = NodeRun(wanted="running", pid=2**22 + 5, started_s=1.0, nonce="feed", generation=4)
+    run = replace(run, killed_nonce=killed_nonce)
     Registry(home).update(
         "shop", lambda _: ClusterRun(cluster_id=CONFIG.cluster_id, nodes={"n1": run})
     )
+    assert cause in only_finding(examine(home)).message
     assert_fixable(home, "stale_process")
     recorded = Registry(home).read("shop").node("n1")
     assert (recorded.pid, recorded.wanted, recorded.generation) == (0, "running", 4)

@@ -1,0 +1,68 @@
+"""Tests that commands point out the trouble that they cause, and give advice that works."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.cluster.state.autoscale import HOST_BUSY, AutoscaleState, write_state
+from tests.cli.shown_lines import command_words
+
+STALE_READS = "reads can be stale"
+
+
+def test_a_quiet_write_warns_of_siblings_unless_it_is_blind(kvctl, simulated):
+    context = kvctl("get", "cart", "--json").document["context"]
+    assert kvctl("put", "cart", "eggs", "-w", "all", "-q") == (0, b"", "")
+    stale = kvctl("put", "cart", "milk", "--context", context, "-q")
+    assert (stale.code, stale.text) == (0, "")
+    assert "2 conflicting versions" in stale.stderr
+    assert kvctl("put", "cart", "tea", "--blind", "-q") == (0, b"", "")
+
+
+def test_a_quiet_update_warns_of_siblings(kvctl, simulated):
+    simulated.client.put("doc", "old")
+    with simulated.racing("get", lambda: simulated.client.put("doc", "other")):
+        result = kvctl("update", "doc", "-q", "--", "cat")
+    assert result.code == 0
+    assert "2 conflicting versions" in result.stderr
+
+
+@pytest.mark.ci
+def test_up_and_config_set_mention_stale_reads_when_they_are_chosen(kvctl):
+    try:
+        created = kvctl("up", "-n", "2", "-N", "2", "-r", "1", "-w", "1")
+        assert (created.code, created.stderr.count(STALE_READS)) == (0, 1)
+        assert STALE_READS not in kvctl("up").stderr
+        for setting, count in (("autoscale.max=9", 0), ("w=2", 0), ("w=1", 1)):
+            result = kvctl("config", "set", setting)
+            assert (result.code, result.stderr.count(STALE_READS)) == (0, count)
+    finally:
+        kvctl("down", "--purge")
+
+
+@pytest.mark.parametrize("setting", ["autoscale.host_cpu_max", "partitions=8", "n1.capacity"])
+def test_config_explain_refers_other_settings_to_commands_that_work(kvctl, shop, setting):
+    error = kvctl("config", "explain", setting, "--json").error
+    assert error["code"] == 2
+    assert "unknown" not in error["message"]
+    assert [kvctl(*words).code for words in command_words(error["hint"])] == [0, 0]
+
+
+def test_autoscale_status_says_how_to_lift_the_cpu_limit(kvctl, shop):
+    assert kvctl("autoscale", "on").code == 0
+    assert kvctl("autoscale", "status").stderr == ""
+    write_state(shop, AutoscaleState(at_ms=1, blocked=(f"{HOST_BUSY} (97%)",)))
+    [words] = command_words(kvctl("autoscale", "status").stderr)
+    assert kvctl(*words).code == 0
+    assert shop.load().autoscale.host_cpu_max == 0
+
+
+@pytest.mark.parametrize(
+    ("word", "hint"),
+    [("quit", "Ctrl-D"), ("shutdown", "put, get"), ("flushall", "put, get"), ("putt", "`put`")],
+)
+def test_a_batch_suggests_only_what_it_can_run(kvctl, simulated, word, hint):
+    result = kvctl("batch", stdin=f"{word}\n".encode())
+    assert result.code == 2
+    assert hint in result.stderr
+    assert "--purge" not in result.stderr
