@@ -498,7 +498,7 @@ class ChangeRequest(msgspec.Struct, frozen=True, kw_only=True):
     connect_only: bool = False
     """Whether to only open links to the nodes in `add`, and respond with an empty plan.
 
-    Nodes up to release 0.14.0 also compute the plan.
+    A node that does not support this option also computes the plan.
     """
 
 

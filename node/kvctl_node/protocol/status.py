@@ -239,7 +239,7 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     hints: int = 0
     """Number of hints that the node stores for other nodes."""
     hints_held: bool | None = None
-    """Whether `kvctl hints hold` has paused delivery, or None on a node older than 0.16.0."""
+    """Whether `kvctl hints hold` has paused delivery, or None if the node does not report it."""
     conflicts: int = 0
     """Number of keys that have siblings."""
     conflicts_of: dict[str, int] = {}
@@ -250,7 +250,7 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     """Number of unanswered requests that the node is coordinating."""
     requests: dict[str, RequestCounts] | None = None
     """The client requests answered since the node started, for each operation that had any, or
-    None on a node older than 0.17.0."""
+    None if the node does not report them."""
     stale_requests: int = 0
     """Number of peer requests that were ignored because their deadline had passed."""
     refused_messages: int = 0

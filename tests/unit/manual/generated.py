@@ -28,7 +28,7 @@ from kvctl.cluster.config.explain import explain, explain_levels
 from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl.demos.assertions import Check
 from kvctl.demos.scenario import Scenario, ScenarioCluster
-from kvctl.demos.step import Lines, Step
+from kvctl.demos.step import RECORDED_COMMANDS, Lines, Step
 from kvctl.engine.config_diff import APPLIED_AT_START
 from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
@@ -401,6 +401,7 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "redis": redis,
     "settings": all_settings,
     "scenario fields": scenario_fields,
+    "check_json commands": lambda: ", ".join(f"`{name}`" for name in sorted(RECORDED_COMMANDS)),
     "requests": lambda: _messages(ClientRequest),
     "replies": lambda: _messages(ReplyMessage),
     "failures": lambda: _table(("Kind", "Meaning"), _members(FailureKind)),
