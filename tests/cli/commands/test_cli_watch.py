@@ -101,6 +101,47 @@ def test_running_watch_drains_a_leaving_node_and_drops_it_from_the_position(
     cluster.set_nodes("n1")
     assert drain(feed) == ["n2:2", "n1:2"]
     assert feed.position == "n1:1:2"
+    cluster.append_events("n1", 3, kind="peer_reachable", peer="n2")
+    assert drain(feed) == ["n1:3"], "a node that was drained did not leave unnoticed"
+
+
+def test_the_events_of_a_departed_node_from_before_the_start_are_no_gap(
+    cluster: EventLogCluster,
+) -> None:
+    cluster.log("n2").unlink()
+    cluster.append_events("n1", 2, clock={"n1": 2, "n2": 1})
+    feed = cluster.open_feed()
+    cluster.set_nodes("n1")
+    assert drain(feed) == []
+
+
+@pytest.mark.parametrize("has_ended", [False, True])
+def test_a_node_that_joins_between_two_refreshes_is_followed(
+    cluster: EventLogCluster, monkeypatch: pytest.MonkeyPatch, has_ended: bool
+) -> None:
+    monkeypatch.setattr("kvctl.cli.watch.feed.MEMBERSHIP_POLL_INTERVAL_S", 3600)
+    feed = cluster.open_feed()
+    cluster.set_nodes("n1", "n2", "n3")
+    cluster.append_events("n1", 2, kind="peer_reachable", peer="n3")
+    cluster.append_events("n3", 1)
+    if has_ended:
+        feed._end_at(cursor.last_events(cluster.directory, ["n1", "n2", "n3"]))
+    assert sorted(drain(feed)) == ["n1:2", "n3:1"]
+
+
+def test_a_node_that_leaves_before_the_deadline_is_drained(cluster: EventLogCluster) -> None:
+    feed = cluster.open_feed()
+    cluster.append_events("n2", 2)
+    cluster.set_nodes("n1")
+    feed._end_at(cursor.last_events(cluster.directory, ["n1"]))
+    assert drain(feed) == ["n2:2"]
+
+
+def test_the_next_number_of_another_generation_is_a_gap(cluster: EventLogCluster) -> None:
+    feed = cluster.open_feed()
+    cluster.append_events("n1", 2, generation=2)
+    with pytest.raises(MissedChangesError, match="n1"):
+        drain(feed)
 
 
 def test_an_unopened_file_of_a_departed_node_is_a_gap(cluster: EventLogCluster) -> None:

@@ -186,6 +186,7 @@ def test_initial_lines_are_complete_and_do_not_count_as_changes(cluster, monkeyp
     assert (listed.code, listed.text) == (124, f"put\t{PREFIX}first\tv\n")
     [line] = run("watch", "--initial", "--keys-only", "--for", "1ms", "-o", "jsonl").lines
     assert msgspec.convert(line, ChangeDocument).initial is True
+    assert line["now"] is None
     assert run("watch", "--initial", "--after", "n1:1:1").code == 2
 
     monkeypatch.setattr("kvctl.cli.commands.watch.START_DELAY_MAX_S", 0.1)

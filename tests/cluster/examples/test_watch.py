@@ -59,6 +59,7 @@ def test_watch_reports_each_write_once_across_node_and_watch_restarts(
         assert sorted(str(change["key"]) for change in changes) == sorted(
             f"k{n}" for n in range(WRITE_COUNT)
         )
+        assert all(change["now"] is None for change in changes)
 
         cluster.restart("n1")
         client.put("user:2", "\tbob")

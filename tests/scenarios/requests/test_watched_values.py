@@ -43,17 +43,25 @@ def test_old_nodes_get_ordinary_reads(cluster, monkeypatch):
     assert read.found
 
 
-def test_a_read_lacks_only_later_writes_even_across_restarts(cluster):
+def test_a_read_lacks_only_later_writes_even_across_actor_epochs(cluster):
     client, reads, writes = cluster.client, [], []
     for _ in range(3):
         client.put("k", "v", via=cluster.current)
         reads.append(client.get("k"))
         writes.append(last_write(cluster, "k"))
         cluster.kill(cluster.current)
+        cluster.wipe(cluster.current)  # A restart alone keeps the epoch.
         cluster.start(cluster.current)
         cluster.run_for(2)
     for index, read in enumerate(reads):
         assert [write for write in writes if lacks_write(read, write)] == writes[index + 1 :]
+
+
+def test_a_delete_needs_no_tombstone(cluster):
+    without_tombstone = cluster.client.get("d")
+    cluster.client.put("d", "a")
+    cluster.client.delete("d")
+    assert not lacks_write(without_tombstone, last_write(cluster, "d"))
 
 
 def test_a_delete_that_leaves_a_sibling_causes_a_warning(cluster, capsys):
