@@ -128,9 +128,9 @@ def test_bench_logs_in_verifies_its_writes_and_deletes_them(
     run = Command(monkeypatch)
     monkeypatch.setenv("KVCTL_HOME", cluster.environment()["KVCTL_HOME"])
     options = f"--time 1s --keys 20 --workload mixed --verify -r all --clients {clients} -o json"
-    outcome = run("-c", cluster.name, "bench", *options.split())
+    outcome = run("-c", cluster.name, "bench", "--interval=300ms", *options.split())
     assert outcome.code == 0, outcome.stderr
-    assert outcome.document["ops"] > 0
+    assert sum(row["ops"] for row in outcome.document["intervals"]) >= outcome.document["ops"] > 0
     assert (outcome.document["errors"], outcome.document["lost"]) == (0, 0)
     assert run("-c", cluster.name, "dump", "bench/").stdout == b""
 
