@@ -276,25 +276,29 @@ class ScenarioRunner:
     def _check_workload(self, number: int, step: Step) -> bool:
         workload = dict(self._workloads)[step.workload]  # A name can be used again.
         show = self._shown_fields(step)
-        is_retry = False
+        is_first = True
 
-        def observe() -> Observation:
+        def sample() -> Observation:
             """Show every attempt, because each sample covers other requests."""
-            nonlocal is_retry
-            if step.sample:
-                assert isinstance(workload, BenchWorkload)
-                observation = workload.sample(with_header=not is_retry)
-            else:
-                finish = workload.stop if step.stop else workload.wait
-                observation = finish(step.timeout_s, self._pause)
-            is_retry = True
-            if isinstance(workload, BenchWorkload):
-                self._report(bench_transcript(observation.result, observation.document, show))
-            else:
-                self._show(observation.result, workload.arguments, show)
+            nonlocal is_first
+            assert isinstance(workload, BenchWorkload)
+            observation = workload.sample(with_header=is_first)
+            is_first = False
+            self._report(bench_transcript(observation.result, observation.document, show))
             return observation
 
-        return self._conclude(step, *self._retry(number, step, observe))
+        if step.sample:
+            return self._conclude(step, *self._retry(number, step, sample))
+        finish = partial(workload.stop if step.stop else workload.wait, step.timeout_s, self._pause)
+        attempt, elapsed_s = self._retry(number, step, finish)
+        result = attempt.observation.result
+        if isinstance(workload, BenchWorkload):
+            if show is not None and attempt.passed:  # Omit the warnings about expected errors.
+                result = result._replace(stderr="")
+            self._report(bench_transcript(result, attempt.observation.document, show))
+        else:
+            self._show(result, workload.arguments, show)
+        return self._conclude(step, attempt, elapsed_s)
 
     def _abort_workloads(self) -> None:
         with defer_signals():
