@@ -152,7 +152,7 @@ def describe_events(group: Sequence[NodeEvent]) -> str:
     last = group[-1]
     if action := OPERATOR_KINDS.get(last.kind):
         note = "  (--for expired)" if last.fields.get("scheduled") else ""
-        return escape_unprintable(f"kvctl {action.past_tense} {format_members(group)}{note}")
+        return escape_unprintable(f"operator {action.past_tense} {format_members(group)}{note}")
     if len(group) > 1 and liveness_subject(last):
         return escape_unprintable(_describe_liveness_change(group))
     if len(group) > 1 and last.kind in _COUNTED_KINDS:

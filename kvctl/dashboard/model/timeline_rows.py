@@ -1,11 +1,11 @@
 """The rows of the timeline, which give an incident's cause, detection, impact and recovery.
 
-    12:00:10.080  kvctl killed n2
+    12:00:10.080  operator killed n2
     12:00:10.089  n2 is suspect: connection closed  (reported by n1,n3)
     12:00:14.277  n2 is down  (reported by n1,n3)
-    12:00:20.720  kvctl killed n3
+    12:00:20.720  operator killed n3
     12:00:20.729  4,512 attempts failed in 15s: no quorum  (4,512 rejected)
-    12:00:34.535  kvctl started n2,n3
+    12:00:34.535  operator started n2,n3
     12:00:37.565  n2 caught up on 3,342 hints from n1,n3
 
 Each event belongs to exactly one row, and a row has the time of what its sentence describes.
@@ -107,10 +107,10 @@ def _action_row(action: Action) -> TimelineRow:
     if fault is None:
         text = describe_events(action.events)
     elif first.kind == "fault_set":
-        text = escape_unprintable(f"kvctl injected {fault.id}: {_describe_fault(fault)}")
+        text = escape_unprintable(f"injected {fault.id}: {_describe_fault(fault)}")
     else:
         has_expired = first.fields.get("by") == "expired"
-        ending = f"{fault.id} expired" if has_expired else f"kvctl healed {fault.id}"
+        ending = f"{fault.id} expired" if has_expired else f"healed {fault.id}"
         text = escape_unprintable(f"{ending}: {fault_label(fault)}")
     return TimelineRow(action.at_ms, text, action.events, first)
 

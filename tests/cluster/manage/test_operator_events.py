@@ -11,6 +11,7 @@ import msgspec
 import pytest
 
 from kvctl.api import Cluster
+from kvctl.pytest_plugin import failure_report
 from kvctl.schemas.data import EventDocument
 from tests.cli.cli_run import Command
 from tests.support.waiting import wait_until
@@ -38,7 +39,7 @@ def actions(kvctl: Command, *options: str) -> list[str]:
 def test_actions_are_listed_from_commands_timers_and_the_api(kvctl: Command) -> None:
     assert kvctl("pause", "n1", "--for", "100ms").code == 0
     wait_until(lambda: len(actions(kvctl)) >= 2, "the timer resumes n1")
-    Cluster("default").kill("n2")
+    Cluster(name="default").kill("n2")
     assert kvctl("wipe", "n2", "--force").code == kvctl("stop", "n1").code == 0
 
     assert actions(kvctl, "--node", "n1") == ["paused n1", "resumed n1 on schedule", "stopped n1"]
@@ -46,13 +47,14 @@ def test_actions_are_listed_from_commands_timers_and_the_api(kvctl: Command) -> 
     assert actions(kvctl, "--kind", "operator_killed") == ["killed n2"]
     assert "operator_killed" in kvctl("events", "-o", "mermaid").text
     assert "operator" not in kvctl("events", "-o", "shiviz").text
+    assert "operator_stopped" in "".join(failure_report._events(Cluster(name="default"), 0))
     assert kvctl("reset", "--purge").code == 0
     assert actions(kvctl) == []
 
 
 @pytest.mark.ci
 def test_a_crash_is_not_listed_and_a_broken_log_blocks_nothing(kvctl: Command) -> None:
-    cluster = Cluster("default")
+    cluster = Cluster(name="default")
     os.kill(cluster.status().nodes[0].pid, signal.SIGKILL)
     wait_until(lambda: cluster.status().nodes[0].state == "dead", "n1 exits")
     cluster.kill("n1")

@@ -38,6 +38,14 @@ class Lab:
         return [name for name in cluster.config.names if cluster.stored_content(name, key.encode())]
 
 
+def test_events_include_the_actions_on_a_node() -> None:
+    lab = Lab("crash n3", "pause n2", "pause n2", "resume n2", "crash n2", "wipe n2", "restart n2")
+    kinds = [event["kind"] for event in lab.succeed("events --node n2") if not event["clock"]]
+    assert kinds == [
+        f"operator_{verb}" for verb in ("paused", "resumed", "killed", "wiped", "started")
+    ]
+
+
 def test_merkle_finds_a_missed_write_and_only_repair_copies_it() -> None:
     lab = Lab("hints hold", "put k v --via n1", "drop n1>n3", "settle")
     assert lab.kvctl("merkle n1 n2 --check").code == ExitCode.DONE

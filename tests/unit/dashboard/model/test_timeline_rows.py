@@ -18,13 +18,13 @@ def rows(history: History) -> list[tuple[float, str]]:
 
 def test_cause_detection_impact_and_recovery_each_have_a_row_with_their_own_time() -> None:
     assert rows(two_kills()) == [
-        (1, "kvctl killed n2"),
+        (1, "operator killed n2"),
         (1, "n2 is suspect: closed  (reported by n1,n3)"),
         (2, "n1,n3 stored 20 hints for n2 (20 pending)"),
         (5, "n2 is down  (reported by n1,n3)"),
-        (10, "kvctl killed n3"),
+        (10, "operator killed n3"),
         (10, "3,000 attempts failed in 10s: no quorum  (3,000 rejected)"),
-        (19, "kvctl started n2,n3"),
+        (19, "operator started n2,n3"),
         (23, "n2 caught up on 20 hints from n1,n3"),
     ]
 
@@ -57,9 +57,9 @@ def test_a_fault_is_described_in_full_and_once_despite_a_restart() -> None:
     history.add("n2", 50, "fault_lifted", fault="f1", by="command")
     history.add("n1", 51, "fault_lifted", fault="f2", by="expired")
     assert rows(history) == [
-        (1, "kvctl injected f1: partition n1 | n2,n3"),
-        (41, "kvctl injected f2: slow link n1>n2  (delays 50ms)"),
-        (50, "kvctl healed f1: partition"),
+        (1, "injected f1: partition n1 | n2,n3"),
+        (41, "injected f2: slow link n1>n2  (delays 50ms)"),
+        (50, "healed f1: partition"),
         (51, "f2 expired: slow link"),
     ]
 
