@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
 from kvctl.demos.assertions import Check, evaluate_check
+from kvctl.demos.step import Step
 from kvctl.demos.variables import Variables
 from kvctl.schemas.demos import CheckResult, Verdict
 from kvctl.text.plural import pluralize
@@ -24,8 +24,8 @@ def evaluate_bench_check(
         return result
     is_json_lines = isinstance(document, list)
     *intervals, summary = document if is_json_lines else [document]
-    if "unchecked" not in summary:  # `extract` has defined the field.
-        return result
+    if not all(isinstance(summary.get(name, ""), int | None) for name in ("lost", "unchecked")):
+        return result  # `extract` has defined the fields.
     if summary["lost"] is None:
         reason = "the keys were not read back; run `bench` with --verify"
         return CheckResult(step, result.claim, Verdict.UNDECIDED, None, reason)
@@ -38,9 +38,12 @@ def evaluate_bench_check(
     return result
 
 
-def is_vacuous(checks: Sequence[Check], metrics: dict[str, Any] | None) -> bool:
-    """Return True if there are checks, but no request completed and none of them expects that."""
-    if not checks or metrics is None or metrics.get("ops") or metrics.get("errors"):
+def is_vacuous(step: Step, metrics: dict[str, Any] | None) -> bool:
+    """Return True if a step makes a claim, but no request completed and no check expects that."""
+    checks = (*step.require, *step.check)
+    if step.sample and not checks:
+        return False  # The step only displays the metrics.
+    if metrics is None or metrics.get("ops") or metrics.get("errors"):
         return False
     return not any(_field(check) in ("ops", "ops_per_s") for check in checks)
 

@@ -109,7 +109,7 @@ def _check_output(
 
 def _why_untested(step: Step, observation: Observation) -> str:
     """Return why passing the checks would prove nothing about a workload, or else ""."""
-    if observation.arguments[0] == "bench" and is_vacuous(step.check, observation.document):
+    if observation.arguments[0] == "bench" and is_vacuous(step, observation.document):
         return "no request completed, so nothing was tested"
     return observation.ended_early
 

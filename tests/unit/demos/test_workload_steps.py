@@ -80,7 +80,7 @@ def test_the_lab_sleeps_in_simulated_time(tmp_path: Path, pause: str, code: int)
     assert run_in_lab(write_scenario(tmp_path, *steps)).code == 0
 
 
-def verdicts(fields: dict[str, Any], code: int = 0, **metrics: int | None) -> set[str]:
+def verdicts(fields: dict[str, Any], code: int = 0, **metrics: object) -> set[str]:
     """Return the verdicts other than `holds` of a step on the given output of `bench`."""
     document = {"ops": 9, "errors": 0} | metrics
     observation = Observation(["bench"], CommandResult(code, b"", ""), document)
@@ -121,3 +121,10 @@ def test_a_workload_is_checked_despite_its_exit_code() -> None:
 def test_a_stall_does_not_pass_as_the_absence_of_errors() -> None:
     assert verdicts({"sample": "load", "check": equals(errors=0)}, ops=0) == {"undecided"}
     assert verdicts({"sample": "load", "check": equals(errors=0, ops=0)}, ops=0) == set()
+    assert verdicts({"sample": "load", "require": equals(errors=0)}, ops=0) == {"undecided"}
+    assert verdicts(STOP | {"exit": 0}, ops=0) == {"undecided"}
+    assert verdicts({"sample": "load"}, ops=0) == set()
+
+
+def test_a_count_that_was_extracted_as_text_is_compared_as_it_is() -> None:
+    assert verdicts(step("bench", check=equals(lost=0)), lost=0, unchecked="1,200") == set()
