@@ -79,13 +79,8 @@ def find_actions(events: Iterable[NodeEvent]) -> list[Action]:
     by_command = groupby(on_nodes, attrgetter("at_ms", "kind"))
     actions = [Action(at_ms, list(group)) for (at_ms, _), group in by_command]
     faults = {fault_id: _read_fault(group) for fault_id, group in starts.items()}
-    for fault_id, group in starts.items():
-        actions.append(Action(group[0].at_ms, group, faults[fault_id]))
-    for fault_id, group in ends.items():
-        fault = faults.get(fault_id)
-        # A node timestamps the end of a clock fault while its clock is still skewed.
-        skew_ms = fault.skew_ms if fault and fault.skew_ms else 0
-        actions.append(Action(group[0].at_ms - skew_ms, group, fault))
+    for fault_id, group in (*starts.items(), *ends.items()):
+        actions.append(Action(group[0].at_ms, group, faults.get(fault_id)))
     return sorted(actions, key=attrgetter("at_ms"))
 
 

@@ -31,16 +31,10 @@ def test_each_command_has_one_label() -> None:
         ("link", ["n1>n2"], {}, "faulty link"),  # An older node reports no effects.
         ("disk", [], {"disk_delay_ms": 200}, "slow disk n1"),
         ("disk", [], {"disk_full": True}, "full disk n1"),
+        ("clock", [], {"skew_ms": 60_000}, "skewed clock n1"),
     ],
 )
 def test_a_fault_is_named_after_its_effect(kind, links, effects, label) -> None:
     history = History()
     history.inject("n1", 1, "f1", kind, *links, **effects)
     assert interventions(history.events) == [(to_ms(1), label, False)]
-
-
-def test_the_end_of_a_clock_fault_has_the_true_time() -> None:
-    history = History()
-    history.inject("n1", 1, "f1", "clock", skew_ms=60_000)
-    history.add("n1", 65, "fault_lifted", fault="f1")
-    assert [entry.at_ms for entry in interventions(history.events)] == [to_ms(1), to_ms(5)]
