@@ -117,7 +117,8 @@ def bench(
 
     With --interval, a row shows the requests that completed in each interval after the warm-up. A
     request counts once, however many nodes the client tried. `-o jsonl` streams the rows before the
-    summary, and `-o json` lists them in it.
+    summary, and `-o json` lists them in it. The run continues even if a reader such as `head`
+    exits.
 
     By default, each client keeps a fixed number of requests in flight. With --rate, requests follow
     a fixed schedule, and latency is measured from each request's scheduled time. Requests that a
