@@ -9,6 +9,7 @@ ASCII_SYMBOLS = str.maketrans(
         **dict.fromkeys("▊▎▌▐▕▏", "|"),
         **dict.fromkeys("▔▀", "-"),
         "┊": ":",
+        "↑": "^",
         "\N{MULTIPLICATION SIGN}": "x",
         **dict.fromkeys(map(chr, range(0x2800, 0x2900)), "."),  # lines inside the ring
     }

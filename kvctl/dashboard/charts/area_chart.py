@@ -6,14 +6,14 @@ from collections.abc import Sequence
 
 from kvctl.dashboard.charts.sparkline import BLOCKS
 
-ZERO = "_"
+ZERO, OFF_SCALE = "_↑"
 
 
 def area_chart(samples: Sequence[float | None], height: int, top: float) -> list[str]:
     """Draw one column per sample, and return `height` lines, top line first.
 
-    `top` is the value at the upper edge. Any positive value is visible, however small. Zero is
-    drawn as a baseline, and None as a gap.
+    `top` is the value at the upper edge, and a higher one ends in an arrow. Any positive value is
+    visible, however small. Zero is drawn as a baseline, and None as a gap.
     """
     columns = [_column(sample, height, top).rjust(height) for sample in samples]
     return ["".join(row) for row in zip(*columns, strict=True)]
@@ -24,6 +24,8 @@ def _column(sample: float | None, height: int, top: float) -> str:
         return ""
     if sample <= 0:
         return ZERO
-    level = max(1, round(min(sample / top, 1.0) * height * len(BLOCKS)))
+    if sample > top:
+        return OFF_SCALE + BLOCKS[-1] * (height - 1)
+    level = max(1, round(sample / top * height * len(BLOCKS)))
     full_cells, remainder = divmod(level - 1, len(BLOCKS))
     return BLOCKS[remainder] + BLOCKS[-1] * full_cells

@@ -36,6 +36,8 @@ COLUMNS = (
     Column("LATENCY", 20, max_width=90, optional=True),
 )
 TOTAL = "total"
+NARRATED_HEIGHT_MIN = 22
+"""Below this height, a demo gives the table's lines to the chart, unless it is autoscaling."""
 AUTOSCALE_INTERVAL_MS = 2000
 
 
@@ -116,6 +118,7 @@ class LoadPage(Page):
     SUMMARY = "requests, failures and latency over time"
     DEFAULT_CSS = """
     LoadPage #load { height: auto; max-height: 40%; }
+    LoadPage #load.-collapsed { height: 0; }
     LoadPage #autoscale { display: none; height: auto; }
     LoadPage #load-chart { height: 1fr; }
     """
@@ -149,6 +152,9 @@ class LoadPage(Page):
         pane.display = status is not None
         if status is not None:
             pane.show(*autoscale_lines(status, len(view.nodes), context.shell), layout=True)
+        is_crowded = self.narrated_view is not None and self.size.height < NARRATED_HEIGHT_MIN
+        is_collapsed = is_crowded and status is None  # Hiding the table would take its focus.
+        self.table.set_class(is_collapsed, "-collapsed").set_class(not is_collapsed, "panel")
         self._paint_chart(context)
 
     def _paint_chart(self, context: RenderContext) -> None:

@@ -41,6 +41,8 @@ PLOT_HEADROOM = 1.1
 """The same for a plot, at least."""
 SPACED_HEIGHT = 4
 """The number of lines per plot from which a blank line separates the plots."""
+BURST_FACTOR, STEADY_FACTOR = 4, 1.5
+"""In multiples of the usual rate: the smallest burst, and what the scale covers despite one."""
 RARE_FRACTION = 0.05
 """Failures whose peak is below this fraction of their scale get only one line."""
 
@@ -81,14 +83,14 @@ def chart_lines(
     plot_width = width - SCALE_WIDTH - LEGEND_WIDTH
     if height < 4 or plot_width < PLOT_WIDTH_MIN:
         return []
-    *rates, latency = _node_plots(histories, window, plot_width)
-    plots = [*rates, *_traffic_plots(traffic_errors, window, plot_width), latency]
     labels = axis_labels(marks, window, plot_width)
+    guides = [label.column for label in labels]
+    *rates, latency = _node_plots(histories, window, plot_width, guides)
+    plots = [*rates, *_traffic_plots(traffic_errors, window, plot_width), latency]
     footer = label_lines(labels, width - SCALE_WIDTH, max(1, (height - len(plots)) // 2))
     room = height - 1 - max(1, len(footer))
     plots = plots[:room]
     gap = 1 if room >= SPACED_HEIGHT * len(plots) else 0
-    guides = [label.column for label in labels]
     spacer = Text(" " * SCALE_WIDTH) + with_guides(" " * plot_width, guides, "")
     lines = []
     for plot, rows in zip(plots, _share_height(plots, room - gap * len(plots)), strict=True):
@@ -100,19 +102,22 @@ def chart_lines(
     return lines + [Text(" " * SCALE_WIDTH) + line for line in footer]
 
 
-def _node_plots(histories: Histories, window: Window, width: int) -> list[_Plot]:
+def _node_plots(
+    histories: Histories, window: Window, width: int, guides: Collection[int]
+) -> list[_Plot]:
     """Return the plots of the successes, of each kind of failure that occurred, and of latency."""
     ok, rejected, unknown, p99_ms = zip(*bucket_load(histories, window, width), strict=True)
     summary = summarize_recent_load(histories, window)
     prefix = "~" if summary.is_estimate else ""
     rate = "-" if summary.ok_per_s is None else prefix + _format_rate(summary.ok_per_s)
-    plots = [_Plot(ok, _scale_top(ok), OK, (f"{rate} ok", "requests"), weight=6)]
+    steady = _without_bursts(ok, guides)
+    plots = [_Plot(ok, _scale_top(steady), OK, (f"{rate} ok", "requests"), weight=6)]
     for name, values, total, color in (
         ("rejected", rejected, summary.rejected, BAD),
         ("unknown", unknown, summary.unknown, WARN),
     ):
         if total:
-            top = _scale_top(values, ok)  # On a scale of its own, one failure would fill the plot.
+            top = _scale_top(values, steady)  # On its own scale, one failure would fill the plot.
             legend = (f"{prefix}{_format_total(total)} {name}", "attempts")
             weight = 0 if peak_of(values) < RARE_FRACTION * top else 4
             plots.append(_Plot(values, top, color, legend, weight))
@@ -120,6 +125,21 @@ def _node_plots(histories: Histories, window: Window, width: int) -> list[_Plot]
     legend = (f"p99 {p99}", "of ok requests")
     top = axis_top(peak_of(p99_ms))
     return [*plots, _Plot(p99_ms, top, INFO, legend, weight=3, is_latency=True)]
+
+
+def _without_bursts(rates: Sequence[float | None], guides: Collection[int]) -> list[float]:
+    """Return the rates that the scale must cover, given the columns of the faults and recoveries.
+
+    A burst, such as the preload of `kvctl bench`, would flatten the load during the incident.
+    """
+    busy = sorted(filter(None, rates))
+    if not busy or not guides:
+        return busy
+    before_marks = [rates[max(0, column - 1)] for column in guides]
+    usual = max(busy[len(busy) // 3], peak_of(before_marks))
+    if busy[-1] <= BURST_FACTOR * usual:
+        return busy
+    return [rate for rate in busy if rate <= STEADY_FACTOR * usual]
 
 
 def _traffic_plots(errors: Sequence[LoadSample], window: Window, width: int) -> list[_Plot]:

@@ -25,7 +25,7 @@ def test_line_chart_draws_a_line_with_gaps_on_a_round_scale() -> None:
 
 
 def test_area_chart_tells_a_gap_from_zero_and_from_a_small_value() -> None:
-    assert area_chart([None, 0, 0.01, 8, 12, 99], 2, top=16) == ["    ▄█", " _▁███"]
+    assert area_chart([None, 0, 0.01, 8, 12, 99], 2, top=16) == ["    ▄↑", " _▁███"]
 
 
 def test_a_trend_does_not_touch_the_row_above() -> None:

@@ -10,6 +10,7 @@ from kvctl.analysis.cluster_view.observation import AutoscaleReport
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.dashboard.traffic.control import ErrorReporter
 from kvctl.dashboard.traffic.generator import Outcome
+from kvctl.dashboard.widgets.narration_pane import Narration, Subject
 from tests.dashboard.dashboard_pilot import Dashboard, FakeLookups, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up
 from tests.unit.dashboard.scripted_load import IDLE, SERVING, ScriptedLoad, outage
@@ -50,6 +51,21 @@ def test_a_small_screen_shows_an_outage_a_minute_later() -> None:
             assert dashboard.app.page.cursor_node == node
 
     run_dashboard(scenario, *load.observations, size=(80, 24), clock=lambda: load.now_ms)
+
+
+def test_a_demo_on_a_small_screen_gives_the_entire_page_to_the_chart() -> None:
+    narration, load = Narration(), outage()
+    narration.subject = Subject("load", "")
+
+    async def scenario(dashboard: Dashboard) -> None:
+        dashboard.app.action_show_page("load")
+        await dashboard.until(
+            lambda: "kill n2" in dashboard.text and "by node" not in dashboard.text
+        )
+        await dashboard.pilot.resize_terminal(120, 50)
+        await dashboard.until(lambda: "REJECTED" in dashboard.text)
+
+    run_dashboard(scenario, *load.observations, size=(80, 24), narration=narration)
 
 
 def test_failing_background_traffic_is_shown_although_the_nodes_report_nothing() -> None:

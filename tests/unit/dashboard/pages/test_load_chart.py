@@ -8,7 +8,14 @@ from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.load_chart import chart_lines
 from kvctl.dashboard.widgets.load_headline import load_headline
 from kvctl_node.protocol.request_counts import RequestCounts
-from tests.unit.dashboard.scripted_load import IDLE, REJECTING, SERVING, ScriptedLoad, outage
+from tests.unit.dashboard.scripted_load import (
+    IDLE,
+    REJECTING,
+    SERVING,
+    ScriptedLoad,
+    outage,
+    served,
+)
 
 
 def chart(context: RenderContext, width: int = 55, height: int = 9) -> list[str]:
@@ -36,6 +43,18 @@ def test_a_single_failure_is_visible_but_small() -> None:
     load = ScriptedLoad().run(1, n1=RequestCounts(unknown=1)).run(9, n1=SERVING)
     (line,) = [line for line in chart(load.context(), height=20) if "1 unknown" in line]
     assert line.count("▁") == 1
+
+
+def test_a_burst_does_not_flatten_an_incident() -> None:
+    load = outage().run(10, n1=served(5000), n2=IDLE, n3=IDLE)
+    top_line = chart(load.context())[0]
+    assert "400/s" in top_line and top_line.endswith("↑")
+
+
+def test_a_long_slowdown_does_not_clip_the_rate_before_its_cause() -> None:
+    load = ScriptedLoad().run(5, n1=served(5000), n2=IDLE, n3=IDLE)
+    load.operator("killed", "n3").run(25, n1=SERVING, n2=IDLE)
+    assert "6000/s" in chart(load.context())[0]
 
 
 def test_crowded_labels_are_stacked_and_fit_any_size() -> None:
