@@ -45,7 +45,7 @@ from kvctl.stores.cassandra.statements import (
 from kvctl.stores.cassandra.target import level_for_quorum
 from kvctl.stores.cassandra.ttl import TTL_COLUMNS, ttl_until
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum, quorum_size
-from kvctl_node.errors import InvalidRequestError, TooLargeError
+from kvctl_node.errors import InvalidRequestError, TooLargeError, UnavailableError
 
 _CELL_COLUMNS = f"value, writetime(value), {TTL_COLUMNS}"
 """The selectors for the arguments of `Cell.from_row`."""
@@ -230,6 +230,11 @@ class RecordTable:
                 keys=prepare(f"SELECT key FROM {table}"),
             )
         except DRIVER_ERRORS as error:
+            # A node lists a new table in its schema shortly before it accepts statements on it.
+            if f"table {schema.TABLE} does not exist" in str(error):
+                raise UnavailableError(
+                    f"table {table} is being created or dropped", hint="try again in a moment"
+                ) from error
             raise setup_error(session, error, _unreachable_error) from error
 
     @property

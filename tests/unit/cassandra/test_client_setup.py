@@ -9,12 +9,13 @@ import pytest
 
 pytest.importorskip("cassandra", reason="the Cassandra driver is not installed")
 
-from cassandra import OperationTimedOut
+from cassandra import InvalidRequest, OperationTimedOut
 
 from kvctl.cassandra.client import CassandraClient
 from kvctl.cassandra.connection import Connection
 from kvctl.client.operations import PUT
 from kvctl.text.store_url import parse_url
+from kvctl_node.errors import UnavailableError
 from tests.support.cassandra_session import PERMISSIONS_UNCHECKED
 
 HOSTS = [Mock(endpoint=Mock(address=f"127.0.0.{number}", port=9042)) for number in (1, 2, 3)]
@@ -41,6 +42,14 @@ def test_statements_are_prepared_although_only_one_node_can_do_so(
     session.prepare.side_effect = cycle([OperationTimedOut(), PERMISSIONS_UNCHECKED, Mock()])
     client.new_request(PUT, "key", "value", {})
     assert client.is_ready
+
+
+def test_a_table_that_is_still_being_created_is_unavailable(
+    session: Mock, client: CassandraClient
+) -> None:
+    session.prepare.side_effect = InvalidRequest("table records does not exist")
+    with pytest.raises(UnavailableError):
+        client.get("key")
 
 
 def test_a_write_that_is_acknowledged_while_the_client_closes_succeeds(
