@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from kvctl.cli.error_handler import report_exception
 from kvctl.cli.execution import run_command
@@ -110,7 +110,13 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
         return commands[name], rest
     if entry.default_command and not commands.keys() & rest and not {"-h", "--help"} & {*rest}:
         return commands[entry.default_command], rest
-    rest = extract_options(name, rest, options, given, interspersed=False)
+    try:
+        rest = extract_options(name, rest, options, given, interspersed=False)
+    except InvalidRequestError as error:
+        if not commands.keys() & rest:
+            flag = error.message.removeprefix("unknown option ")
+            error.hint = _hint_for_missing_subcommand(commands.values(), flag) or error.hint
+        raise
     if not rest:
         return name, []
     if implied := IMPLIED_SUBCOMMANDS.get((name, rest[0])):
@@ -118,6 +124,16 @@ def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str,
     if rest[0] not in commands:
         raise _unknown_command(name, rest[0], rest[1:])
     return commands[rest[0]], rest[1:]
+
+
+def _hint_for_missing_subcommand(commands: Iterable[Command], flag: str) -> str:
+    """Name the commands of a group that accept an option, as for `autoscale --min 3`."""
+    accepting = [
+        f"`kvctl {command.path}`"
+        for command in commands
+        if any(flag in param.flags for param in command.parameters)
+    ]
+    return f"use {flag} with {' or '.join(accepting)}" if accepting else ""
 
 
 def _unknown_command(group: str, word: str, following: Sequence[str]) -> InvalidRequestError:

@@ -18,7 +18,6 @@ from kvctl.cli.guesses.commands import (
 from kvctl.cli.guesses.search import Candidate, Index, Match, best_candidates
 from kvctl.cli.guesses.synonyms import OPTION_SYNONYMS, SHORT_OPTION_WORDS, SHOW_WORDS
 from kvctl.cli.parameters import Parameter
-from kvctl.cli.registration import load_commands
 from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import equivalent_hint, hint_for_prefix_flag
 from kvctl.text.stems import split_words
@@ -116,22 +115,10 @@ def _hint_for_misplaced(
         return ""
     known = COMMANDS[command].subcommands if command else COMMANDS
     name = next((word for word in words if word in known), "")
-    if not name:
-        return _hint_for_missing_subcommand(command, unknown) if command and known else ""
-    if any(match.is_by_name for match in search_options(unknown, options)):
+    if not name or any(match.is_by_name for match in search_options(unknown, options)):
         return ""
     path = f"{command} {name}".strip()
     return f"put the options of `{path}` after its name; see `kvctl {path} --help`"
-
-
-def _hint_for_missing_subcommand(group: str, flag: str) -> str:
-    """Name the commands of a group that accept an option, as for `autoscale --min 3`."""
-    accepting = [
-        f"`kvctl {command.path}`"
-        for command in load_commands(COMMANDS[group].module).values()
-        if any(flag in param.flags for param in command.parameters)
-    ]
-    return f"use {flag} with {' or '.join(accepting)}" if accepting else ""
 
 
 def _respellings(typed: str, flags: Sequence[str]) -> list[str]:
