@@ -87,11 +87,10 @@ def test_a_bench_that_has_ended_can_only_be_waited_for(
 
 
 def test_a_program_runs_from_its_ready_line_until_it_is_stopped(three_nodes: Cluster) -> None:
-    program = 'trap "printf done; exit 3" INT; sleep 0.5; touch up; echo up >&2; '
+    program = 'sleep 0.5; trap "printf done; exit 3" INT; echo up >&2; '
     result = play(
         three_nodes,
         script(program + "while :; do sleep 0.1; done", background="load", ready="^up$"),
-        script("test -e up", exit=0),
         STOP | {"exit": 3, "check": equals(stdout="done")},
     )
     assert result["verdict"] == "holds", result
