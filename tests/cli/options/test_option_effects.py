@@ -125,5 +125,7 @@ def test_dashboard_prompt(
     result = resolve_typed(view, name, arguments).perform(simulated.engine)
     if result.follow_up and row.option != "--plan":  # The user confirms.
         result.follow_up.perform(simulated.engine)
+    if name == "reset":  # Only its background task reaches the engine.
+        result.task.run(simulated.engine, lambda *progress: None)
     for check in row.in_dashboard:
         check(Outcome(calls, simulated))
