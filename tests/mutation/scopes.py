@@ -141,14 +141,14 @@ _STORES_CODE = (
     "redis_errors.py",
     "registry.py",
     "tls.py",
-    "url.py",
 )
 """The code that turns a URL, options and credentials into a connection to another store."""
 _STORES_TEST_NAMES = (
     *("cassandra", "cassandra_connecting", "cassandra_settings", "etcd_requests", "opening"),
-    *("redis", "redis_connecting", "redis_discovery", "rejections", "tls", "url"),
+    *("redis", "redis_connecting", "redis_discovery", "rejections", "tls"),
 )
 _STORES_TESTS = [
+    "tests/unit/text/test_store_url.py",
     *(f"tests/unit/stores/test_{name}.py" for name in _STORES_TEST_NAMES),
     *(f"tests/cli/commands/test_cli_{name}.py" for name in ("cassandra_url", "passwords")),
 ]
@@ -204,7 +204,9 @@ SCOPES = {
         [Path("kvctl", name) for name in _DASHBOARD_CODE], _DASHBOARD_TESTS, is_offline=True
     ),
     "stores": Scope(
-        [Path("kvctl/stores", name) for name in _STORES_CODE], _STORES_TESTS, is_offline=True
+        [Path("kvctl/text/store_url.py"), *(Path("kvctl/stores", name) for name in _STORES_CODE)],
+        _STORES_TESTS,
+        is_offline=True,
     ),
     "guesses": Scope(
         [Path("kvctl/cli/guesses")],
