@@ -25,7 +25,7 @@ def _is_safe(command: str, name: str, cluster: str | None) -> bool:
         return True
     if name in _NEED_NO_CLUSTER:
         return True
-    if name == "up" and command.startswith("kvctl -c NAME "):  # The user names a new cluster.
+    if name in ("up", "restore") and command.startswith("kvctl -c NAME "):  # a new cluster
         return True
     if name == "doctor":  # It examines all of the user's clusters.
         return cluster is not None
