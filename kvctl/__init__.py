@@ -155,6 +155,7 @@ if TYPE_CHECKING:  # The redundant aliases mark the names as exported (PEP 484).
     from kvctl_node.protocol.admin_messages import PlanAnswer as PlanAnswer
     from kvctl_node.protocol.admin_messages import ShareChange as ShareChange
     from kvctl_node.protocol.link_fault import LinkFault as LinkFault
+    from kvctl_node.protocol.request_counts import RequestCounts as RequestCounts
     from kvctl_node.protocol.status import LinkSnapshot as LinkSnapshot
     from kvctl_node.protocol.status import MemberBelief as MemberBelief
     from kvctl_node.protocol.status import NodeSnapshot as NodeSnapshot
@@ -293,6 +294,7 @@ _EXPORTS = {
         "ShareChange",
     ),
     "kvctl_node.protocol.link_fault": ("LinkFault",),
+    "kvctl_node.protocol.request_counts": ("RequestCounts",),
     "kvctl_node.protocol.status": (
         "LinkSnapshot",
         "MemberBelief",
