@@ -35,7 +35,7 @@ def test_a_node_that_dies_during_startup(monkeypatch: pytest.MonkeyPatch) -> Non
         await dashboard.until(lambda: "n1" in dashboard.notice.partition("[")[0])
         [node] = (await asyncio.to_thread(cluster.status)).nodes
         assert "started n1" not in dashboard.notice
-        assert node.state == "dead" and node.reason in dashboard.notice
+        assert node.state == "dead" and node.reason in " ".join(dashboard.notice.split())
 
         def faults() -> str:
             return "".join(str(dashboard.app.query_one("#faults").render()).split())

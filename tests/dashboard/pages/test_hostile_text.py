@@ -250,5 +250,8 @@ def test_typed_text_renders_safely_wherever_the_field_is_scrolled(opening_key: s
             await dashboard.settle()
             assert misrendered_lines(dashboard.lines, 80) == []
         assert field.value.count("a") >= 80
+        # Textual's palette fails if the application exits in the middle of a search.
+        app = dashboard.app
+        await dashboard.until(lambda: all(worker.node is not app.screen for worker in app.workers))
 
     run_dashboard(scenario, *busy_cluster(), size=(80, 24))
