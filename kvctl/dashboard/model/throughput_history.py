@@ -45,7 +45,7 @@ class Window(NamedTuple):
 
         The buckets are aligned to the clock, so that a chart scrolls without changing its shape.
         """
-        first = (self.end_ms - 1) * count // self.span_ms - count + 1
+        first = (self.end_ms * count - 1) // self.span_ms - count + 1
         return (at_ms * count - first * self.span_ms) / self.span_ms
 
 

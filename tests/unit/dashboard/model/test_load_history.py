@@ -58,6 +58,15 @@ def test_a_steady_rate_is_flat_at_any_width(count: int) -> None:
     assert [bucket.ok for bucket in found] == pytest.approx([200] * count)
 
 
+def test_a_window_can_end_at_any_millisecond() -> None:
+    load, count = ScriptedLoad().run(41, n1=SERVING), 113
+    histories = [node.load for node in load.context().view.nodes.values()]
+    # These times span a whole bucket, whose boundaries fall between two milliseconds.
+    for end_ms in range(load.now_ms - 300, load.now_ms):
+        found = bucket_load(histories, Window(end_ms, 30_000), count)
+        assert [bucket.ok for bucket in found] == pytest.approx([100] * count)
+
+
 @pytest.mark.parametrize("state", [ProcessStatus.DEAD, ProcessStatus.PAUSED])
 def test_a_time_without_responses_is_a_gap_and_idleness_is_zero(state: ProcessStatus) -> None:
     load = ScriptedLoad().run(1, n1=SERVING).run(2, n1=state).run(1, n1=served(500)).run(2, n1=IDLE)
