@@ -13,13 +13,14 @@ from __future__ import annotations
 
 import re
 import zlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Protocol
 
 from kvctl.bench.bulk_writes import write_all
 from kvctl.bench.workload import KEY_PREFIX, PADDING, VALUE_BYTES_MIN, key_checksum
-from kvctl.client import GetResult
+from kvctl.client import Client, GetResult
 from kvctl.client.batch_protocols import BatchClient, KeyRecord
+from kvctl.client.operations import WriteOptions
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 _KEY = re.compile(
@@ -54,27 +55,40 @@ def remove_keys(
     """
     prefix = KEY_PREFIX if run is None else f"{KEY_PREFIX}{run:x}/"
     if run is None or check_values:
-        keys = _benchmark_keys(client.scan(prefix))
+        records: Iterable[KeyRecord] = _benchmark_records(client.scan(prefix))
     else:
-        keys = [record.key for record in client.scan(prefix, keys_only=True)]
-    _delete(client, [key for key in keys if key not in _first_keys(key)])
-    _delete(client, [key for key in keys if key in _first_keys(key)])
-    return len(keys)
+        records = client.scan(prefix, keys_only=True)
+    options = {record.key: _delete_options(client, record) for record in records}
+    _delete(client, [key for key in options if key not in _first_keys(key)], options)
+    _delete(client, [key for key in options if key in _first_keys(key)], options)
+    return len(options)
 
 
-def _delete(client: BatchClient, keys: Sequence[bytes]) -> None:
+def _delete_options(client: CleanupClient, record: KeyRecord) -> WriteOptions:
+    """Return the options with which a delete supersedes every version that the scan has seen.
+
+    Without a context, it would miss a version that only one replica stored before an outage. Only
+    the built-in engine has contexts, and one would make a linearizable delete conditional.
+    """
+    if isinstance(client, Client) and isinstance(record, GetResult) and not record.revision:
+        return {"context": record.context}
+    return {}
+
+
+def _delete(
+    client: BatchClient, keys: Sequence[bytes], options: Mapping[bytes, WriteOptions]
+) -> None:
     def delete_round(round_keys: Sequence[bytes]) -> dict[bytes, StoreError]:
         with client.batch() as batch:
-            deletes = {key: batch.delete(key) for key in round_keys}
+            deletes = {key: batch.delete(key, **options[key]) for key in round_keys}
         return {key: delete.error for key, delete in deletes.items() if delete.error is not None}
 
     if error := write_all(keys, delete_round):
         raise error
 
 
-def _benchmark_keys(records: Iterable[KeyRecord]) -> list[bytes]:
-    keys = []
-    counters = set()
+def _benchmark_records(records: Iterable[KeyRecord]) -> Iterator[KeyRecord]:
+    counters = {}
     for record in records:
         name = _KEY.fullmatch(record.key)
         if name is None:
@@ -84,10 +98,10 @@ def _benchmark_keys(records: Iterable[KeyRecord]) -> list[bytes]:
         values = [value for value in record.values or () if value is not None]
         has_random_run = int(name["run"], 16) >= _RANDOM_RUN_MIN
         if values and all(_is_benchmark_value(name, value) for value in values):
-            keys.append(record.key)
+            yield record
         elif has_random_run and not name["blind"] and _is_counter(record):
-            counters.add(record.key)
-    return keys + [key for key in counters if _first_keys(key) <= counters]
+            counters[record.key] = record
+    yield from (record for key, record in counters.items() if _first_keys(key) <= counters.keys())
 
 
 def _first_keys(key: bytes) -> set[bytes]:

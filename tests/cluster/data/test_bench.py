@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from kvctl.api import Cluster
+from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.worker import WorkerConfig, run_workers
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.errors import ClusterUnreachableError
@@ -73,6 +74,27 @@ def test_cleanup_deletes_only_what_a_benchmark_wrote(
     for key in left:
         client.delete(key)
     assert left == {*values, *counters}
+
+
+@pytest.mark.ci
+def test_cleanup_deletes_a_version_that_only_one_replica_has(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with Cluster(nodes=3) as cluster:
+        monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
+        monkeypatch.setenv("KVCTL_CLUSTER", cluster.name)
+        kvctl, client = Command(monkeypatch), cluster.client()
+        assert kvctl("hints", "hold").code == 0
+        assert kvctl("partition", *cluster.nodes).code == 0
+        for node in cluster.nodes:
+            client.put("bench/2a/1/0", node, w=1, blind=True, via=node)
+        assert kvctl("heal").code == 0
+        # Whichever node coordinates the delete, one replica responds too late for its quorum.
+        assert kvctl("link", "n1>n2", "--delay", "50ms").code == 0
+        assert kvctl("link", "n1>n3", "--delay", "200ms").code == 0
+
+        assert remove_keys(client, 0x2A) == 1
+        assert list(client.scan("bench/", r="all")) == []
 
 
 @pytest.mark.ci
