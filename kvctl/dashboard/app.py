@@ -7,8 +7,6 @@ application only through Textual's `App` interface.
 
 from __future__ import annotations
 
-import os
-import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
@@ -20,9 +18,7 @@ from textual.app import ComposeResult, SystemCommand
 from textual.binding import BindingType
 from textual.containers import Vertical
 from textual.dom import DOMNode
-from textual.driver import Driver
 from textual.events import Event
-from textual.filter import LineFilter
 from textual.screen import ModalScreen, Screen
 from textual.widgets import ContentSwitcher
 
@@ -40,7 +36,6 @@ from kvctl.dashboard.export import copy_rows, save_screenshot
 from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.feeds.base import Clock, Feed
 from kvctl.dashboard.feeds.recorder import FeedRecorder
-from kvctl.dashboard.guarded_app import GuardedApp
 from kvctl.dashboard.key_browser.launch import BrowserLauncher
 from kvctl.dashboard.key_opener import KeyOpener
 from kvctl.dashboard.key_queue import KeyQueue
@@ -51,32 +46,21 @@ from kvctl.dashboard.pages import PAGES, page_class
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.painter import PAINTS_PER_S, Painter
 from kvctl.dashboard.pasted_commands import run_pasted_commands
-from kvctl.dashboard.platform import IN_BROWSER
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, Palette, is_typing
 from kvctl.dashboard.shell_commands import ShellCommands
 from kvctl.dashboard.slow_motion import POLL_INTERVAL_S, SlowMotionControl
 from kvctl.dashboard.status_messages import StatusReporter
-from kvctl.dashboard.terminal_encoding import use_terminal_encoding
-from kvctl.dashboard.termination import ignore_needless_resumes, quit_on_termination
-from kvctl.dashboard.themes import (
-    css_variables,
-    has_16_colors,
-    install_themes,
-    select_theme,
-    theme_filters,
-)
+from kvctl.dashboard.terminal_app import TerminalApp
+from kvctl.dashboard.themes import select_theme
 from kvctl.dashboard.traffic.control import TrafficControl
-from kvctl.dashboard.web.launch import exit_with_server
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration, NarrationPane
 from kvctl.dashboard.widgets.prompt import PromptLine
 from kvctl.dashboard.widgets.replay_control import ReplayBar
 from kvctl.dashboard.widgets.status_bar import StatusBar
-from kvctl.dashboard.widgets.terminal_compat import AsciiFilter
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 from kvctl.engine.capabilities import Capability
-from kvctl.terminal.display import UTF8, limited_encoding
 
 if TYPE_CHECKING:
     from kvctl.dashboard.node_queries import Lookups
@@ -88,7 +72,7 @@ _PRIORITY_ACTIONS = (
 )
 
 
-class KvctlApp(GuardedApp):
+class KvctlApp(TerminalApp):
     """The interactive dashboard for one cluster.
 
     The `create_*` methods supply the collaborators that differ for a simulated cluster.
@@ -147,10 +131,7 @@ class KvctlApp(GuardedApp):
         * `cluster_option`: see `ShellCommands.cluster`. Without an engine, it is always None.
         * `narration`: text to show below the current page.
         """
-        # Textual omits color codes only if NO_COLOR is combined with ANSI colors.
-        super().__init__(ansi_color=True if "NO_COLOR" in os.environ else None)
-        ascii = ascii or limited_encoding(sys.__stderr__) is not None
-        self._adapt_to_terminal(ascii=ascii)
+        super().__init__(ascii=ascii)
         self.narration = narration
         self._paints_per_s = paints_per_s
         self._k_notice_shown = False
@@ -191,7 +172,7 @@ class KvctlApp(GuardedApp):
             engine=self._engine,
             read_only=not self.can_control_nodes,
         )
-        self.painter = self._create_painter(use_symbols=ascii or self.no_color)
+        self.painter = self._create_painter(use_symbols=self.is_ascii or self.no_color)
 
     @cached_property
     def slow_motion(self) -> SlowMotionControl:
@@ -214,12 +195,6 @@ class KvctlApp(GuardedApp):
             after_paint=self.shortcuts.withdraw_outdated_question,
             show_defect=self.show_defect,
         )
-
-    def _adapt_to_terminal(self, *, ascii: bool) -> None:
-        encoding = limited_encoding(sys.__stderr__) or UTF8
-        self._terminal_filters: list[LineFilter] = [AsciiFilter(encoding)] if ascii else []
-        install_themes(self)
-        self.set_class(ascii, "-ascii")
 
     @property
     def can_control_nodes(self) -> bool:
@@ -261,38 +236,12 @@ class KvctlApp(GuardedApp):
 
     # ------------------------------------------------------------ Textual hooks
 
-    async def run_async(self, **options: Any) -> None:
-        """Run until the user quits or the process is told to terminate."""
-        if IN_BROWSER:
-            await super().run_async(**options)
-            return
-        with quit_on_termination(self.exit), use_terminal_encoding():
-            await super().run_async(**options)
-
-    def get_driver_class(self) -> type[Driver]:
-        """Replace Textual's driver for terminals with one that follows every resize."""
-        driver = super().get_driver_class()
-        if IN_BROWSER or driver.__name__ != "LinuxDriver":
-            return driver
-        from kvctl.dashboard.terminal_size import TerminalSizeDriver  # noqa: PLC0415 - not in a browser
-
-        return TerminalSizeDriver
-
     def show_defect(self, defect: DefectError) -> None:
         """Show a bug in the status bar, or in a notification if a dialog may cover the bar."""
         if isinstance(self.screen, ModalScreen):
             self.notify(f"{defect.message}; {defect.hint}", severity="error", markup=False)
         else:
             self.status.show_error(defect)
-
-    def get_line_filters(self) -> Sequence[LineFilter]:
-        """Add the filters for the theme and the terminal, which Textual applies to all output."""
-        colors = theme_filters(is_dark=self.current_theme.dark, has_16_colors=has_16_colors(self))
-        return [*colors, *super().get_line_filters(), *self._terminal_filters]
-
-    def get_theme_variable_defaults(self) -> dict[str, str]:
-        """Define the CSS variables that Textual's own themes lack."""
-        return css_variables(self.current_theme)
 
     def get_default_screen(self) -> MainScreen:
         """Return the main screen, with its size classes already set."""
@@ -319,8 +268,6 @@ class KvctlApp(GuardedApp):
     def on_mount(self) -> None:
         """Start the keyboard, feed, paint and lookup workers."""
         self.actions.show_first_use_tip()
-        # Redraw after a suspend, because the shell's output has overwritten the screen.
-        self.app_resume_signal.subscribe(self, lambda _: self.refresh(layout=True))
         self.run_essential_worker(self._keys.run(), name="keys")
         self.run_essential_worker(self.monitor.run(), name="feed")
         if self._paints_per_s:
@@ -329,10 +276,6 @@ class KvctlApp(GuardedApp):
             self.set_interval(POLL_INTERVAL_S, self.slow_motion.poll)
         if self.starts_in_slow_motion:
             self.run_worker(self.slow_motion.start(), name="slow motion")
-        if self.is_web:
-            exit_with_server()
-        elif not (IN_BROWSER or self.is_headless):
-            ignore_needless_resumes()
         self.page.focus_main_widget()
         self.monitor.warn_if_truncated()
         self.call_after_refresh(self.paint)

@@ -31,7 +31,7 @@ _ESSENTIAL_GROUP = "essential"
 
 
 class GuardedApp(App[None]):
-    """The base class of the dashboard and the lab."""
+    """An application that reports each bug that it survives to `show_defect`."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
@@ -114,7 +114,9 @@ class GuardedApp(App[None]):
         self.run_worker(work, name=name, group=_ESSENTIAL_GROUP)
 
     def _handle_exception(self, error: Exception) -> None:
-        cause = error.error if isinstance(error, WorkerFailed) else error
+        cause: BaseException = error
+        if isinstance(error, WorkerFailed):
+            cause = error.__cause__ = error.error  # Textual does not chain the worker's traceback.
         is_survivable = (
             isinstance(error, WorkerFailed) and get_current_worker().group != _ESSENTIAL_GROUP
         )
