@@ -51,6 +51,8 @@ ECHO_SHARE = 0.25
 class BenchReport(BenchDocument, kw_only=True):
     """The results of a benchmark, with details that the JSON document omits."""
 
+    run_id: int = 0
+    """The ID in the names of the run's keys."""
     error_samples: tuple[str, ...] = ()
     """The first few errors."""
     interrupted: bool = False
@@ -215,6 +217,7 @@ def aggregate(options: WorkloadOptions, measurements: Sequence[Measurement]) -> 
         clients=len(measurements),
         echo_per_s=None,
         echo_ms=None,
+        run_id=options.run,
         error_samples=tuple(dict.fromkeys(samples))[:ERROR_SAMPLES],
         lost_example=max(part.lost_example for part in measurements),
         unreadable=sum(part.unreadable for part in measurements),

@@ -246,7 +246,7 @@ def _warn_about_rate(run: Invocation, report: BenchReport, rate: int) -> None:
 
 def _conclude(run: Invocation, report: BenchReport) -> ExitCode:
     """Return the exit code, or raise the error or interrupt that ended the run early."""
-    cleanup = run.suggest("bench", options=["--cleanup"])
+    cleanup = run.suggest("bench", options=["--cleanup", "--run-id", f"{report.run_id:x}"])
     keys_left = f"the benchmark keys are still in the store; run `{cleanup}` to delete them"
     if report.interrupted:
         run.out.note(f"interrupted; {keys_left}")

@@ -94,10 +94,10 @@ def test_lost_and_unchecked_keys_are_reported_apart_from_errors(
 def test_an_interrupted_run_prints_its_results_and_the_cleanup_command(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    report = report_with(monkeypatch, ops=7, interrupted=True)
+    report = report_with(monkeypatch, ops=7, interrupted=True, run_id=0x2A)
     outcome = kvctl("bench", "--target", "redis://store:1", "-o", "json")
     assert (outcome.code, outcome.document) == (130, report.to_json())
-    assert "`kvctl bench --cleanup --target redis://store:1" in outcome.stderr
+    assert "`kvctl bench --cleanup --run-id 2a --target redis://store:1" in outcome.stderr
 
 
 @pytest.mark.ci

@@ -167,9 +167,13 @@ def test_benchmark_reports_results_when_cleanup_fails(
     with monkeypatch.context() as patch:
         patch.setattr(runner, "remove_keys", Mock(side_effect=UnavailableError("too few.")))
         measured = kvctl("bench", "--keys", "2", "--time", "50ms", "-o", "json")
-    assert int(kvctl("bench", "--cleanup").text) == 2
     assert (measured.code, json.loads(measured.stdout)["errors"]) == (3, 0)
-    assert "kvctl bench --cleanup" in measured.stderr
+
+    # The suggested command must spare the keys of another run.
+    assert kvctl("bench", "--keys", "4", "--time", "50ms", "--keep").code == 0
+    [suggested] = re.findall(r"`kvctl (bench --cleanup.*?)`", measured.stderr)
+    assert kvctl(*suggested.split()).document == {"removed": 2}
+    assert int(kvctl("bench", "--cleanup").text) == 4
 
 
 @pytest.mark.long
