@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 import pytest
@@ -48,6 +49,8 @@ def play_story(terminal: Terminal, cluster: Cluster, look: Callable[[str], None]
     see("partition-cleared", "no links would be cut")
     terminal.click("● n2")
     terminal.click("● n3")
+    # The preview grows in a later frame, which moves the line of keys.
+    terminal.until(re.compile(r"B: n2,n3 .*\n.*enter apply").search)
     see("partition-moved", " n2,n3 ")
     terminal.click("enter apply")
     terminal.until(lambda screen: "y confirm" in screen or "partitioned the network" in screen)
