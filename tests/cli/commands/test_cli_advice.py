@@ -58,11 +58,17 @@ def test_autoscale_status_says_how_to_lift_the_cpu_limit(kvctl, shop):
 
 
 @pytest.mark.parametrize(
-    ("word", "hint"),
-    [("quit", "Ctrl-D"), ("shutdown", "put, get"), ("flushall", "put, get"), ("putt", "`put`")],
+    ("line", "hint"),
+    [
+        ("quit", "Ctrl-D"),
+        ("shutdown", "put, get"),
+        ("flushall", "put, get"),
+        ("putt", "`put`"),
+        ("put color #fff", "quote a value"),
+    ],
 )
-def test_a_batch_suggests_only_what_it_can_run(kvctl, simulated, word, hint):
-    result = kvctl("batch", stdin=f"{word}\n".encode())
+def test_a_batch_suggests_only_what_it_can_run(kvctl, simulated, line, hint):
+    result = kvctl("batch", stdin=f"{line}\n".encode())
     assert result.code == 2
     assert hint in result.stderr
     assert "--purge" not in result.stderr
