@@ -254,7 +254,7 @@ class KvctlApp(TerminalApp):
             yield WrappedText(id="page-defect")
         with Vertical(id="bottom"):
             if self.narration is not None:
-                yield NarrationPane(self.narration)
+                yield NarrationPane(self.narration, has_nodes=lambda: bool(self.view.nodes))
             yield StatusBar(hides_if_empty=self.narration is not None)
             if self.monitor.replay is not None:
                 yield ReplayBar(self.monitor.replay)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
@@ -116,12 +116,15 @@ class NarrationPane(WrappedText):
     earlier step shows only its text: nothing runs again, and the page above stays current.
     """
 
-    def __init__(self, narration: Narration) -> None:
+    def __init__(self, narration: Narration, has_nodes: Callable[[], bool]) -> None:
         super().__init__(id="story")
         self.add_class("panel")
         self._source = narration
         self._content: tuple[object, ...] = ()
+        self._has_nodes = has_nodes
         self._subject = Subject()
+        self._awaits_nodes = False
+        """Whether the subject was shown before the feed had listed any node to select."""
         self._title = ""
         self._screen_index = 0
         self._has_more = False
@@ -145,8 +148,8 @@ class NarrationPane(WrappedText):
         if content != self._content:
             self._content = content
             self._show_step(lines, hint)
-        if narration.subject != self._subject:
-            self._subject = narration.subject
+        if narration.subject != self._subject or (self._awaits_nodes and self._has_nodes()):
+            self._subject, self._awaits_nodes = narration.subject, not self._has_nodes()
             self.call_later(self.run_action, "app.show_subject")
 
     def advance(self) -> None:

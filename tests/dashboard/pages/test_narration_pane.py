@@ -138,8 +138,9 @@ def test_n_continues_the_demo_on_the_page_that_also_uses_that_key() -> None:
         ("quorums", "kvctl where $price", ("$price  n",)),
     ],
 )
+@pytest.mark.parametrize("is_feed_late", [False, True])
 def test_a_small_screen_shows_what_a_step_is_about(
-    demo: str, command: str, expected: tuple[str, ...]
+    demo: str, command: str, expected: tuple[str, ...], is_feed_late: bool
 ) -> None:
     narration, played = Narration(), load_bundled_scenario(demo)
     reporter = DashboardReporter(narration, played)
@@ -152,10 +153,14 @@ def test_a_small_screen_shows_what_a_step_is_about(
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.until(lambda: "output" in dashboard.text)
+        if is_feed_late:
+            await dashboard.until(lambda: narration.subject.page == dashboard.app.page.NAME)
+            await dashboard.observe(*observations)
         await dashboard.until(lambda: all(text in dashboard.text for text in expected))
 
     observations = single_node if played.cluster.nodes == 1 else all_up()
-    run_dashboard(scenario, *observations, narration=narration, size=(80, 24))
+    initial = () if is_feed_late else observations
+    run_dashboard(scenario, *initial, narration=narration, size=(80, 24))
 
 
 def narration_at_step_three() -> Narration:

@@ -111,7 +111,7 @@ def test_a_script_with_newlines_and_quotes_is_shown() -> None:
 def test_failure_before_the_dashboard_starts_closes_it_and_is_raised() -> None:
     class NarrationOnlyApp(App[None]):
         def compose(self) -> ComposeResult:
-            yield NarrationPane(narration)
+            yield NarrationPane(narration, has_nodes=lambda: True)
 
         def run(self, **options: Any) -> None:
             while not narration.has_failed:
