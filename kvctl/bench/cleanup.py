@@ -14,6 +14,7 @@ from __future__ import annotations
 import re
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Protocol
 
 from kvctl.bench.bulk_writes import write_all
@@ -21,12 +22,17 @@ from kvctl.bench.workload import KEY_PREFIX, PADDING, VALUE_BYTES_MIN, key_check
 from kvctl.client import Client, GetResult
 from kvctl.client.batch_protocols import BatchClient, KeyRecord
 from kvctl.client.operations import WriteOptions
-from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl.errors import ClusterUnreachableError
+from kvctl.processes.polling import poll
+from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
 
 _KEY = re.compile(
     KEY_PREFIX.encode() + rb"(?P<run>[0-9a-f]{1,8})/[1-9][0-9]*/(?P<blind>b?)(0|[1-9][0-9]*)"
 )
 _RANDOM_RUN_MIN = 0x10000
+HINT_WAIT_S_MAX = 5.0
+_POLL_INTERVAL_S = 0.1
+_STATUS_TIMEOUT_S = 1.0
 
 
 class CleanupClient(BatchClient, Protocol):
@@ -54,6 +60,8 @@ def remove_keys(
     Raise the error of the first delete that failed.
     """
     prefix = KEY_PREFIX if run is None else f"{KEY_PREFIX}{run:x}/"
+    if isinstance(client, Client):
+        _wait_for_hints(client)
     if run is None or check_values:
         records: Iterable[KeyRecord] = _benchmark_records(client.scan(prefix))
     else:
@@ -62,6 +70,19 @@ def remove_keys(
     _delete(client, [key for key in options if key not in _first_keys(key)], options)
     _delete(client, [key for key in options if key in _first_keys(key)], options)
     return len(options)
+
+
+def _wait_for_hints(client: Client) -> None:
+    """Wait briefly for pending hints, unless they are on hold or a node does not respond.
+
+    Just after a heal, a scan skips a node that is still marked down, and misses its writes.
+    """
+    with suppress(UnavailableError, ClusterUnreachableError):
+        members = client.describe().members
+        for _ in poll(HINT_WAIT_S_MAX, every_s=_POLL_INTERVAL_S):
+            statuses = [client.status(node, timeout_s=_STATUS_TIMEOUT_S) for node in members]
+            if not any(status.hints and not status.hints_held for status in statuses):
+                return
 
 
 def _delete_options(client: CleanupClient, record: KeyRecord) -> WriteOptions:

@@ -135,7 +135,8 @@ def bench(
     misses the write, which on Cassandra requires `-r all`.
 
     If the keys cannot be written at the start or deleted afterward, the exit code is that of the
-    failed request, unless a key was lost.
+    failed request, unless a key was lost. The deletes wait up to five seconds for pending hints. A
+    write that only an unreachable node holds can reappear later; --cleanup deletes it.
 
     Examples:
       kvctl bench                                    write for 10 seconds

@@ -15,6 +15,7 @@ import pytest
 from kvctl.bench.cleanup import remove_keys
 from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
+from kvctl.client import Client
 from kvctl_node.errors import FailureKind, InvalidRequestError, OverloadedError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, GetDone, PutDone
 from tests.unit.client.scripted_node import ScriptedCluster, ScriptedNode
@@ -137,6 +138,20 @@ def test_preload_and_cleanup_wait_out_backpressure(
     monkeypatch.setattr(client, "scan", lambda *_, **__: [Mock(key=b"bench/2a/1/5")])
     cluster.reject(kind)
     assert remove_keys(client, SMALL.run) == 1
+
+
+@pytest.mark.parametrize(
+    "last_status",
+    [Mock(hints=0), Mock(hints=3, hints_held=True), UnavailableError("n1 did not respond")],
+    ids=["delivered", "held", "silent"],
+)
+def test_cleanup_scans_once_no_hint_can_be_delivered(last_status: object) -> None:
+    client = Mock(spec=Client)
+    client.describe.return_value.members = ["n1"]
+    client.status.side_effect = [Mock(hints=3, hints_held=False), last_status]
+    client.scan.return_value = []
+    remove_keys(client, SMALL.run)
+    assert [name for name, *_ in client.method_calls] == ["describe", "status", "status", "scan"]
 
 
 def test_preload_gives_up_if_no_write_succeeds(
