@@ -34,7 +34,7 @@ class TerminalApp(GuardedApp):
         self.set_class(self.is_ascii, "-ascii")
 
     async def run_async(self, **options: Any) -> None:
-        """Run until the user quits or the process is told to terminate."""
+        """Run until the user quits or the process receives SIGTERM or SIGHUP."""
         if IN_BROWSER:
             await super().run_async(**options)
             return
