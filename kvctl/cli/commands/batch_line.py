@@ -169,11 +169,6 @@ def _check_arguments(command: Command, arguments: Sequence[str], given: RawValue
                 f"`{command.path} {flag}` is not available in a batch",
                 hint="run it as a separate command",
             )
-    if command.path == "put" and len(arguments) == 1:
-        raise InvalidRequestError(
-            "missing argument VALUE",
-            hint="use `put KEY VALUE`, and quote a value that starts with #",
-        )
     if command.path == "put" and arguments[1:] == ["-"] and not given.get(AFTER_OPTIONS):
         raise InvalidRequestError(
             "a line cannot read its value from standard input",

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
 
 _HINT_NO_VALUE = "use `kvctl put KEY VALUE`, or `kvctl put KEY -` to read from a file or pipe"
+_HINT_NO_VALUE_IN_BATCH = "use `put KEY VALUE`, and quote a value that starts with #"
 
 
 @command("put", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
@@ -93,7 +94,8 @@ def put(
     )
     check_mutually_exclusive(blind=blind, context=context, if_value=if_value, if_absent=if_absent)
     if value is None:
-        raise InvalidRequestError("missing argument VALUE", hint=_HINT_NO_VALUE)
+        hint = _HINT_NO_VALUE if run.batch_line is None else _HINT_NO_VALUE_IN_BATCH
+        raise InvalidRequestError("missing argument VALUE", hint=hint)
     is_empty_pipe = False
     if value == b"-" and run.batch_line is None:
         value = _read_stdin(run)
