@@ -24,6 +24,7 @@ from kvctl.client.batch_protocols import BatchClient, KeyRecord
 from kvctl.client.operations import WriteOptions
 from kvctl.errors import ClusterUnreachableError
 from kvctl.processes.polling import poll
+from kvctl.transfer.writes.bulk_delete import context_for_delete
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
 
 _KEY = re.compile(
@@ -86,13 +87,9 @@ def _wait_for_hints(client: Client) -> None:
 
 
 def _delete_options(client: CleanupClient, record: KeyRecord) -> WriteOptions:
-    """Return the options with which a delete supersedes every version that the scan has seen.
-
-    Without a context, it would miss a version that only one replica stored before an outage. Only
-    the built-in engine has contexts, and one would make a linearizable delete conditional.
-    """
-    if isinstance(client, Client) and isinstance(record, GetResult) and not record.revision:
-        return {"context": record.context}
+    """Return the options for deleting a scanned key. Only the built-in engine has contexts."""
+    if isinstance(client, Client) and isinstance(record, GetResult):
+        return {"context": context_for_delete(record)}
     return {}
 
 

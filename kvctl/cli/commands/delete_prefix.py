@@ -16,7 +16,7 @@ from kvctl.terminal.progress import Progress
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import pluralize
 from kvctl.transfer.writes.backpressure import Backpressure
-from kvctl.transfer.writes.bulk_delete import BATCH_KEYS, delete_keys
+from kvctl.transfer.writes.bulk_delete import BATCH_KEYS, context_for_delete, delete_keys
 from kvctl_node.errors import IndeterminateError, StoreError
 
 if TYPE_CHECKING:
@@ -56,9 +56,8 @@ class PrefixDeletion:
             self.error = self.error or error
 
     def _delete(self, results: Sequence[GetResult], progress: Progress) -> None:
-        # A context would make the delete of a linearizable key conditional.
         contexts = {
-            result.key: result.context if self._has_contexts and not result.revision else None
+            result.key: context_for_delete(result) if self._has_contexts else None
             for result in results
         }
         self.unknown += len(contexts)  # An interrupt leaves their outcome unknown.

@@ -21,6 +21,15 @@ BATCH_KEYS = 1000
 """The number of keys that are deleted before any failed deletes are repeated."""
 
 
+def context_for_delete(result: GetResult) -> str | None:
+    """Return the causal context with which a delete supersedes every version that a scan returned.
+
+    A scan queries all nodes, whereas a plain delete reads from a quorum that may not have those
+    versions yet. A linearizable key needs no context, and one would make its delete conditional.
+    """
+    return None if result.revision else result.context
+
+
 def delete_keys(
     client: KeyValueClient,
     contexts: Mapping[bytes, str | None],
@@ -77,11 +86,9 @@ def delete_scanned(
 ) -> int:
     """Delete the versions that a scan returned, and return the number of keys.
 
-    Each delete uses the scan's causal context, because a scan queries all nodes, whereas a plain
-    delete reads from a quorum that may not have those versions yet. A linearizable key needs none,
-    and a context would make its delete conditional. Raise the error of the first failed delete.
+    Raise the error of the first failed delete.
     """
-    contexts = [(result.key, None if result.revision else result.context) for result in results]
+    contexts = [(result.key, context_for_delete(result)) for result in results]
     first_error: StoreError | None = None
     for start in range(0, len(contexts), BATCH_KEYS):
         chunk = dict(contexts[start : start + BATCH_KEYS])
