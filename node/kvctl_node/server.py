@@ -196,6 +196,7 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
         watches = (watch, lease, prefixes, RemovalWatch(node, options.directory))
         node.timers.runtime_timers = (*watches, fault_control, transport, transport.links)
         loop = EventLoop(node, storage, transport, event_log, clock)
+        host_faults.current_turn = lambda: loop.turns
         node.add_runtime_stats = loop.add_process_stats
         if config.tracing.one_in:
             spans = SpanFile(node_dir, config.name)

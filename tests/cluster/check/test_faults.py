@@ -220,3 +220,10 @@ def test_held_hints_are_delivered_only_after_release(
     (delivered,) = documents(kvctl("handoff", "-o", "json"))
     assert delivered == {"total": 0, "queues": [], "dropped": 0, "silent": []}
     cluster.wait("converged")
+
+
+def test_a_slow_disk_delays_the_next_write(cluster: Cluster) -> None:
+    with cluster.disk("n1", delay="1ms"):
+        cluster.client().put("slow-disk", "value", w="all")
+        [fault] = cluster.faults()
+    assert fault.hits > 0

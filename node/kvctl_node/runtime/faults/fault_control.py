@@ -106,6 +106,7 @@ class FaultControl:
         faults = self._with_current_hits([*others, fault])
         self._save(faults)
         self._activate(faults, "command")
+        self._host.exempt_current_turn(fault.id)
         return FaultsAnswer((faults[-1],))
 
     def on_lift_command(self, arguments: LiftRequest, now: Instant) -> LiftedAnswer:

@@ -72,6 +72,10 @@ class HostFaults:
         self._full: list[ActiveFault] = []
         self.storage: SqliteStorageEngine | None = None
         """The storage engine whose steps are hooked. Set once the engine is open."""
+        self.current_turn: Callable[[], int] = lambda: 0
+        """A function that returns the number of the event loop's turn. Set once the loop exists."""
+        self._exempt: tuple[str, int] | None = None
+        """A fault's ID, and the turn whose commit that fault does not delay."""
 
     def register(self, admin: AdminCommands) -> None:
         """Register the `machine_fault` admin command."""
@@ -100,6 +104,13 @@ class HostFaults:
         if self.storage is not None:
             self.storage.on_step = self.on_step if self._slow or self._dies_at else None
 
+    def exempt_current_turn(self, fault_id: str) -> None:
+        """Make a fault delay commits only from the next turn on.
+
+        A turn commits before it sends, so the fault would otherwise delay its own acknowledgment.
+        """
+        self._exempt = fault_id, self.current_turn()
+
     def unskewed_ms(self) -> int:
         """Return the Unix time in milliseconds, without the injected skew."""
         return self._clock.now().wall_ms - self._clock.ahead_ms
@@ -109,9 +120,11 @@ class HostFaults:
         if point == self._dies_at:
             os.kill(os.getpid(), signal.SIGKILL)
         if self._slow and point == self._steps[0]:
-            for active in self._slow:
+            turn = self.current_turn()
+            slow = [active for active in self._slow if (active.fault.id, turn) != self._exempt]
+            for active in slow:
                 active.hits += 1
-            time.sleep(commit_delay_s(active.fault for active in self._slow))
+            time.sleep(commit_delay_s(active.fault for active in slow))
 
     def free_bytes(self) -> int:
         """Return the free disk space, or 0 during a disk-full fault. Raises `OSError`."""

@@ -6,6 +6,7 @@ import math
 import os
 import random
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -18,6 +19,7 @@ from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.protocol.admin_messages import LiftRequest, NoArguments
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin
 from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault, decode_faults, encode_faults
+from kvctl_node.runtime.faults import host_faults
 from kvctl_node.runtime.faults.fault_control import FILE_POLL_INTERVAL_S, FaultControl
 from kvctl_node.runtime.faults.host_faults import HostFaults, SystemClock
 from kvctl_node.runtime.faults.link_faults import LinkFaults
@@ -234,6 +236,21 @@ def test_host_faults_combine_and_survive_a_restart(tmp_path: Path) -> None:
     lifted = rig.control.on_lift_command(LiftRequest(""), rig.at(0)).lifted
     assert [fault.hits for fault in lifted] == [0, 0, 1, 1]
     assert (rig.clock.ahead_ms, rig.host.free_bytes()) == (0, 1000)
+
+
+def test_a_slow_disk_does_not_delay_its_own_acknowledgment(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rig, delays_s = Rig(tmp_path), []
+    monkeypatch.setattr(host_faults, "time", SimpleNamespace(sleep=delays_s.append))
+    rig.host.current_turn = lambda: len(delays_s)
+    rig.set(host_fault("f1", disk_delay_ms=2000))
+    rig.host.on_step("commit")
+    rig.set(host_fault("f2", disk_delay_ms=3000))
+    rig.host.on_step("commit")
+    rig.host.on_step("commit")
+    assert delays_s == [0, 2, 5]
+    assert [fault.hits for fault in rig.faults.reports()] == [2, 1]
 
 
 @pytest.mark.parametrize("skew_ms", [3_600_000, -3_600_000])
