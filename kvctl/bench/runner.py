@@ -127,6 +127,8 @@ def run_bench(
                 report.removed = remove_keys(client, options.run)
         except StoreError as error:
             report.failure = error
+        except KeyboardInterrupt:
+            report.interrupted = True
         return report
 
 

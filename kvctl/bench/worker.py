@@ -24,6 +24,7 @@ import msgspec
 from kvctl.bench.control import BenchControl, serving_parent
 from kvctl.bench.meter import Measurement
 from kvctl.bench.progress import RunningBench, Snapshot, merge_snapshots
+from kvctl.bench.read_back import INTERRUPTED
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client.client import DEFAULT_TIMEOUT_S, Client, connect
 from kvctl.errors import ClusterUnreachableError, ExitCode, KvctlError, exit_code_of
@@ -120,8 +121,11 @@ def run_workers(
         stack.enter_context(observe(_WorkerGroup(controls)))
         for worker, config in zip(workers, configs, strict=True):
             _send_line(worker, msgspec.json.encode(config).decode())
-        for worker in workers:
-            _read_measurement(worker)  # The first reply means that the worker is ready.
+        try:
+            for worker in workers:
+                _read_measurement(worker)  # The first reply means that the worker is ready.
+        except KeyboardInterrupt:
+            return [_interrupted_preload(config.options) for config in configs]
         for worker in workers:
             _send_line(worker, GO)
         try:
@@ -131,6 +135,13 @@ def run_workers(
             for worker in workers:
                 worker.send_signal(signal.SIGINT)
         return [_read_measurement(worker) for worker in workers]
+
+
+def _interrupted_preload(options: WorkloadOptions) -> Measurement:
+    """Return the measurement of a worker that was stopped before it began to measure."""
+    if options.verify:
+        return Measurement(interrupted=True, unchecked=options.keys, unchecked_reason=INTERRUPTED)
+    return Measurement(interrupted=True)
 
 
 @contextmanager
@@ -211,6 +222,8 @@ def _follow_parent(may_start: threading.Event) -> None:
 
 def main() -> int:
     """Read a config from stdin, and write the replies to stdout."""
+    # A supervisor may signal every process. The parent then stops the worker and reads its results.
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
     try:
         run_worker(msgspec.json.decode(sys.stdin.readline(), type=WorkerConfig))
     except StoreError as error:

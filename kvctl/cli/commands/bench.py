@@ -17,6 +17,7 @@ from kvctl.cli.options import DcOptions, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
 from kvctl.cli.registration import command
 from kvctl.cli.target_client import connect
+from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.reports import BenchInterval
@@ -110,7 +111,8 @@ def bench(
 
     Each error is `rejected` (the request had no effect), `indeterminate` (its outcome is unknown)
     or `wrong` (the value is incorrect, or staler than the quorums permit). After any error, the
-    exit code is 1. Press Ctrl-C to stop early and print the results so far.
+    exit code is 1. Ctrl-C or SIGTERM stops the run early. The command then prints the results so
+    far, and how to delete the keys.
 
     The latency of successful requests is reported as p50, p95, p99, p99.9 (`p999_ms`) and maximum.
     `write_gap_ms` is the longest time without a successful write.
@@ -166,15 +168,20 @@ def bench(
         order = _for_local_store(run, local_store, order)
     if cluster and isinstance(run.engine, SimulatedStore):
         report = run.engine.bench(order, clients=clients, baseline=yardstick, keep=keep)
-    else:
-        _announce_preload(run, options, clients)
-        printer = _IntervalPrinter(run.out)
+        return _print_report(run, report, what.rate)
+    _announce_preload(run, options, clients)
+    printer = _IntervalPrinter(run.out)
+    with interrupt_on_termination():
         report = run_bench(
             order, clients=clients, baseline=yardstick, keep=keep, on_interval=printer
         )
+        return _print_report(run, report, what.rate)
+
+
+def _print_report(run: Invocation, report: BenchReport, rate: int) -> ExitCode:
     _print_summary(run, report)
     _warn_about_data(run, report)
-    _warn_about_rate(run, report, what.rate)
+    _warn_about_rate(run, report, rate)
     return _conclude(run, report)
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import signal
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from types import FrameType
 
 from kvctl.errors import ClusterNotFoundError, ContradictionError, LockedError, Terminated
@@ -60,23 +60,33 @@ def _running_state(is_up: Callable[[], bool]) -> bool | None:
         return None
 
 
-def interrupt_on_termination(*other_signals: int) -> AbstractContextManager[None]:
-    """Return a context manager in which SIGTERM, SIGHUP and `other_signals` raise `Terminated`.
+@contextmanager
+def interrupt_on_termination(*other_signals: int) -> Iterator[None]:
+    """Make SIGTERM, SIGHUP and `other_signals` raise `Terminated` during the block.
 
     Only the first signal raises it, so that another cannot interrupt the cleanup: `timeout` signals
     both its child and its process group. A signal that is ignored, as under `nohup`, stays ignored.
+
+    The block may handle it like Ctrl-C and raise `KeyboardInterrupt` later. The caller still
+    receives `Terminated`.
     """
-    is_terminating = False
+    received: int | None = None
 
     def terminate(number: int, frame: FrameType | None) -> None:
-        nonlocal is_terminating
-        if not is_terminating:
-            is_terminating = True
+        nonlocal received
+        if received is None:
+            received = number
             raise Terminated(number)
 
     numbers = signal.SIGTERM, signal.SIGHUP, *other_signals
     handled = (number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN)
-    return _handle_signals(terminate, *handled)
+    try:
+        with _handle_signals(terminate, *handled):
+            yield
+    except KeyboardInterrupt as interrupt:
+        if received is None:
+            raise
+        raise Terminated(received) from interrupt
 
 
 def finish_cleanup(clean_up: Callable[[], object]) -> None:

@@ -165,3 +165,12 @@ def test_a_failed_preload_has_the_exit_code_of_its_write(
     monkeypatch.setattr("kvctl.bench.bulk_writes.STALL_TIMEOUT_S", 0)
     monkeypatch.setattr(MemoryStore, "write", Mock(side_effect=error("too few")))
     assert kvctl(*short_run).code == code
+
+
+def test_an_interrupted_cleanup_keeps_the_results(
+    kvctl: Command, monkeypatch: pytest.MonkeyPatch, short_run: list[str]
+) -> None:
+    monkeypatch.setattr("kvctl.bench.runner.remove_keys", Mock(side_effect=KeyboardInterrupt))
+    outcome = kvctl(*short_run, "--verify", "-o", "json")
+    assert (outcome.code, outcome.document["lost"]) == (130, 0)
+    assert "--cleanup" in outcome.stderr

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import psutil
 import pytest
 
 from kvctl.api import Cluster
@@ -27,8 +29,10 @@ def cluster() -> Iterator[Cluster]:
 
 
 @contextmanager
-def running(cluster: Cluster, options: str) -> Iterator[tuple[subprocess.Popen, BenchControl]]:
-    command = f"bench --time 10m --keys {KEYS} --verify --timeout {DEADLINE_S}s {options}"
+def running(
+    cluster: Cluster, options: str, keys: int = KEYS
+) -> Iterator[tuple[subprocess.Popen, BenchControl]]:
+    command = f"bench --time 10m --keys {keys} --verify --timeout {DEADLINE_S}s {options}"
     with (
         BenchControl() as control,
         subprocess.Popen(
@@ -92,3 +96,25 @@ def test_the_parent_can_delete_the_keys_of_a_killed_run(cluster: Cluster) -> Non
         wait_until(lambda: len(list(client.scan("bench/"))) == KEYS)
     assert remove_keys(client, control.run_id) == KEYS
     assert control.run_id is not None
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("clients", CLIENTS)
+@pytest.mark.parametrize("is_preloading", [False, True], ids=["measuring", "preloading"])
+def test_a_terminated_run_prints_its_results_and_the_cleanup_command(
+    cluster: Cluster, clients: int, is_preloading: bool, capfd: pytest.CaptureFixture[str]
+) -> None:
+    client, keys = cluster.client(), 200_000 if is_preloading else KEYS
+    with running(cluster, f"--clients {clients} -o json", keys) as (process, control):
+        if is_preloading:
+            wait_until(lambda: list(client.scan("bench/", limit=1)))
+        else:
+            wait_until(control.is_measuring)
+            for worker in psutil.Process(process.pid).children():
+                worker.terminate()
+        process.terminate()
+        summary = json.load(process.stdout)
+        assert process.wait(DEADLINE_S) == -signal.SIGTERM
+    wait_until(lambda: remove_keys(client, control.run_id) == 0)  # Writes may still be in flight.
+    assert (summary["lost"], summary["unchecked"]) == (None, keys * clients)
+    assert f"--cleanup --run-id {control.run_id:x}" in capfd.readouterr().err
