@@ -180,7 +180,12 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
         )
         resources.callback(event_log.close)
         fault_control = FaultControl(
-            faults, options.name, node_dir, host=host_faults, record=node.outbox.record
+            faults,
+            options.name,
+            node_dir,
+            host=host_faults,
+            record=node.outbox.record,
+            on_link_healed=node.parts.membership.on_link_healed,
         )
         fault_control.load()
         fault_control.register(node.admin)

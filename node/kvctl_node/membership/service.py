@@ -247,6 +247,14 @@ class MembershipService:
         for peer in self.liveness.peers:
             self.on_link(peer, now)
 
+    def on_link_healed(self, peer: str, now: Instant) -> None:
+        """Probe a peer immediately, because an injected fault on its link has been removed.
+
+        The fault may have lost earlier probes, so the timeout restarts with this one.
+        """
+        self.liveness.awaiting_since_s.pop(peer, None)
+        self.on_link(peer, now)
+
     def announce_stop(self) -> None:
         """Tell the connected peers that this node is stopping."""
         own, uuid = self.gossip.own, self._identity.storage_uuid

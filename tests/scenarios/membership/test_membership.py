@@ -119,6 +119,24 @@ def test_each_side_of_partition_needs_two_observers_to_mark_down(nodes, side):
     assert isinstance(cluster.put("n1", "k", "v", w=3), PutDone)
 
 
+@pytest.mark.parametrize("cut_s", [0.9, 1.6, 1.95, 8.3])
+def test_healed_link_is_usable_after_one_round_trip(cut_s):
+    cluster = healthy_cluster(3)
+    cluster.isolate({"n3"})
+    cluster.run_for(cut_s)
+    cluster.heal()
+    cluster.events.clear()
+    for peer in ("n1", "n2"):
+        cluster.node(peer).parts.membership.on_link_healed("n3", cluster.now)
+        cluster.node("n3").parts.membership.on_link_healed(peer, cluster.now)
+    for name in cluster.running():
+        cluster.send(name)
+    cluster.run_for(0.02)
+    assert all_up(cluster)
+    cluster.run_for(3)
+    assert "peer_unreachable" not in {kind for _, kind, _ in cluster.events}
+
+
 @pytest.mark.parametrize("paused_s", [8.0, 60.0])
 def test_resumed_node_suspects_no_peer_and_is_marked_up(paused_s):
     cluster = healthy_cluster(3)

@@ -62,16 +62,21 @@ class FaultControl:
         *,
         host: HostFaults,
         record: Callable[..., None],
+        on_link_healed: Callable[[str, Instant], None],
     ) -> None:
         """Create the manager. No fault is active until `load` is called.
 
-        The `record(kind, **fields)` callback emits an event.
+        The `record(kind, **fields)` callback emits an event. `on_link_healed` receives each peer
+        whose link has had a fault removed, and is no longer cut.
         """
         self._faults = faults
         self._host = host
         self._node = node
         self._path = home / FAULTS_FILE
         self._record = record
+        self._on_link_healed = on_link_healed
+        self._healed_ends: set[str] = set()
+        """The ends of the links whose faults have been removed since the last tick."""
         self._loaded_version: FileVersion = None
         self._next_poll_s = 0.0
         self._expiry_s = math.inf
@@ -135,7 +140,7 @@ class FaultControl:
     # ------------------------------------------------------------ timers
 
     def on_tick(self, now: Instant) -> None:
-        """Reload the file if it has changed, and remove expired faults."""
+        """Reload the file if it has changed, remove expired faults, and report healed links."""
         if now.monotonic_s >= self._next_poll_s:
             self._next_poll_s = now.monotonic_s + FILE_POLL_INTERVAL_S
             self._reload_if_changed()
@@ -145,6 +150,10 @@ class FaultControl:
             self._activate(remaining, "expired")
             self._save_if_possible()
         self._expiry_s = now.monotonic_s + (self._next_expiry_ms() - wall_ms) / 1000
+        if self._healed_ends:
+            for peer in sorted(self._healed_ends - {self._node, *self._faults.cut_peers()}):
+                self._on_link_healed(peer, now)
+            self._healed_ends.clear()
 
     def next_s(self) -> float:
         """Return the monotonic time at which the next fault expires, as of the last tick."""
@@ -229,6 +238,7 @@ class FaultControl:
         # A skew that expired while the node was down must not apply until the first tick.
         self._host.activate([each for each in active if _expiry_ms(each.fault) > wall_ms])
         for fault in removed:
+            self._healed_ends.update(*fault.node_links)
             self._record(
                 "fault_lifted", fault=fault.id, fault_kind=fault.kind, hits=fault.hits, by=by
             )

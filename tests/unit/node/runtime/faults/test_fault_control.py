@@ -41,6 +41,7 @@ class Rig:
     def __init__(self, home: Path) -> None:
         self.path = home / FAULTS_FILE
         self.events: list[tuple[str, dict[str, Any]]] = []
+        self.healed: list[str] = []
         self.faults = LinkFaults("n1", random.Random(0))
         self.clock = ManualClock()
         self.host = HostFaults(self.clock, lambda: 1000, ["commit"])
@@ -50,6 +51,7 @@ class Rig:
             home,
             host=self.host,
             record=lambda kind, **fields: self.events.append((kind, fields)),
+            on_link_healed=lambda peer, _: self.healed.append(peer),
         )
         self.control.load()
         self.now_s = 100.0
@@ -151,6 +153,21 @@ def test_fault_file_changes_apply_at_next_poll(
     rig.tick()
     assert rig.ids == []
     assert [kind for kind, _ in rig.events] == ["fault_set"] * 2 + ["fault_lifted"] * 2
+
+
+def test_link_is_reported_as_healed_once_nothing_cuts_it(tmp_path: Path) -> None:
+    rig = Rig(tmp_path)
+    rig.set({**CUT, "links": [["n1", "n2"], ["n4", "n1"], ["client", "n1"]]})
+    rig.set({**CUT, "id": "f3", "expires_ms": 5000})
+    rig.set(SLOW)
+    rig.control.on_lift_command(LiftRequest("f1"), rig.at(0))
+    rig.tick()
+    assert rig.healed == ["n4"], "f3 still cuts the link to n2"
+    rig.tick(5000)
+    assert rig.healed == ["n4", "n2"]
+    rig.path.unlink()
+    rig.tick(5000)
+    assert rig.healed == ["n4", "n2", "n3"]
 
 
 def test_corrupt_fault_file_is_moved_aside_and_ignored(tmp_path: Path) -> None:
