@@ -21,7 +21,8 @@ def test_a_scenario_sleeps(shell):
     shell(r"""
         kvctl up
         printf '%s\n' 'title = "A pause"' '[[step]]' 'sleep = "100ms"' \
-            '[[step]]' 'run = "kvctl put slept yes"' >pause.toml
+            '[[step]]' 'run = "kvctl put slept yes -o json"' \
+            '[[step.check]]' 'claim = "written"' 'value = "key"' 'equals = "slept"' >pause.toml
         kvctl -c default run pause.toml
         prints yes kvctl get slept
     """)
