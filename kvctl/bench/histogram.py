@@ -31,9 +31,9 @@ class LatencyHistogram(Counter[int]):
             total.update(histogram)
         return total
 
-    def record(self, latency_s: float) -> None:
-        """Add one sample. HOT PATH."""
-        self[floor(log(latency_s or LATENCY_S_MIN) * BUCKETS_PER_E)] += 1
+    def record(self, latency_s: float, count: int = 1) -> None:
+        """Add `count` samples. HOT PATH."""
+        self[floor(log(latency_s or LATENCY_S_MIN) * BUCKETS_PER_E)] += count
 
     def percentile_s(self, percent: float) -> float | None:
         """Return the given percentile in seconds, to within 1%, or None if there are no samples."""

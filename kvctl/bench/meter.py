@@ -10,6 +10,7 @@ import msgspec
 
 from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.progress import Phase, Snapshot
+from kvctl.bench.schedule import Schedule
 from kvctl.bench.write_times import WriteTimes
 from kvctl.client.batch_protocols import TimedRequest
 from kvctl.errors import ClusterUnreachableError
@@ -31,6 +32,7 @@ class Measurement(msgspec.Struct):
     rejected: int = 0
     indeterminate: int = 0
     wrong: int = 0
+    stale: int = 0
     seconds: float = 0.0
     histogram: dict[int, int] = {}
     """The buckets of a `LatencyHistogram`."""
@@ -66,6 +68,10 @@ class Meter:
         self.from_s = self.until_s = inf
         """The start and end of the measurement."""
         self.may_verify = True
+        self.schedule: Schedule | None = None
+        """The schedule, for as long as the client follows one."""
+        self.sent: dict[bytes, float] = {}
+        """The time at which each request in flight was sent, by key. Empty with a rate."""
         self.scheduled: dict[bytes, float] = {}
         """The scheduled time of each request in flight, by key. Empty without a rate."""
         self.answered = 0
@@ -100,6 +106,7 @@ class Meter:
             self._totals.elapsed_s = max(self._clock() - self.from_s, 0.0)
         self.measured.seconds = max(max(self.until_s, self._last_success_s) - self.from_s, 0.0)
         self.measured.histogram = dict(self._histogram)
+        self.measured.stale = self._totals.stale
 
     def snapshot(self) -> Snapshot:
         with self._lock:
@@ -107,42 +114,60 @@ class Meter:
             if totals.phase is not Phase.ENDED and (now_s := self._clock()) >= self.from_s:
                 totals.phase = Phase.MEASURING if now_s < self.until_s else Phase.DRAINING
                 totals.elapsed_s = now_s - self.from_s
+                totals.waiting_ages = dict(self._waiting_ages(now_s))
             return totals
 
-    def count_success(self, pending: TimedRequest, is_write: bool) -> None:
-        """Count a verified response. HOT PATH."""
+    def _waiting_ages(self, now_s: float) -> LatencyHistogram:
+        """Return how long each incomplete request has waited, counted as its latency would be."""
+        # The client adds requests without the lock, so iterate over copies.
+        scheduled_s = self.scheduled.copy().values()
+        groups = [(started_s, 1) for started_s in (*self.sent.copy().values(), *scheduled_s)]
+        if (schedule := self.schedule) is not None:
+            submitted = self.answered + sum(due_s >= self.from_s for due_s in scheduled_s)
+            groups += schedule.backlog(submitted, now_s)
+        ages = LatencyHistogram()
+        for started_s, count in groups:
+            ages.record(max(now_s - started_s, 0.0), count)
+        return ages
+
+    def count_success(self, pending: TimedRequest, is_write: bool, is_stale: bool = False) -> None:
+        """Count a verified response, which may be stale if the quorums permit that. HOT PATH."""
         finished_s = pending.finished_at
         if is_write and finished_s >= self._next_write_s:
             assert self.measured.write_times is not None
             self._next_write_s = self.measured.write_times.record(finished_s)
-        if self.scheduled:
-            started_s = self.scheduled.pop(pending.key)
-            if started_s < self.from_s:
-                return
-            self.answered += 1
-            self.measured.ops += 1
-            self._last_success_s = finished_s
-        elif finished_s >= self.from_s:
-            started_s = pending.started_at
-            # A response after the end adds no throughput, but its latency may reveal a stall.
-            if finished_s <= self.until_s:
+        with self._lock:  # A snapshot must find the request either waiting or counted.
+            if self.scheduled:
+                started_s = self.scheduled.pop(pending.key)
+                if started_s < self.from_s:
+                    return
+                self.answered += 1
                 self.measured.ops += 1
-        else:
-            return
-        with self._lock:
+                self._last_success_s = finished_s
+            else:
+                self.sent.pop(pending.key, None)
+                if finished_s < self.from_s:
+                    return
+                started_s = pending.started_at
+                # A response after the end adds no throughput, but its latency may reveal a stall.
+                if finished_s <= self.until_s:
+                    self.measured.ops += 1
             self._histogram.record(finished_s - started_s)
             if is_write:
                 self._totals.writes += 1
             else:
                 self._totals.reads += 1
+            if is_stale:
+                self._totals.stale += 1
 
     def count_failure(self, pending: TimedRequest, problem: StoreError | str) -> None:
         """Count a request that failed with an error, or whose wrong response is described."""
-        if self.scheduled and self.scheduled.pop(pending.key) >= self.from_s:
-            self.answered += 1
         self.count_error(problem)
-        if pending.finished_at >= self.from_s:
-            with self._lock:
+        with self._lock:
+            self.sent.pop(pending.key, None)
+            if self.scheduled and self.scheduled.pop(pending.key) >= self.from_s:
+                self.answered += 1
+            if pending.finished_at >= self.from_s:
                 _add_error(self._totals, problem)
 
     def count_error(self, problem: StoreError | str) -> None:

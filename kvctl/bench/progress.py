@@ -1,8 +1,9 @@
 """The figures of a benchmark that is still running.
 
 A client reports its totals as a `Snapshot`, and an interval is the difference between two of them.
-Each request is therefore in exactly one interval: the one in which it completed. Snapshots are
-taken by another thread, so they are on time even while the client waits for a stalled store.
+Each request is therefore counted in exactly one interval: the one in which it completed. Until
+then, it is *waiting*. Snapshots are taken by another thread, so they are on time even while the
+client waits for a stalled store.
 """
 
 from __future__ import annotations
@@ -47,6 +48,9 @@ class Snapshot(msgspec.Struct):
     wrong: int = 0
     histogram: dict[int, int] = {}
     """The buckets of a `LatencyHistogram`."""
+    stale: int = 0
+    waiting_ages: dict[int, int] = {}
+    """The ages of the requests that are waiting now, as the buckets of a `LatencyHistogram`."""
 
     def since(self, earlier: Snapshot) -> BenchInterval:
         """Return the figures of the interval between `earlier` and this snapshot."""
@@ -57,6 +61,7 @@ class Snapshot(msgspec.Struct):
         rejected = self.rejected - earlier.rejected
         indeterminate = self.indeterminate - earlier.indeterminate
         wrong = self.wrong - earlier.wrong
+        ages = LatencyHistogram(self.waiting_ages)
         return BenchInterval(
             elapsed_s=round(self.elapsed_s, 3),
             seconds=round(seconds, 3),
@@ -71,6 +76,9 @@ class Snapshot(msgspec.Struct):
             p50_ms=histogram.percentile_ms(50),
             p99_ms=histogram.percentile_ms(99),
             max_ms=histogram.percentile_ms(100),
+            stale=self.stale - earlier.stale,
+            waiting=ages.total(),
+            oldest_waiting_ms=ages.percentile_ms(100),
         )
 
 
@@ -90,6 +98,8 @@ def merge_snapshots(snapshots: Sequence[Snapshot]) -> Snapshot:
         indeterminate=sum(part.indeterminate for part in snapshots),
         wrong=sum(part.wrong for part in snapshots),
         histogram=LatencyHistogram.merged(part.histogram for part in snapshots),
+        stale=sum(part.stale for part in snapshots),
+        waiting_ages=LatencyHistogram.merged(part.waiting_ages for part in snapshots),
     )
 
 

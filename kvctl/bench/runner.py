@@ -204,6 +204,7 @@ def aggregate(options: WorkloadOptions, measurements: Sequence[Measurement]) -> 
         rejected=sum(part.rejected for part in measurements),
         indeterminate=sum(part.indeterminate for part in measurements),
         wrong=sum(part.wrong for part in measurements),
+        stale=sum(part.stale for part in measurements),
         missed=sum(part.missed for part in measurements) if options.rate else None,
         lost=lost if is_loss_known else None,
         unchecked=sum(part.unchecked for part in measurements) if options.verify else None,

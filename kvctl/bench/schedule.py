@@ -20,6 +20,7 @@ The time counts from its first chance to send after the end, so a stall does not
 """
 _WAIT_S_MAX = 0.25
 """How long a waiting client can take to notice that the measurement was stopped."""
+_BACKLOG_GROUPS_MAX = 1000
 
 
 class Schedule:
@@ -67,6 +68,17 @@ class Schedule:
             if now_s >= until_s:
                 gives_up_s = min(gives_up_s, now_s + self._catch_up_s)
             yield due_s
+
+    def backlog(self, sent: int, now_s: float) -> Iterator[tuple[float, int]]:
+        """Yield the requests that are due but unsent, given how many of `total` have been sent.
+
+        There can be millions, so they come in groups: the time at which the first request of a
+        group was due, and the size of the group.
+        """
+        due = self._next_number(min(now_s, self._until_s()))
+        size = max(1, math.ceil((due - sent) / _BACKLOG_GROUPS_MAX))
+        for number in range(sent, due, size):
+            yield self._time_s(number), min(size, due - number)
 
     def _await(
         self, time_s: float, clock: Callable[[], float], wait: Callable[[float], None]

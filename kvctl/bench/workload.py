@@ -29,9 +29,10 @@ from __future__ import annotations
 import time
 import zlib
 from collections.abc import Callable, Iterator, Sequence
-from itertools import count, cycle, takewhile
+from itertools import count, cycle
+from operator import attrgetter, itemgetter
 from random import Random
-from typing import Protocol, cast, runtime_checkable
+from typing import Protocol, TypeVar, cast, runtime_checkable
 
 import msgspec
 
@@ -59,6 +60,8 @@ SECONDS_MAX = 86_400
 INTERVAL_S_MIN = 0.1
 _SAMPLE_BATCH = 64
 """The number of keys to read that are sampled in one call, which is cheaper than one by one."""
+
+_Request = TypeVar("_Request")
 
 
 class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -166,6 +169,15 @@ def _preload_error(error: StoreError) -> StoreError:
         # The store's hint is about retrying one request, with options that a benchmark lacks.
         hint = "start the benchmark while the store accepts writes, and inject faults afterward"
     return type(error)(f"cannot preload the benchmark keys: {error.message}", hint=hint)
+
+
+def _alternate(
+    reads: Iterator[bytes], writes: Iterator[tuple[bytes, bytes]]
+) -> Iterator[tuple[bytes, bytes | None]]:
+    """Yield a read and a write in turn, as a key and a value. A read's value is None."""
+    for key in reads:
+        yield key, None
+        yield next(writes)
 
 
 class WorkloadClient:
@@ -279,20 +291,24 @@ class WorkloadClient:
             if schedule is not None:
                 # The `wait` of an external store's batch takes a timeout too.
                 times = schedule.times(self._clock, cast("Batch", batch).wait)
+                self.meter.schedule = schedule
                 self._submit_on_schedule(batch, times, reads, writes, blind=blind)
+                self.meter.schedule = None  # Any remaining requests are missed, not waiting.
             elif self._options.workload == "get":
-                batch.get_all(takewhile(self._has_time, reads), on_done=self._on_get)
+                keys = self._until_the_end(reads, bytes)
+                batch.get_all(keys, on_done=self._on_get)
             elif self._options.workload == "put":
-                pairs = takewhile(self._has_time, writes)
+                pairs = self._until_the_end(writes, itemgetter(0))
                 batch.put_all(pairs, blind=blind, on_done=self._on_put)
             elif self._options.workload == "incr":
-                for owned in takewhile(self._has_time, cycle(self._keys)):
-                    if not owned.busy:
-                        self._increment(batch, owned)
+                for owned in self._until_the_end(self._idle_keys(), attrgetter("key")):
+                    self._increment(batch, owned)
             else:
-                for key in takewhile(self._has_time, reads):
-                    batch.get(key, on_done=self._on_get)
-                    batch.put(*next(writes), blind=blind, on_done=self._on_put)
+                for key, value in self._until_the_end(_alternate(reads, writes), itemgetter(0)):
+                    if value is None:
+                        batch.get(key, on_done=self._on_get)
+                    else:
+                        batch.put(key, value, blind=blind, on_done=self._on_put)
 
     def _submit_on_schedule(
         self,
@@ -305,7 +321,7 @@ class WorkloadClient:
     ) -> None:
         """Submit each request when it is due, or as soon afterward as the batch has room."""
         workload = self._options.workload
-        idle_keys = (owned for owned in cycle(self._keys) if not owned.busy)
+        idle_keys = self._idle_keys()
         for number, due_s in enumerate(times):
             if workload == "incr":
                 owned = next(idle_keys)
@@ -348,8 +364,23 @@ class WorkloadClient:
             for key in sorted(stale.keys() - set(check.lost)):
                 self.meter.count_error(stale[key])
 
-    def _has_time(self, _: object) -> bool:
-        return self._clock() < self.meter.until_s
+    def _until_the_end(
+        self, requests: Iterator[_Request], key_of: Callable[[_Request], bytes]
+    ) -> Iterator[_Request]:
+        """Yield requests while the measurement lasts, and record when each was sent. HOT PATH.
+
+        The caller must submit a request before it takes the next one. Submitting can block until a
+        slot is free, and the request's latency counts from then.
+        """
+        meter, clock = self.meter, self._clock
+        now_s = clock()
+        while now_s < meter.until_s:
+            request = next(requests)
+            yield request
+            meter.sent[key_of(request)] = now_s = clock()
+
+    def _idle_keys(self) -> Iterator[_OwnedKey]:
+        return (owned for owned in cycle(self._keys) if not owned.busy)
 
     def _reads(self) -> Iterator[bytes]:
         """Yield random idle keys, and mark each as busy."""
@@ -397,7 +428,7 @@ class WorkloadClient:
         must_be_fresh = self._freshness.is_guaranteed(reply.degraded) and not owned.may_lag
         total = int(reply.result)
         if (owned.acked if must_be_fresh else 1) <= total <= owned.sent:
-            self.meter.count_success(pending, is_write=True)
+            self.meter.count_success(pending, is_write=True, is_stale=total < owned.acked)
         else:
             self.meter.count_failure(
                 pending,
@@ -429,7 +460,7 @@ class WorkloadClient:
         if problem := problem or self._verify_freshness(owned, reply):
             self.meter.count_failure(pending, problem)
         else:
-            self.meter.count_success(pending, is_write=False)
+            self.meter.count_success(pending, is_write=False, is_stale=owned.newest < owned.acked)
 
     def _verify_content(self, owned: _OwnedKey, reply: GetDone, pending: TimedRequest) -> str:
         """Return an error message if a get returned what the run has not written, or else ""."""

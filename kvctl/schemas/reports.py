@@ -36,6 +36,13 @@ class BenchInterval(Document, kw_only=True):
     """Latency percentile in milliseconds, or null if no operation succeeded."""
     max_ms: float | None
     """The highest latency in milliseconds, or null if no operation succeeded."""
+    stale: int = 0
+    """Number of successful operations that missed an acknowledged write, as the quorums permit."""
+    waiting: int = 0
+    """Number of requests in flight at the end of the interval. With `--rate`, it includes those
+    that were due but not yet sent."""
+    oldest_waiting_ms: float | None = None
+    """Age of the oldest of those requests in milliseconds, or null if there was none."""
 
 
 class BenchDocument(Document, kw_only=True):
@@ -52,6 +59,8 @@ class BenchDocument(Document, kw_only=True):
     """Number of requests whose outcome is unknown."""
     wrong: int = 0
     """Number of responses that were incorrect, or staler than the quorums permit."""
+    stale: int = 0
+    """Number of successful operations that missed an acknowledged write, as the quorums permit."""
     missed: int | None = None
     """Number of scheduled requests that were never sent, or that Ctrl-C abandoned. Null without
     `--rate`."""

@@ -8,7 +8,7 @@ from msgspec import Struct
 from msgspec.structs import asdict
 
 from kvctl.bench.cleanup import parse_run_id, remove_keys
-from kvctl.bench.interval_table import HEADER, format_interval
+from kvctl.bench.interval_table import HEADER, format_interval, interval_remarks
 from kvctl.bench.runner import BenchReport, LocalStore, SimulatedStore, run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
@@ -81,6 +81,9 @@ class _IntervalPrinter:
         if self._out.format is not OutputFormat.JSON:
             is_plain = self._out.format is OutputFormat.PLAIN
             self._out.item(interval, format_interval(interval, plain=is_plain))
+            if is_plain:  # Scripts rely on the rows, so the remarks go to standard error.
+                for remark in interval_remarks(interval):
+                    self._out.note(remark)
 
 
 @command("bench", needs=Capability.BENCH, unless="target", ignore_broken_pipe=True)
@@ -118,9 +121,9 @@ def bench(
     `write_gap_ms` is the longest time without a successful write.
 
     With --interval, a row shows the requests that completed in each interval after the warm-up. A
-    request counts once, however many nodes the client tried. `-o jsonl` streams the rows before the
-    summary, and `-o json` lists them in it. The run continues even if a reader such as `head`
-    exits.
+    request counts once, however many nodes the client tried. During a stall, the row also reports
+    the requests that are still waiting. `-o jsonl` streams the rows before the summary, and
+    `-o json` lists them in it. The run continues even if a reader such as `head` exits.
 
     By default, each client keeps a fixed number of requests in flight. With --rate, requests follow
     a fixed schedule, and latency is measured from each request's scheduled time. Requests that a
@@ -225,6 +228,8 @@ def _announce_preload(run: Invocation, options: WorkloadOptions, clients: int) -
 def _warn_about_data(run: Invocation, report: BenchReport) -> None:
     for sample in report.error_samples:
         run.out.warn(sample)
+    if report.wrong:  # Failed requests may have taken all the samples.
+        run.out.warn(pluralize(report.wrong, "wrong response"))
     if report.lost:
         run.out.warn(
             f"{pluralize(report.lost, 'key')} lost, including {report.lost_example}: no replica "

@@ -10,8 +10,10 @@ from typing import Any
 
 import pytest
 
+from kvctl.bench.progress import Snapshot
 from kvctl.bench.runner import BenchReport, aggregate
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
+from kvctl.schemas.reports import BenchInterval
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.driver import Driver
 
@@ -25,6 +27,7 @@ class Bench:
 
     def __init__(self, cluster: SimulatedCluster, driver: Driver) -> None:
         self.cluster, self.driver = cluster, driver
+        self.rows: list[BenchInterval] = []
 
     def after(self, seconds: float, action: Callable[..., object], *arguments: object) -> None:
         self.driver.clock.after(seconds, partial(action, *arguments))
@@ -41,6 +44,9 @@ class Bench:
         client = self.driver.client("vandal")
         for record in list(client.scan(r="all")):
             client.delete(record.key, context=record.context, w="all")
+
+    def add_row(self) -> None:
+        self.rows.append(self.workload.meter.snapshot().since(Snapshot()))
 
     def stop(self) -> None:
         self.workload.meter.stop()
@@ -89,6 +95,24 @@ def test_a_stall_across_the_end_counts_without_a_rate(start: Start) -> None:
     bench.after(0.05, bench.cluster.pause, "n1")
     bench.after(3, bench.cluster.resume, "n1")
     assert bench.run(timeout_s=30, rate=0, seconds=0.1, warm_up_s=0).p99_ms > 2500
+
+
+@pytest.mark.parametrize(("rate", "in_flight", "waiting"), [(10, 1, 30), (10, 10, 30), (0, 4, 4)])
+@pytest.mark.parametrize("workload", ["put", "get", "mixed", "incr"])
+def test_a_row_reports_the_requests_that_a_stall_holds_up(
+    start: Start, workload: str, rate: int, in_flight: int, waiting: int
+) -> None:
+    bench = start(1)
+    bench.after(0.05, bench.cluster.pause, "n1")
+    bench.after(3.05, bench.add_row)
+    bench.after(3.06, bench.stop)
+    bench.after(3.07, bench.cluster.resume, "n1")
+    report = bench.run(timeout_s=30, workload=workload, rate=rate, in_flight=in_flight, warm_up_s=0)
+    bench.add_row()
+    stalled, last = bench.rows
+    assert stalled.waiting == waiting
+    assert stalled.oldest_waiting_ms == pytest.approx(3000, abs=130)
+    assert (last.waiting, last.oldest_waiting_ms, report.stale) == (0, None, 0)
 
 
 def test_requests_that_a_client_cannot_catch_up_on_are_missed(start: Start) -> None:
@@ -241,6 +265,7 @@ def test_stale_responses_are_permitted_after_the_quorums_are_lowered(
     report = bench.run(workload=workload)
     assert report.ops > 70
     assert report.wrong == 0, report.error_samples
+    assert 0 < report.stale == bench.workload.meter.snapshot().stale < report.ops
 
 
 @pytest.mark.parametrize(("rate", "seconds"), [(10, 3), (0.001, 3), (0, 0.2)])

@@ -9,8 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kvctl.bench.interval_table import format_interval
 from kvctl.bench.meter import Meter
 from kvctl.bench.progress import Phase, Snapshot, intervals, merge_snapshots, reporting_intervals
+from kvctl.bench.schedule import Schedule
 from kvctl.bench.write_times import WriteTimes, longest_gap_ms
 from kvctl.errors import OutputError
 from kvctl.schemas.reports import BenchInterval
@@ -63,6 +65,28 @@ def test_rows_continue_during_a_stall_across_the_end() -> None:
 def test_several_clients_are_measuring_only_while_all_of_them_are(other: Phase) -> None:
     phase = merge_snapshots([Snapshot(Phase.MEASURING), Snapshot(other)]).phase
     assert phase is (Phase.DRAINING if other is Phase.ENDED else other)
+
+
+def test_the_backlogs_of_several_clients_add_up_however_long_they_are() -> None:
+    snapshots = []
+    for seconds in (2, 500):
+        meter = Meter(iter((0.0, seconds)).__next__)
+        meter.start(warm_up_s=0, seconds=1000)
+        meter.schedule = Schedule(1_000_000, 0, lambda: 1000, phase=0.5)
+        snapshots.append(meter.snapshot())
+    row = merge_snapshots(snapshots).since(Snapshot())
+    assert (row.waiting, row.oldest_waiting_ms) == (502_000_000, pytest.approx(500_000, 0.01))
+
+
+@pytest.mark.parametrize(("age_s", "lines"), [(0.01, 1), (0.7, 1), (3, 2)])
+def test_a_row_mentions_waiting_requests_only_if_its_latencies_hide_them(
+    age_s: float, lines: int
+) -> None:
+    meter = Meter(iter((0.0, 10.0)).__next__)
+    meter.start(warm_up_s=0, seconds=60)
+    meter.count_success(Mock(started_at=1, finished_at=1.8), is_write=False)
+    meter.sent[b"key"] = 10 - age_s
+    assert len(format_interval(meter.snapshot().since(Snapshot())).splitlines()) == lines
 
 
 def test_a_row_that_cannot_be_printed_fails_the_run() -> None:
