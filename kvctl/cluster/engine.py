@@ -324,7 +324,9 @@ class BuiltinEngine(Engine):
         from kvctl.cluster.lifecycle.nodes import resume_nodes
 
         with self._lock() as state:
-            return resume_nodes(state, nodes)
+            resumed = resume_nodes(state, nodes)
+        self._network().wait_for_links(resumed)
+        return resumed
 
     def wipe(self, *nodes: str, wait: bool = True, force: bool = False) -> tuple[str, ...]:
         from kvctl.cluster.lifecycle.nodes import wipe_nodes

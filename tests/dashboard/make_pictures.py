@@ -69,7 +69,6 @@ def create_siblings(cluster: kvctl.Cluster) -> None:
             client.put("color", color, via=via)
             client.put("cart:7", cart, via=via)
     cluster.heal()
-    cluster.wait("ready")
 
 
 def send_requests(cluster: kvctl.Cluster, keys: range) -> None:

@@ -327,7 +327,9 @@ class LocalCassandraEngine(CassandraEngine):
 
     def resume(self, *nodes: str) -> tuple[str, ...]:
         with self._lock() as cluster:
-            return set_paused(cluster, nodes, paused=False)
+            resumed = set_paused(cluster, nodes, paused=False)
+        ProxiedNetwork(cluster).wait_for_links(resumed)
+        return resumed
 
     def wipe(self, *nodes: str, wait: bool = True, force: bool = False) -> tuple[str, ...]:
         with self._lock() as cluster:

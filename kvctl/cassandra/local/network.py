@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 
 from msgspec.structs import replace
@@ -13,10 +13,11 @@ from kvctl.cassandra.local.cluster_directory import (
     read_document,
     write_document,
 )
-from kvctl.cassandra.local.node_log import is_serving, last_lines
+from kvctl.cassandra.local.node_log import is_serving, last_lines, peer_verdicts
 from kvctl.cassandra.local.processes import (
     PROXY,
     Launch,
+    active_nodes,
     python_command,
     reject_elsewhere,
     spawn,
@@ -35,6 +36,9 @@ from kvctl_node.protocol.link_fault import CLIENT, FAULTS_MAX, LinkFault
 from kvctl_node.runtime.faults.shared_counts import SharedCounts
 
 _APPLY_TIMEOUT_S = 60.0
+_LINK_TIMEOUT_S = 20.0
+"""The longest that `heal` and `resume` wait for the nodes to mark each other up."""
+_LINK_POLL_INTERVAL_S = 0.1
 _SUPPORTED_OPTIONS = ("drop", "delay_ms", "jitter_ms", "reset", "for_s")
 """The fields of `FaultOptions` that the proxy implements."""
 _COUNTED_OPTIONS = (*_SUPPORTED_OPTIONS, "first", "loss")
@@ -148,7 +152,10 @@ class ProxiedNetwork:
         )
 
     def heal(self, fault_id: str = "") -> Healed:
-        """Remove one fault, or all faults. Raises `InvalidRequestError` for an unknown ID."""
+        """Remove one fault, or all faults, and wait for their links.
+
+        Raises `InvalidRequestError` for an unknown ID.
+        """
         with self._edit() as plan:
             active = self.faults()
             if fault_id and fault_id not in plan.selectors:
@@ -161,7 +168,35 @@ class ProxiedNetwork:
             plan.faults = [fault for fault in plan.faults if fault.id not in healed]
             for key in healed:
                 del plan.selectors[key]
-        return Healed([fault for fault in active if fault.id in healed], ())
+        removed = [fault for fault in active if fault.id in healed]
+        self.wait_for_links({end for fault in removed for link in fault.node_links for end in link})
+        return Healed(removed, ())
+
+    def wait_for_links(self, nodes: Collection[str]) -> None:
+        """Wait until `nodes` and their running peers see each other as up, and warn on timeout."""
+        if not nodes:
+            return
+        for _ in poll(_LINK_TIMEOUT_S, every_s=_LINK_POLL_INTERVAL_S):
+            if (missing := self.unusable_link(nodes)) is None:
+                return
+        self._cluster.caller.warn(f"stopped waiting after {_LINK_TIMEOUT_S:g}s: {missing}")
+
+    def unusable_link(self, nodes: Collection[str]) -> str | None:
+        """Describe a link of `nodes` on which a running peer is marked down, or return None.
+
+        Links that a fault cuts are ignored.
+        """
+        cluster = self._cluster
+        running = set(active_nodes(cluster.directory)) & set(cluster.config.names)
+        serving = sorted(name for name in running if is_serving(cluster, name))
+        cut = {link for fault in self.faults() if fault.cuts for link in fault.links}
+        for observer in serving:
+            for peer, is_up in peer_verdicts(cluster, observer).items():
+                is_relevant = peer in serving and (observer in nodes or peer in nodes)
+                is_cut = (observer, peer) in cut or (peer, observer) in cut
+                if is_relevant and not is_up and not is_cut:
+                    return f"{observer} does not see {peer} as up"
+        return None
 
     def reset(self) -> None:
         """Remove all faults, and leave no delayed data in the proxy."""

@@ -13,7 +13,6 @@ from kvctl.cassandra.local.node_log import (
     failure_lines,
     is_serving,
     larger_heap_command,
-    peer_verdicts,
 )
 from kvctl.cassandra.local.processes import active_nodes
 from kvctl.errors import NodeStartError, WaitTimeoutError
@@ -87,15 +86,7 @@ def unready_reason(cluster: LocalCluster, names: Collection[str]) -> str | None:
     for name in names:
         if not (is_serving(cluster, name) and _accepts(cluster.config.node(name).client_port)):
             return f"{name} is not accepting clients"
-    running = set(active_nodes(cluster.directory)) & set(cluster.config.names)
-    serving = sorted(name for name in running if is_serving(cluster, name))
-    cut = {link for fault in ProxiedNetwork(cluster).faults() if fault.cuts for link in fault.links}
-    for observer in serving:
-        for peer, is_up in peer_verdicts(cluster, observer).items():
-            is_relevant = peer in serving and (observer in names or peer in names)
-            if is_relevant and not is_up and cut.isdisjoint({(observer, peer), (peer, observer)}):
-                return f"{observer} does not see {peer} as up"
-    return None
+    return ProxiedNetwork(cluster).unusable_link(names)
 
 
 def startup_error(cluster: LocalCluster, name: str, problem: str) -> NodeStartError:

@@ -151,6 +151,8 @@ def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: Fo
 def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None:
     """Resume paused nodes (SIGCONT).
 
+    Like `kvctl heal`, this waits until the nodes and their running peers can reach each other.
+
     Examples:
       kvctl resume n2
     """

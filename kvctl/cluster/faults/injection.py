@@ -16,7 +16,7 @@ nodes that join data center b later, and they receive the fault before they star
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -24,6 +24,7 @@ from msgspec.structs import replace
 
 from kvctl.cluster.faults.clock_recovery import wait_for_clocks
 from kvctl.cluster.faults.gateway_faults import GatewayFaults
+from kvctl.cluster.faults.link_recovery import disconnected_nodes, recovering_links, wait_for_links
 from kvctl.cluster.monitoring.admin_client import (
     RESPONSE_TIMEOUT_S,
     AdminClient,
@@ -56,6 +57,7 @@ from kvctl_node.protocol.admin_messages import (
 from kvctl_node.protocol.host_fault import MACHINE_FAULT, MachineFault
 from kvctl_node.protocol.link_fault import (
     CLIENT,
+    Link,
     LinkFault,
     commit_delay_s,
     decode_faults,
@@ -68,6 +70,8 @@ from kvctl_node.storage.disk import durable_file
 
 _CLOCK_ROUNDS_MIN = 10
 """The gossip rounds that `heal` waits for the cluster time. Large clusters get one per node."""
+_LINK_TIMEOUT_S = 5.0
+"""The longest that `heal` and `resume` wait for the links."""
 
 
 class Network:
@@ -155,20 +159,48 @@ class Network:
     def heal(self, fault_id: str = "") -> Healed:
         """Heal one fault, or all faults, immediately on every responsive or stopped node.
 
-        Raises `InvalidRequestError` for an unknown ID, and `HomeError`.
+        Then wait for the healed links to work. Raises `InvalidRequestError` for an unknown ID, and
+        `HomeError`.
         """
         with self._lock() as config:
             if fault_id:
                 self._check_known(config, fault_id)
             healed = self._heal(config, str(fault_id))  # convert an `Injected` to a plain ID
-        self._wait_if_clock_healed(config, healed)
+        self._wait_for_recovery(config, healed)
         return healed
 
     def _heal_if_active(self, fault_id: str) -> None:
         with suppress(ClusterNotFoundError):
             with self._lock() as config:
                 healed = self._heal(config, fault_id)
-            self._wait_if_clock_healed(config, healed)
+            self._wait_for_recovery(config, healed)
+
+    def _wait_for_recovery(self, config: ClusterConfig, healed: Healed) -> None:
+        self.wait_for_links(disconnected_nodes(healed), ignoring=healed.later)
+        self._wait_if_clock_healed(config, healed)
+
+    def wait_for_links(self, nodes: Collection[str], *, ignoring: Collection[str] = ()) -> None:
+        """Wait until the links between `nodes` and their running peers work, and warn on timeout.
+
+        Links that an active fault breaks are not awaited, nor are those of the nodes in `ignoring`.
+        """
+        if not nodes:
+            return
+        config = self._directory.load()
+
+        def awaited() -> list[Link]:
+            return recovering_links(
+                nodes,
+                [name for name in self._running(config) if name not in ignoring],
+                self.persisted_faults(),
+                probe_timeout_ms=config.timing.link_dead_after_ms,
+            )
+
+        if not awaited():  # A cluster that has never started has no keys to connect with.
+            return
+        with AdminClient(self._directory, config) as admin:
+            if missing := wait_for_links(admin, awaited, timeout_s=_LINK_TIMEOUT_S):
+                self._caller.warn(f"stopped waiting after {_LINK_TIMEOUT_S:g}s: {missing}")
 
     def _wait_if_clock_healed(self, config: ClusterConfig, healed: Healed) -> None:
         """Wait for the cluster time, unless another fault or an outage may keep it wrong."""
@@ -310,9 +342,7 @@ class Network:
         arguments: Mapping[str, Arguments],
     ) -> dict[str, Response]:
         """Send a command to the named nodes that have a process and are not paused."""
-        visible = locate_processes(self._directory, self._run, config.names)
-        reachable = {*running_nodes(visible), *nodes_elsewhere(self._directory, visible)}
-        running = [name for name in arguments if name in reachable]
+        running = [name for name in self._running(config) if name in arguments]
         if not running:
             return {}
         # A slow disk stalls its node in each turn: the current one, the one that authenticates the
@@ -320,6 +350,12 @@ class Network:
         stall_s = 3 * max(commit_delay_s(self.persisted_faults(name)) for name in running)
         with AdminClient(self._directory, config, timeout_s=RESPONSE_TIMEOUT_S + stall_s) as nodes:
             return nodes.query({name: arguments[name] for name in running}, command)
+
+    def _running(self, config: ClusterConfig) -> list[str]:
+        """Return the nodes that have a process and are not paused."""
+        visible = locate_processes(self._directory, self._run, config.names)
+        running = {*running_nodes(visible), *nodes_elsewhere(self._directory, visible)}
+        return [name for name in config.names if name in running]
 
     def _faults_on_disk(self, names: Sequence[str]) -> list[LinkFault]:
         return [fault for name in names for fault in _read_faults(self._faults_path(name))]

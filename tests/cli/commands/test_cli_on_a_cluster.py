@@ -110,7 +110,6 @@ def test_dry_run_treats_total_packet_loss_as_a_cut_link(kvctl: Command) -> None:
         kvctl("link", "n2<>n3", effect)
         predictions.append(kvctl("isolate", "n1", "--dry-run", "-o", "json").document["sides"])
         kvctl("heal")
-    kvctl("wait", "ready")
     assert len(predictions[0]) == 3
     assert predictions[1] == predictions[0]
 

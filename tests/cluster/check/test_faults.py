@@ -59,7 +59,6 @@ def kvctl(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Command:
 def healed_afterwards(cluster: Cluster) -> Iterator[None]:
     yield
     cluster.heal()
-    cluster.wait("ready")
 
 
 def transport_field(cluster: Cluster, node: str, field: str) -> Any:
@@ -102,6 +101,15 @@ def test_fault_survives_a_restart_and_does_not_block_startup(
     assert are_partitioned(cluster.client(), ("n3",), ("n1", "n2"))
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("fault", ["isolate", "pause"])
+def test_every_link_works_when_the_block_ends(cluster: Cluster, client: Client, fault: str) -> None:
+    with getattr(cluster, fault)("n3"):
+        cluster.wait("seen n3=down")
+    for via in cluster.nodes:
+        client.put(f"after {fault} via {via}", "v", w="all", via=via)
+
+
 def test_timed_fault_expires_without_a_kvctl_process(
     cluster: Cluster, client: Client, kvctl: Command
 ) -> None:
@@ -128,13 +136,13 @@ def test_faults_are_applied_and_healed_on_dead_and_paused_nodes(
     assert (injected.told, set(injected.later)) == ((), {"n2", "n3"})
     assert [fault.links for fault in cluster.faults()] == [(("n2", "n3"),)]
     cluster.resume("n3")
-    wait_until(lambda: transport_field(cluster, "n3", "cut_peers") == ("n2",))
+    assert transport_field(cluster, "n3", "cut_peers") == ("n2",)
     cluster.start("n2")
     assert transport_field(cluster, "n2", "cut_peers") == ("n3",)
     cluster.pause("n3")
     assert [fault.id for fault in cluster.heal(injected)] == [injected]
     cluster.resume("n3")
-    wait_until(lambda: transport_field(cluster, "n3", "faults") == ())
+    assert transport_field(cluster, "n3", "faults") == ()
     assert transport_field(cluster, "n2", "faults") == ()
 
 

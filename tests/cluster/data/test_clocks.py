@@ -45,7 +45,6 @@ def test_client_with_a_frozen_clock_works_and_still_times_out(
     finally:
         monkeypatch.undo()
         three_nodes.resume("n1", "n2", "n3")
-        three_nodes.wait("ready")
 
 
 def test_strict_put_without_quorum_fails_definitely_once_failures_are_detected(

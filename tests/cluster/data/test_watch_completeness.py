@@ -147,7 +147,6 @@ def test_every_acknowledged_write_has_a_line_despite_faults(cluster, tmp_path, s
         lambda: cluster.start(killed),
         lambda: cluster.partition([isolated], [killed, other]),
         cluster.heal,
-        lambda: cluster.wait("ready"),
         cluster.add_node,
         lambda: workload.load("after"),
     ]

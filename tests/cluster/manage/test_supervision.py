@@ -132,7 +132,6 @@ def test_quorum_check_fails_when_requests_would(
         outcome = kvctl("status", "--check-quorum", "-q", "--timeout", "30s")
     finally:
         three_nodes.heal()
-        three_nodes.wait("ready")
     assert outcome.code == (1 if missing else 0)
     assert outcome.stderr.splitlines() == [
         f"warning: no {kind} quorum in 100% of the token ranges" for kind in missing

@@ -43,7 +43,6 @@ def test_shared_keys_keep_their_siblings_until_resolved_and_are_deleted_at_the_e
             run.route(SIDES)
             wait_until(lambda: not any(tally.shared_keys_due for tally in run.tallies.values()))
             cluster.heal()
-            cluster.wait("ready")
             send_without_a_partition()
             both = {b"written on side A", b"written on side B"}
             expected = {f"{run.prefix}s{number}".encode(): both for number in range(3)}

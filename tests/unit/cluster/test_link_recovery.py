@@ -1,0 +1,89 @@
+"""Tests for the links that `heal` and `resume` wait for."""
+
+from __future__ import annotations
+
+from typing import Any
+from unittest.mock import MagicMock
+
+import msgspec
+import pytest
+
+from kvctl.cluster.faults.link_recovery import (
+    check_links,
+    disconnected_nodes,
+    recovering_links,
+    wait_for_links,
+)
+from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.protocol.status import NodeSnapshot
+
+LINKS = [("n1", "n2"), ("n2", "n1")]
+
+
+def fault(*links: str, **effect: Any) -> LinkFault:
+    pairs = [link.split(">") for link in links]
+    return msgspec.convert({"id": "f1", "kind": "link", "links": pairs, **effect}, LinkFault)
+
+
+def snapshots(view_of_n2: dict[str, Any] | None, **n2: Any) -> dict[str, NodeSnapshot]:
+    fields = {
+        "n1": {"peers": {} if view_of_n2 is None else {"n2": view_of_n2}},
+        "n2": {"peers": {"n1": {"reachable": True}}, **n2},
+    }
+    return msgspec.convert(fields, dict[str, NodeSnapshot])
+
+
+def test_only_node_links_and_slow_disks_disconnect_nodes() -> None:
+    faults = [
+        fault("n1>n2", "client>n3", drop=True),
+        fault(nodes=["n4"], disk_delay_ms=2000),
+        fault(nodes=["n5"], disk_full=True),
+    ]
+    assert disconnected_nodes(faults) == {"n1", "n2", "n4"}
+
+
+@pytest.mark.parametrize(
+    ("remaining", "is_awaited"),
+    [
+        ([], True),
+        ([fault("n2>n1", drop=True)], False),
+        ([fault("n1>n2", loss=0.5, messages="ping")], False),
+        ([fault("n1>n2", loss=1.0, messages="put")], True),
+        ([fault("n1>n2", delay_ms=600)], True),
+        ([fault("n1>n2", "n2>n1", delay_ms=600)], False),
+        ([fault("n1>n2", delay_ms=600), fault(nodes=["n2"], disk_delay_ms=600)], False),
+    ],
+)
+def test_link_is_awaited_unless_a_fault_breaks_its_probes(
+    remaining: list[LinkFault], is_awaited: bool
+) -> None:
+    links = recovering_links(["n1", "dead"], ["n1", "n2", "n3"], remaining, probe_timeout_ms=1000)
+    assert set(links) == {("n1", "n3"), ("n3", "n1"), *(LINKS if is_awaited else ())}
+
+
+@pytest.mark.parametrize(
+    ("nodes", "reason"),
+    [
+        (snapshots({"reachable": True, "unanswered_ms": 40}), ""),
+        (snapshots({"reachable": True, "unanswered_ms": 900}), "n1 cannot reach n2"),
+        (snapshots({"reachable": False}), "n1 cannot reach n2"),
+        (snapshots({"reachable": False}, blocked="force-removal"), ""),
+        (snapshots(None), ""),
+        ({"n1": NodeSnapshot()}, "n2 is not responding"),
+    ],
+    ids=["new probe", "lost probe", "unreachable", "blocked", "not a member", "silent"],
+)
+def test_check_links(nodes: dict[str, NodeSnapshot], reason: str) -> None:
+    assert check_links(nodes, LINKS, waited_ms=50) == reason
+
+
+def test_wait_ends_when_the_links_work_or_are_no_longer_awaited() -> None:
+    nodes = MagicMock(names=("n1", "n2"))
+    query = nodes.connections.query_status
+    query.side_effect = [snapshots({"reachable": works}) for works in (False, True)]
+    assert wait_for_links(nodes, lambda: LINKS, timeout_s=60) == ""
+    assert query.call_count == 2
+
+    query.side_effect, query.return_value = None, snapshots({"reachable": False})
+    assert wait_for_links(nodes, iter([LINKS, []]).__next__, timeout_s=60) == ""
+    assert wait_for_links(nodes, lambda: LINKS, timeout_s=0) == "n1 cannot reach n2"
