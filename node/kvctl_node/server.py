@@ -146,6 +146,24 @@ def _load_config(options: argparse.Namespace) -> ClusterConfig:
     return config
 
 
+def _control_faults(
+    node: Node, node_dir: Path, faults: LinkFaults, host_faults: HostFaults
+) -> FaultControl:
+    """Activate the node's saved faults, and register the commands that change them."""
+    fault_control = FaultControl(
+        faults,
+        node.identity.name,
+        node_dir,
+        host=host_faults,
+        record=node.outbox.record,
+        on_link_healed=node.parts.membership.on_link_healed,
+    )
+    fault_control.load()
+    fault_control.register(node.admin)
+    host_faults.register(node.admin)
+    return fault_control
+
+
 def _serve(options: argparse.Namespace) -> NodeIdentity | None:
     """Open the node's resources, run the event loop, and close them in reverse order.
 
@@ -179,17 +197,7 @@ def _serve(options: argparse.Namespace) -> NodeIdentity | None:
             node_dir, node=identity.name, generation=identity.generation, publish=transport.publish
         )
         resources.callback(event_log.close)
-        fault_control = FaultControl(
-            faults,
-            options.name,
-            node_dir,
-            host=host_faults,
-            record=node.outbox.record,
-            on_link_healed=node.parts.membership.on_link_healed,
-        )
-        fault_control.load()
-        fault_control.register(node.admin)
-        host_faults.register(node.admin)
+        fault_control = _control_faults(node, node_dir, faults, host_faults)
         StorageCommands(storage).register(node.admin)
         resources.callback(fault_control.close)
         transport.links.use_addresses(node.parts.addresses)
