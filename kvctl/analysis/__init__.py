@@ -21,7 +21,8 @@
 * `happened_before`: the causal order of events.
 * `event_format`: groups of related events, and sentences that describe them.
 * `interventions`: the faults and recoveries that were injected.
-* `failure_periods`: when requests failed, how many, and why.
+* `failure_periods`: groups reports of failures into periods. `incidents` says what each period
+  cost the clients, as far as that is known.
 * `diagrams`: space-time and sequence diagrams.
 
 Nothing here reads a clock or draws on a terminal. Logic that only the dashboard needs is in

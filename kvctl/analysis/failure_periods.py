@@ -1,9 +1,12 @@
-"""The periods in which requests failed, from the nodes' `requests_failed` events."""
+"""The grouping of reports into periods, and the periods of the nodes' `requests_failed` events."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import reduce
+from operator import add
+from typing import NamedTuple, TypeVar
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -16,6 +19,45 @@ from kvctl_node.protocol.events import NodeEvent
 FAILURE_KIND = "requests_failed"
 PERIOD_GAP_MAX_MS = 3000
 """The longest pause between the failures of one period. Requests that time out fail in bursts."""
+BACKLOG_MS = 2500
+"""How long a resumed node can take to work off the requests that arrived while it was paused."""
+
+_Report = TypeVar("_Report")
+
+
+class Span(NamedTuple):
+    """The time from `began_ms` to `ended_ms`."""
+
+    began_ms: int
+    ended_ms: int
+
+    @property
+    def duration_ms(self) -> int:
+        return self.ended_ms - self.began_ms
+
+    def gap_ms(self, other: Span) -> int:
+        """Return the time between the two spans, which is negative if they overlap."""
+        return max(other.began_ms - self.ended_ms, self.began_ms - other.ended_ms)
+
+    def adjoins(self, other: Span) -> bool:
+        """Return whether both belong to the same period."""
+        return self.gap_ms(other) <= PERIOD_GAP_MAX_MS
+
+
+def group_periods(
+    reports: Iterable[_Report], span_of: Callable[[_Report], Span]
+) -> list[tuple[Span, list[_Report]]]:
+    """Group the reports whose spans adjoin. Return each period with its reports, in time order."""
+    periods: list[tuple[Span, list[_Report]]] = []
+    for report in sorted(reports, key=span_of):
+        span = span_of(report)
+        if periods and periods[-1][0].adjoins(span):
+            period, group = periods[-1]
+            group.append(report)
+            periods[-1] = Span(period.began_ms, max(period.ended_ms, span.ended_ms)), group
+        else:
+            periods.append((span, [report]))
+    return periods
 
 
 class Failures(msgspec.Struct, frozen=True):
@@ -31,10 +73,9 @@ class Failures(msgspec.Struct, frozen=True):
     def count(self) -> int:
         return self.rejected + self.unknown
 
-    def adjoins(self, other: Failures) -> bool:
-        """Return whether both belong to the same period."""
-        gap_ms = max(other.first_ms - self.last_ms, self.first_ms - other.last_ms)
-        return gap_ms <= PERIOD_GAP_MAX_MS
+    @property
+    def span(self) -> Span:
+        return Span(self.first_ms, self.last_ms)
 
     def __add__(self, other: Failures) -> Failures:
         return Failures(
@@ -69,21 +110,30 @@ def read_failures(event: NodeEvent) -> Failures | None:
 def failure_periods(events: Iterable[NodeEvent]) -> list[tuple[Failures, list[NodeEvent]]]:
     """Return each period's total over all nodes, with its events, in time order."""
     reports = [(failures, event) for event in events if (failures := read_failures(event))]
-    periods: list[tuple[Failures, list[NodeEvent]]] = []
-    for failures, event in sorted(reports, key=lambda report: report[0].first_ms):
-        if periods and periods[-1][0].adjoins(failures):
-            total, group = periods[-1]
-            group.append(event)
-            periods[-1] = total + failures, group
-        else:
-            periods.append((failures, [event]))
-    return periods
+    return [
+        (reduce(add, (failures for failures, _ in group)), [event for _, event in group])
+        for _, group in group_periods(reports, lambda report: report[0].span)
+    ]
+
+
+def follows_pause(span: Span, events: Iterable[NodeEvent]) -> bool:
+    """Return whether a period is confined to the moments around the end of a node's pause.
+
+    The node then answers the requests that were waiting for it, which their clients have long since
+    abandoned or sent elsewhere.
+    """
+    return any(
+        event.at_ms - BACKLOG_MS <= span.began_ms
+        and event.at_ms <= span.ended_ms <= event.at_ms + BACKLOG_MS
+        for event in events
+        if event.kind == "was_stalled"
+    )
 
 
 def merge_reports(earlier: NodeEvent, later: NodeEvent) -> NodeEvent | None:
     """Return `earlier` with the failures of `later` added, or None if their periods differ."""
     first, second = read_failures(earlier), read_failures(later)
-    if first is None or second is None or not first.adjoins(second):
+    if first is None or second is None or not first.span.adjoins(second.span):
         return None
     total = first + second
     return replace(earlier, fields={**earlier.fields, **asdict(total), "count": total.count})

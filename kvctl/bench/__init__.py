@@ -5,6 +5,7 @@
 * `freshness`: decides whether a stale response is wrong or permitted.
 * `meter`: counts one client's requests by outcome. `write_times` finds the longest write outage.
 * `progress`: the figures of each interval of a run. `interval_table` formats them.
+* `publisher`: appends those figures to a log that the dashboard follows.
 * `control`: lets a parent process observe and stop a benchmark.
 * `schedule`: when the requests are due, if the rate is fixed.
 * `read_back`: the final check for lost keys.

@@ -29,6 +29,7 @@ from kvctl.bench.echo_baseline import Baseline, measure_echo, wait_for_compactio
 from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.meter import ERROR_SAMPLES, Measurement
 from kvctl.bench.progress import RunningBench, reporting_intervals
+from kvctl.bench.publisher import LoadPublisher
 from kvctl.bench.read_back import BenchClient
 from kvctl.bench.worker import WorkerConfig, run_workers
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
@@ -97,6 +98,7 @@ def run_bench(
     baseline: bool = False,
     keep: bool = False,
     on_interval: Callable[[BenchInterval], None] | None = None,
+    publisher: LoadPublisher | None = None,
 ) -> BenchReport:
     """Benchmark a running store for the configured duration, after preloading and warm-up.
 
@@ -104,6 +106,7 @@ def run_bench(
     `baseline`, a bare echo is measured on the idle cluster before and after the run and averaged,
     because a host's speed drifts. The keys are deleted afterward unless `keep` is set or the run
     was interrupted. If the options have an interval, a thread calls `on_interval` after each one.
+    An open `publisher` follows the measurement.
 
     Raise `InvalidRequestError` if an option is invalid, and `KvctlError` if a subprocess fails.
     Client errors propagate if the cluster is unreachable.
@@ -115,7 +118,7 @@ def run_bench(
         config = replace(config, options=options)
         client.describe()  # Fail early if the cluster is unreachable.
         echo = _measure_baseline(client, config) if baseline else None
-        report = _measure(client, config, clients, on_interval)
+        report = _measure(client, config, clients, on_interval, publisher)
         if report.interrupted:
             return report
         try:
@@ -157,6 +160,7 @@ def _measure(
     config: WorkerConfig,
     clients: int,
     on_interval: Callable[[BenchInterval], None] | None,
+    publisher: LoadPublisher | None,
 ) -> BenchReport:
     """Run the workload, in this process for a single client, or else in one process per client."""
     options = config.options
@@ -170,6 +174,8 @@ def _measure(
     @contextmanager
     def observe(bench: RunningBench) -> Iterator[None]:
         with serving_parent(bench, options.run), ExitStack() as stack:
+            if publisher is not None:
+                stack.enter_context(publisher.following(bench.snapshot))
             if options.interval_s:
                 stack.enter_context(reporting_intervals(bench, options.interval_s, add_interval))
             yield

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import chain
 
 from kvctl.analysis.availability import Ranges, request_model, ring_availability
 from kvctl.analysis.cluster_view.connectivity import (
@@ -13,15 +14,16 @@ from kvctl.analysis.cluster_view.connectivity import (
     median_phis,
     node_conditions,
 )
-from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView, Condition
 from kvctl.analysis.interventions import Intervention
 from kvctl.analysis.request_model import AVAILABLE, RangeHealth, RequestModel
 from kvctl.dashboard.feeds.base import FeedKind, is_stale
 from kvctl.dashboard.model.convergence import Convergence, convergence
 from kvctl.dashboard.model.fault_summary import lettered_sides, letters_by_node, link_problems
 from kvctl.dashboard.model.incident_marks import incident_marks
+from kvctl.dashboard.model.load_incidents import LoadIncidents, load_incidents
 from kvctl.dashboard.model.rebalance_progress import RebalanceProgress, estimate_rebalance
-from kvctl.dashboard.model.throughput_history import Window, choose_window
+from kvctl.dashboard.model.throughput_history import Window, charted_runs, choose_window
 from kvctl.dashboard.shell_commands import ShellCommands
 
 
@@ -100,13 +102,31 @@ class RenderContext:
         return estimate_rebalance(self.view)
 
     @cached_property
+    def load_incidents(self) -> LoadIncidents:
+        return load_incidents(self.view)
+
+    @cached_property
     def incident_marks(self) -> list[Intervention]:
-        return incident_marks(self.view)
+        return incident_marks(self.view, chain(*self.load_incidents))
 
     @cached_property
     def load_window(self) -> Window:
         """The period that the load charts and their failure counts cover."""
-        return choose_window(self.view, (mark.at_ms for mark in self.incident_marks))
+        marked_ms = [mark.at_ms for mark in self.incident_marks]
+        marked_ms += [ms for incident in chain(*self.load_incidents) for ms in incident.span]
+        return choose_window(self.view, marked_ms)
+
+    @cached_property
+    def charted_runs(self) -> list[ClientRun]:
+        """The runs in the load page's chart. If there are none, it shows the nodes' counts."""
+        return charted_runs(self.view, self.load_window)
+
+    @cached_property
+    def counted_since_ms(self) -> int | None:
+        """When the nodes' load history began, or None if it covers the entire `load_window`."""
+        histories = (node.load for node in self.view.nodes.values())
+        since_ms = min((samples[0].began_ms for samples in histories if samples), default=0)
+        return since_ms if since_ms > self.load_window.start_ms else None
 
     @cached_property
     def node_indexes(self) -> Mapping[str, int]:

@@ -51,6 +51,7 @@ _KVCTL_ENTRY_PREFIXES = (
     ".cluster.json.",
     ".format.",
     ".version.",
+    "client-load.jsonl",
     "deferred-",
     "gateway-errors",
     "gateway-faults",
@@ -92,6 +93,8 @@ class ClusterDirectory:
         """The file whose deletion ends `kvctl up --fg`."""
         self.operator_log_path = path / "operator.jsonl"
         """The log of the kills, pauses and other actions on the cluster's nodes."""
+        self.client_load_path = path / "client-load.jsonl"
+        """The log of the requests of `kvctl bench` and of the dashboard's background traffic."""
 
     def node(self, name: str) -> Path:
         """Return a node's data directory."""

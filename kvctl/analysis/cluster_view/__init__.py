@@ -4,6 +4,7 @@
 * `observation`: the values that a feed delivers.
 * `reducer`: computes the next view from a view and an observation.
 * `load_samples`: the requests that a node answered between two polls.
+* `client_runs`: the requests that kvctl's own clients have reported.
 * `connectivity`: which nodes are up, and which can reach each other.
 * `multi_dc_quorum`: quorum settings for a cluster with several data centers.
 * `event_retention`: which events the view keeps.

@@ -12,13 +12,13 @@ rename a field.
 from __future__ import annotations
 
 from enum import Enum
-from typing import Annotated
 
 import msgspec
 
 from kvctl.analysis.write_clock import WriteClock
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.engine.status_warnings import StatusWarning
+from kvctl.processes.client_load import ClientLoad
 from kvctl.schemas.cluster import Placement
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.protocol.admin_messages import (
@@ -234,13 +234,12 @@ class AutoscaleReport(msgspec.Struct, frozen=True, tag="autoscale"):
 
 
 class TrafficErrors(msgspec.Struct, frozen=True, tag="traffic_errors"):
-    """The requests of the background traffic that did not succeed, as its clients count them."""
+    """An entry in the recordings of release 0.17.0, which `ClientLoad` has replaced.
+
+    It is accepted and ignored, because it has no successes to chart its errors against.
+    """
 
     at_ms: int
-    duration_ms: Annotated[int, msgspec.Meta(gt=0)]
-    """The length of the interval that ends at `at_ms`."""
-    failed: int
-    unknown: int
 
 
 Observation = (
@@ -254,5 +253,6 @@ Observation = (
     | DivergenceReport
     | DivergentKeys
     | AutoscaleReport
+    | ClientLoad
     | TrafficErrors
 )

@@ -13,6 +13,7 @@ from typing import Any
 
 from msgspec.structs import asdict, replace
 
+from kvctl.analysis.cluster_view.client_runs import extend_runs
 from kvctl.analysis.cluster_view.connectivity import liveness_reports
 from kvctl.analysis.cluster_view.event_retention import trim_events
 from kvctl.analysis.cluster_view.event_sequence import EventPosition
@@ -35,23 +36,22 @@ from kvctl.analysis.cluster_view.observation import (
 from kvctl.analysis.cluster_view.snapshot import (
     EVENTS_MAX,
     HISTORY_MAX,
-    LOAD_MAX,
     OPERATIONS_MAX,
     STATE_CHANGES_MAX,
     ClusterView,
     HintQueueView,
-    LoadSample,
     NodeView,
     Onset,
     Rates,
     RingChange,
     StateChange,
 )
+from kvctl.analysis.failure_periods import Span
 from kvctl.engine.operator_events import OPERATOR
+from kvctl.processes.client_load import ClientLoad
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ComparisonRow, HintQueueRow, OperationRow, is_notable
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
-from kvctl_node.protocol.request_counts import RequestCounts
 from kvctl_node.ring.ownership import replica_shares
 from kvctl_node.ring.partition_map import PartitionMap
 
@@ -199,7 +199,19 @@ def _with_node(view: ClusterView, node: NodeView, at_ms: int) -> ClusterView:
     if what := _describe_transition(view.nodes[name].process, node.process):
         changes = (*changes[-(STATE_CHANGES_MAX - 1) :], StateChange(at_ms, name, what))
     nodes = {**view.nodes, name: updated}
-    return replace(view, at_ms=max(view.at_ms, at_ms), nodes=nodes, state_changes=changes)
+    after = replace(view, at_ms=max(view.at_ms, at_ms), nodes=nodes, state_changes=changes)
+    return _with_blackouts(view, after)
+
+
+def _with_blackouts(before: ClusterView, after: ClusterView) -> ClusterView:
+    """Begin or extend a period in which no node responds. The first response ends it."""
+    if before.is_blacked_out and before.blackouts:
+        *earlier, current = before.blackouts
+        return replace(after, blackouts=(*earlier, Span(current.began_ms, after.at_ms)))
+    if after.is_blacked_out:
+        recent = before.blackouts[-(STATE_CHANGES_MAX - 1) :]
+        return replace(after, blackouts=(*recent, Span(after.at_ms, after.at_ms)))
+    return after
 
 
 def _describe_transition(before: ProcessStatus | None, after: ProcessStatus | None) -> str:
@@ -445,12 +457,9 @@ def _on_autoscale(view: ClusterView, report: AutoscaleReport) -> ClusterView:
     return replace(view, autoscale=report)
 
 
-def _on_traffic_errors(view: ClusterView, errors: TrafficErrors) -> ClusterView:
-    if view.traffic_errors and errors.at_ms <= view.traffic_errors[-1].at_ms:
-        return view
-    counts = RequestCounts(rejected=errors.failed, unknown=errors.unknown)
-    sample = LoadSample(errors.at_ms - errors.duration_ms, errors.at_ms, counts)
-    return replace(view, traffic_errors=(*view.traffic_errors[-(LOAD_MAX - 1) :], sample))
+def _on_client_load(view: ClusterView, row: ClientLoad) -> ClusterView:
+    runs = extend_runs(view.client_runs, row)
+    return view if runs is view.client_runs else replace(view, client_runs=runs)
 
 
 def _on_missed(view: ClusterView, missed: EventsMissed) -> ClusterView:
@@ -468,5 +477,6 @@ _REDUCERS: dict[type, Callable[[ClusterView, Any], ClusterView]] = {
     DivergenceReport: _on_divergence,
     DivergentKeys: _on_divergent_keys,
     AutoscaleReport: _on_autoscale,
-    TrafficErrors: _on_traffic_errors,
+    ClientLoad: _on_client_load,
+    TrafficErrors: lambda view, _: view,
 }

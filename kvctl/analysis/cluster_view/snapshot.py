@@ -10,10 +10,10 @@ combines the two into one `Condition` per node.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import Enum
 from functools import cached_property
-from itertools import combinations
+from itertools import combinations, pairwise
 from typing import NamedTuple
 
 import msgspec
@@ -29,8 +29,10 @@ from kvctl.analysis.cluster_view.observation import (
     OperationObservation,
     ProcessStatus,
 )
+from kvctl.analysis.failure_periods import Span
 from kvctl.engine.node_selectors import nodes_by_zone
 from kvctl.engine.status_warnings import StatusWarning
+from kvctl.processes.client_load import SILENCE_MS, LoadSource
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.sections import TimingConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow, HintQueueRow
@@ -43,7 +45,9 @@ from kvctl_node.ring.partition_map import PartitionMap
 HISTORY_MAX = 32
 """Maximum number of samples for a sparkline."""
 LOAD_MAX = 400
-"""Maximum number of load samples for a node: five minutes of polls, including early ones."""
+"""Maximum number of load samples for a node or a run: five minutes, including early polls."""
+STALL_MS = 1000
+"""How long a client must have waited without any success to count as stalled."""
 STATE_CHANGES_MAX = 100
 EVENTS_MAX = 2000
 OPERATIONS_MAX = 32
@@ -99,6 +103,15 @@ class LoadSample(msgspec.Struct, frozen=True):
     counts: RequestCounts
     is_estimate: bool = False
     """Whether the counts were extrapolated from a sample of the requests."""
+    wrong: int = 0
+    """The number of incorrect responses. Only a client's sample has this and the next fields."""
+    p99_ms: float | None = None
+    """The measured percentile, which takes the place of the histogram in `counts`."""
+    oldest_waiting_ms: int = 0
+
+    @property
+    def span(self) -> Span:
+        return Span(self.began_ms, self.at_ms)
 
     @property
     def duration_ms(self) -> int:
@@ -106,12 +119,62 @@ class LoadSample(msgspec.Struct, frozen=True):
 
     @property
     def failed(self) -> int:
-        """The number of rejections and unknown outcomes."""
-        return self.counts.rejected + self.counts.unknown
+        """The number of rejections, unknown outcomes and wrong responses."""
+        return self.counts.rejected + self.counts.unknown + self.wrong
 
     @property
     def is_idle(self) -> bool:
         return not (self.counts.ok or self.failed)
+
+    @property
+    def is_stalled(self) -> bool:
+        return not self.counts.ok and self.oldest_waiting_ms >= STALL_MS
+
+    @property
+    def is_disrupted(self) -> bool:
+        return bool(self.failed) or self.is_stalled
+
+
+class ClientRun(msgspec.Struct, frozen=True):
+    """One run of `kvctl bench` or of the background traffic, as its clients have reported it."""
+
+    source: LoadSource
+    samples: tuple[LoadSample, ...] = ()
+    """The samples of the workload, oldest first."""
+    setup: tuple[Span, ...] = ()
+    """The times at which the run was preloading, warming up, verifying or cleaning up."""
+    reported_ms: int = 0
+    has_ended: bool = False
+
+    @property
+    def is_in_setup(self) -> bool:
+        """Whether the latest report was not about the workload."""
+        return bool(self.setup) and self.setup[-1].ended_ms == self.reported_ms
+
+    def is_silent(self, now_ms: int) -> bool:
+        """Return whether the run has stopped reporting without ending, as when it is killed."""
+        return not self.has_ended and now_ms - self.reported_ms > SILENCE_MS
+
+    def is_running(self, now_ms: int) -> bool:
+        return not (self.has_ended or self.is_silent(now_ms))
+
+    @property
+    def gaps(self) -> list[Span]:
+        """The parts of the workload that have no sample, as when the run was suspended."""
+        return [
+            Span(earlier.at_ms, later.began_ms)
+            for earlier, later in pairwise(self.samples)
+            if earlier.at_ms < later.began_ms
+        ]
+
+    @property
+    def measured_spans(self) -> list[Span]:
+        """The parts of the workload between the `gaps`."""
+        if not self.samples:
+            return []
+        gaps = self.gaps
+        starts = [self.samples[0].began_ms, *(gap.ended_ms for gap in gaps)]
+        return list(map(Span, starts, [*(gap.began_ms for gap in gaps), self.samples[-1].at_ms]))
 
 
 class StateChange(NamedTuple):
@@ -242,8 +305,10 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     events_missed: int = 0
     state_changes: tuple[StateChange, ...] = ()
     """The most recent changes, oldest first."""
-    traffic_errors: tuple[LoadSample, ...] = ()
-    """The failed requests of the dashboard's background traffic, oldest first."""
+    client_runs: Mapping[str, ClientRun] = {}
+    """The recent runs of kvctl's own load generators, by ID."""
+    blackouts: tuple[Span, ...] = ()
+    """The most recent periods in which no node responded to its polls, oldest first."""
     siblings: ConflictScan | None = None
     """The latest scan for keys with siblings, or None before the first scan."""
     divergence: DivergenceReport | None = None
@@ -278,6 +343,26 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     def is_complete(self) -> bool:
         """Whether every node has been polled at least once."""
         return bool(self.nodes) and all(node.process is not None for node in self.nodes.values())
+
+    @property
+    def is_blacked_out(self) -> bool:
+        """Whether every node has been polled, and none is responding."""
+        return not any(node.answers for node in self.nodes.values()) and self.is_complete
+
+    def without_setup(self, samples: Iterable[LoadSample]) -> list[LoadSample]:
+        """Return those of a node's samples that include no preload, verification or cleanup."""
+        setup = [span for run in self.client_runs.values() for span in run.setup]
+        # The nodes may have reported more of a phase than its run has.
+        setup += [
+            Span(run.reported_ms, run.reported_ms + SILENCE_MS)
+            for run in self.client_runs.values()
+            if run.is_in_setup and not run.has_ended
+        ]
+        return [
+            sample
+            for sample in samples
+            if not any(began < sample.at_ms and sample.began_ms < ended for began, ended in setup)
+        ]
 
     @property
     def data_centers(self) -> Mapping[str, list[str]]:

@@ -48,6 +48,8 @@ class TimelineRow(NamedTuple):
     events: Sequence[NodeEvent]
     anchor: NodeEvent
     """The event that gives the row its place in the diagram."""
+    is_minor: bool = False
+    """Whether the events are harmless here, although their kind suggests otherwise."""
 
 
 def column_nodes(members: Iterable[str], events: Iterable[NodeEvent]) -> tuple[str, ...]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import AbstractContextManager, nullcontext
 from typing import Annotated, Any, Literal
 
 from msgspec import Struct
@@ -9,6 +10,7 @@ from msgspec.structs import asdict
 
 from kvctl.bench.cleanup import parse_run_id, remove_keys
 from kvctl.bench.interval_table import HEADER, format_interval, interval_remarks
+from kvctl.bench.publisher import LoadPublisher
 from kvctl.bench.runner import BenchReport, LocalStore, SimulatedStore, run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
@@ -175,10 +177,25 @@ def bench(
     _announce_preload(run, options, clients)
     printer = _IntervalPrinter(run.out)
     with interrupt_on_termination():
-        report = run_bench(
-            order, clients=clients, baseline=yardstick, keep=keep, on_interval=printer
-        )
+        with _publishing(run, target) as publisher:
+            report = run_bench(
+                order,
+                clients=clients,
+                baseline=yardstick,
+                keep=keep,
+                on_interval=printer,
+                publisher=publisher,
+            )
+        if publisher is not None and publisher.problem:
+            run.out.warn(f"the dashboard lacks some of this run's figures: {publisher.problem}")
         return _print_report(run, report, what.rate)
+
+
+def _publishing(run: Invocation, target: str) -> AbstractContextManager[LoadPublisher | None]:
+    """Return a publisher for the built-in engine, which is the only one with a load chart."""
+    if target or isinstance(run.engine, LocalStore | SimulatedStore):
+        return nullcontext()
+    return LoadPublisher(run.builtin().directory.client_load_path, "bench")
 
 
 def _print_report(run: Invocation, report: BenchReport, rate: int) -> ExitCode:
@@ -200,7 +217,7 @@ def _print_summary(run: Invocation, report: BenchReport) -> None:
 
 
 def _clean_up(run: Invocation, target: str, at: DcOptions, run_id: int | None) -> None:
-    with connect(run, target, at) as client:
+    with connect(run, target, at) as client, _publishing(run, target):
         removed = remove_keys(client, run_id, check_values=True)
     if run.out.format is OutputFormat.TABLE and run.out.is_terminal:
         run.out.note(_cleanup_message(removed))

@@ -66,6 +66,7 @@ def erase_cluster(state: LockedState, quorum: QuorumConfig | None) -> None:
             _empty_directory(state, name)
         _erase_lost_found(state)
         erase_log(state.directory.operator_log_path)
+        erase_log(state.directory.client_load_path)
         state.record_removals({})
     config = replace(state.config, members_changed=False)
     if quorum is not None:

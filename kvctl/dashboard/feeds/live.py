@@ -33,6 +33,8 @@ from kvctl.dashboard.feeds.event_reader import EventReader, subscribe
 from kvctl.dashboard.feeds.poll_connection import PollConnection
 from kvctl.dashboard.feeds.polling_rate import STATE_EVENTS, PollSchedule
 from kvctl.paths import ClusterDirectory, cluster_directory
+from kvctl.processes.client_load import parse_rows
+from kvctl.processes.log_tail import LogTail
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import ProtocolError, StoreError
 from kvctl_node.protocol.admin_messages import (
@@ -113,23 +115,33 @@ class LiveFeed:
         self._resets = 0
         self._roots_changed = asyncio.Event()
 
+    @property
+    def client_load_path(self) -> Path:
+        """The log from which the feed reads the reports of kvctl's own load generators."""
+        return self._directory.client_load_path
+
     async def run(self, sink: Sink) -> None:
         """Observe the cluster until canceled. Raise `FeedError` if it does not exist."""
         try:
             while True:
-                with closing(EventReader(self._directory)) as events:
+                with (
+                    closing(EventReader(self._directory)) as events,
+                    closing(LogTail(self.client_load_path)) as client_load,
+                ):
                     config = first = self._directory.load()
                     self._last_operation = {}
                     while config.cluster_id == first.cluster_id and not events.was_reset:
                         self._reporter.on_config(sink, config, self._resets)
-                        await self._observe(config, events, sink)
+                        await self._observe(config, events, client_load, sink)
                         config = self._directory.load()
                     if events.was_reset:
                         self._resets += 1
         except StoreError as error:
             raise FeedError(error.message, error.hint) from error
 
-    async def _observe(self, config: ClusterConfig, events: EventReader, sink: Sink) -> None:
+    async def _observe(
+        self, config: ClusterConfig, events: EventReader, client_load: LogTail, sink: Sink
+    ) -> None:
         """Observe the nodes in `config` until they change or the cluster is reset."""
         remote = () if config.made_at else config.nodes  # all nodes, on a second host
         # Each node needs two connections and an open event file.
@@ -148,6 +160,7 @@ class LiveFeed:
             asyncio.ensure_future(self._follow_config(config, sink)),
             asyncio.ensure_future(self._follow_events(events, subscriptions, sink)),
             asyncio.ensure_future(self._follow_warnings(sink)),
+            asyncio.ensure_future(self._follow_client_load(client_load, sink)),
             asyncio.ensure_future(checks.run(sink, self._roots_changed)),
             asyncio.ensure_future(key_checks.run(sink)),
             *(
@@ -175,6 +188,13 @@ class LiveFeed:
             if latest != config:
                 config = latest
                 self._reporter.on_config(sink, config, self._resets)
+
+    async def _follow_client_load(self, log: LogTail, sink: Sink) -> None:
+        """Deliver the past and new rows of kvctl's own load generators."""
+        while True:
+            await asyncio.sleep(FOLLOW_INTERVAL_S)
+            for row in parse_rows(log.new_lines()):
+                sink.observe(row)
 
     async def _follow_warnings(self, sink: Sink) -> None:
         """Run the checks of `kvctl status` every few seconds, and when a node changes state."""

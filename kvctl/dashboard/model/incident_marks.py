@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from kvctl.analysis.cluster_view.snapshot import ClusterView, StateChange
+from kvctl.analysis.incidents import Incident
 from kvctl.analysis.interventions import Intervention, interventions
+from kvctl.dashboard.model.throughput_history import LEAD_IN_MS
 
 DETECTION_MS = 10_000
 """How long an operator's action may take to show in a node's process."""
@@ -15,8 +19,8 @@ _CAUSES = {
 }
 
 
-def incident_marks(view: ClusterView) -> list[Intervention]:
-    """Return the faults and recoveries since the load history began, oldest first.
+def incident_marks(view: ClusterView, incidents: Iterable[Incident] = ()) -> list[Intervention]:
+    """Return the faults and recoveries since the load history or an incident began, oldest first.
 
     An operator's action reads `kill n2`. A change that no action explains reads `n2 exited`.
     """
@@ -25,9 +29,11 @@ def incident_marks(view: ClusterView) -> list[Intervention]:
         for change in view.state_changes
         if not _is_explained(view, change)
     ]
-    began_ms = min(
-        (node.load[0].began_ms for node in view.nodes.values() if node.load), default=view.at_ms
-    )
+    histories = [node.load for node in view.nodes.values()]
+    histories += [run.samples for run in view.client_runs.values()]
+    starts_ms = [samples[0].began_ms for samples in histories if samples]
+    starts_ms += [incident.span.began_ms - LEAD_IN_MS for incident in incidents]
+    began_ms = min(starts_ms, default=view.at_ms)
     return sorted((mark for mark in marks if mark.at_ms >= began_ms), key=lambda mark: mark.at_ms)
 
 

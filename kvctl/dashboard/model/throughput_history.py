@@ -1,8 +1,8 @@
 """Request rates, latency and failures over a window of time.
 
-A sample covers the interval between two polls of a node. Its requests are spread evenly over the
-buckets that it overlaps, so a bucket can have any duration. Rates and totals come from the nodes'
-counters, and percentiles from their histograms of successful requests.
+A sample covers the interval between two polls of a node, or two reports of a client. Its requests
+are spread evenly over the buckets that it overlaps, so a bucket can have any duration. The nodes'
+percentiles come from their merged histograms. Clients report only a p99, and the highest counts.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 from typing import NamedTuple
 
-from kvctl.analysis.cluster_view.snapshot import ClusterView, LoadSample
+from kvctl.analysis.cluster_view.snapshot import ClientRun, ClusterView, LoadSample
 from kvctl_node.protocol.request_counts import RequestCounts
 
 Histories = Sequence[Sequence[LoadSample]]
-"""The samples of several nodes, each oldest first."""
+"""The samples of several nodes or runs, each oldest first."""
 
 RECENT_MS = 3000
 """The period that the current rate and latency cover."""
@@ -26,8 +26,8 @@ UNEVENTFUL_SPAN_MS = 120_000
 """The longest window, unless an incident is older."""
 LEAD_IN_MS = 5000
 """How much a window shows of the time before an incident."""
-FAILURE_GAP_MS = 2000
-"""The longest time without a failure that does not end a period of failures."""
+TAKEOVER_SAMPLES = 5
+"""The number of busy polls after the last run from which the chart returns to the nodes' counts."""
 
 
 class Window(NamedTuple):
@@ -50,49 +50,68 @@ class Window(NamedTuple):
 
 
 class LoadBucket(NamedTuple):
-    """The rates per second during one time bucket, which are None if no node responded."""
+    """The rates per second during one time bucket, which are None if nothing was reported."""
 
     ok: float | None = None
     rejected: float | None = None
     unknown: float | None = None
     p99_ms: float | None = None
     """The latency of the successful requests, or None if there were none."""
+    wrong: float | None = None
 
 
 class LoadSummary(NamedTuple):
     """The successful requests of the last `RECENT_MS`, and the failures of an entire window."""
 
     ok_per_s: float | None
-    """None if no node responded."""
+    """None if nothing was reported."""
     p50_ms: float | None
     """None if no request succeeded."""
     p99_ms: float | None
     rejected: int
     unknown: int
     is_estimate: bool
-
-
-class FailurePeriod(NamedTuple):
-    """A run of samples with failures."""
-
-    began_ms: int
-    ended_ms: int
-    failed: int
+    wrong: int = 0
 
 
 def reported_until_ms(view: ClusterView) -> int:
-    """Return the time up to which every responding node has reported its requests."""
+    """Return the time up to which every responding node and running client has reported."""
     nodes = view.nodes.values()
-    return min(
+    polled_ms = min(
         (node.responded_ms for node in nodes if node.answers),
         default=max((node.seen_ms for node in nodes), default=0),
     )
+    running = (run for run in view.client_runs.values() if run.is_running(polled_ms))
+    return min([polled_ms, *(run.reported_ms for run in running)])
+
+
+def runs_in(view: ClusterView, window: Window) -> list[ClientRun]:
+    """Return the runs that are in progress, or whose workload reaches into `window`."""
+    return [
+        run
+        for run in view.client_runs.values()
+        if run.is_running(window.end_ms) or any(samples_in([run.samples], window))
+    ]
+
+
+def charted_runs(view: ClusterView, window: Window) -> list[ClientRun]:
+    """Return the runs to chart, or none if other clients have kept a node busy since they ended."""
+    runs = runs_in(view, window)
+    if not runs or any(run.is_running(window.end_ms) for run in runs):
+        return runs
+    ended_ms = max(run.reported_ms for run in view.client_runs.values())
+    for node in view.nodes.values():
+        later = [sample for sample in node.load if sample.began_ms > ended_ms]
+        if sum(not sample.is_idle for sample in later) >= TAKEOVER_SAMPLES:
+            return []
+    return runs
 
 
 def choose_window(view: ClusterView, marked_ms: Iterable[int]) -> Window:
     """Return the shortest window that shows the recent requests, failures and marked times."""
     longest = Window(reported_until_ms(view), SPANS_MS[-1])
-    histories = [view.traffic_errors, *(node.load for node in view.nodes.values())]
+    histories: list[Sequence[LoadSample]] = [run.samples for run in view.client_runs.values()]
+    histories += [view.without_setup(node.load) for node in view.nodes.values()]
     busy = [sample for sample in samples_in(histories, longest) if not sample.is_idle]
     busy_since_ms = min((sample.began_ms for sample in busy), default=longest.end_ms)
     incidents_ms = [sample.began_ms for sample in busy if sample.failed]
@@ -136,14 +155,20 @@ def _combine(shares: Sequence[tuple[LoadSample, float]], coverage: float) -> Loa
     """Return a bucket's load, given each sample and the fraction of the bucket that it covers."""
     if not coverage:
         return LoadBucket()
-    ok = rejected = unknown = 0.0
+    ok = rejected = unknown = wrong = 0.0
     for sample, overlap in shares:
         per_s = overlap / coverage * 1000 / sample.duration_ms
         ok += sample.counts.ok * per_s
         rejected += sample.counts.rejected * per_s
         unknown += sample.counts.unknown * per_s
-    p99_ms = _latency_ms([sample for sample, _ in shares], 0.99) if ok else None
-    return LoadBucket(ok, rejected, unknown, p99_ms)
+        wrong += sample.wrong * per_s
+    p99_ms = _p99_ms([sample for sample, _ in shares]) if ok else None
+    return LoadBucket(ok, rejected, unknown, p99_ms, wrong)
+
+
+def _p99_ms(samples: Sequence[LoadSample]) -> float | None:
+    measured = [sample.p99_ms for sample in samples if sample.p99_ms is not None]
+    return max(measured) if measured else _latency_ms(samples, 0.99)
 
 
 def _latency_ms(samples: Sequence[LoadSample], quantile: float) -> float | None:
@@ -161,10 +186,11 @@ def summarize_recent_load(histories: Histories, window: Window) -> LoadSummary:
     return LoadSummary(
         _success_rate(latest, recent) if latest else None,
         _latency_ms(latest, 0.5),
-        _latency_ms(latest, 0.99),
+        _p99_ms(latest),
         sum(sample.counts.rejected for sample in visible),
         sum(sample.counts.unknown for sample in visible),
         any(sample.is_estimate and not sample.is_idle for sample in visible),
+        sum(sample.wrong for sample in visible),
     )
 
 
@@ -176,17 +202,3 @@ def _success_rate(samples: Sequence[LoadSample], window: Window) -> float:
         overlap_ms = min(sample.at_ms, window.end_ms) - max(sample.began_ms, start_ms)
         successes += sample.counts.ok * overlap_ms / sample.duration_ms
     return successes * 1000 / (window.end_ms - start_ms)
-
-
-def failure_periods(histories: Histories, window: Window) -> list[FailurePeriod]:
-    """Return the periods with failures in `window`, oldest first."""
-    failing = [sample for sample in samples_in(histories, window) if sample.failed]
-    periods: list[FailurePeriod] = []
-    for sample in sorted(failing, key=lambda sample: sample.began_ms):
-        if periods and sample.began_ms - periods[-1].ended_ms <= FAILURE_GAP_MS:
-            began_ms, ended_ms, failed = periods[-1]
-            ended_ms = max(ended_ms, sample.at_ms)
-            periods[-1] = FailurePeriod(began_ms, ended_ms, failed + sample.failed)
-        else:
-            periods.append(FailurePeriod(sample.began_ms, sample.at_ms, sample.failed))
-    return periods

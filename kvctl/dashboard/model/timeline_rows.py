@@ -4,6 +4,7 @@
     12:00:10.089  n2 is suspect: connection closed  (reported by n1,n3)
     12:00:14.277  n2 is down  (reported by n1,n3)
     12:00:20.720  operator killed n3
+    12:00:20.720  1,500 requests from bench failed in 15s  (1,500 rejected)
     12:00:20.729  4,512 attempts failed in 15s: no quorum  (4,512 rejected)
     12:00:34.535  operator started n2,n3
     12:00:37.565  n2 caught up on 3,342 hints from n1,n3
@@ -26,11 +27,19 @@ from kvctl.analysis.event_format import (
     integer_field,
     liveness_subject,
 )
-from kvctl.analysis.failure_periods import failure_periods, read_failures
+from kvctl.analysis.failure_periods import (
+    FAILURE_KIND,
+    failure_periods,
+    follows_pause,
+    read_failures,
+)
 from kvctl.analysis.happened_before import EventKey, event_key
+from kvctl.analysis.incidents import Incident
 from kvctl.analysis.interventions import INTERVENTION_KINDS, Action, fault_label, find_actions
 from kvctl.dashboard.model.fault_summary import partition_groups
 from kvctl.engine.fault_text import format_effect, format_links
+from kvctl.engine.operator_events import OPERATOR
+from kvctl.text.durations import format_duration
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
@@ -38,8 +47,8 @@ from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 
 
-def folded_rows(events: Sequence[NodeEvent]) -> list[TimelineRow]:
-    """Group events that are in causal order into rows."""
+def folded_rows(events: Sequence[NodeEvent], outages: Sequence[Incident] = ()) -> list[TimelineRow]:
+    """Group events that are in causal order into rows, and add one for each of the `outages`."""
     reactions = [
         event
         for event in events
@@ -49,14 +58,39 @@ def folded_rows(events: Sequence[NodeEvent]) -> list[TimelineRow]:
     final_deliveries = set(_final_deliveries(reactions))
     rows = [row for group in group_events(reactions) for row in _rows_of(group, final_deliveries)]
     rows.sort(key=lambda row: positions[event_key(row.anchor)])
-    periods = [
-        TimelineRow(failures.first_ms, failures.describe(), group, group[0])
-        for failures, group in failure_periods(events)
-    ]
+    actions = find_actions(events)
+    impact = [*(_outage_row(outage, actions) for outage in outages), *_attempt_rows(events)]
     # Among rows with the same time, the one that is inserted last comes first.
-    for row in reversed([*map(_action_row, find_actions(events)), *periods]):
+    for row in reversed([*map(_action_row, actions), *impact]):
         insort_left(rows, row, key=attrgetter("at_ms"))
     return rows
+
+
+def _attempt_rows(events: Sequence[NodeEvent]) -> Iterator[TimelineRow]:
+    for failures, group in failure_periods(events):
+        if follows_pause(failures.span, events):
+            text = f"{pluralize(failures.count, 'attempt')} expired while a node was paused"
+            yield TimelineRow(failures.first_ms, text, group, group[0], is_minor=True)
+        else:
+            yield TimelineRow(failures.first_ms, failures.describe(), group, group[0])
+
+
+def _outage_row(outage: Incident, actions: Sequence[Action]) -> TimelineRow:
+    """Return the row for the failed requests of kvctl's own clients, which no node has logged.
+
+    Clients report once per second, so the row follows any action in the first of those seconds. Its
+    event has a negative sequence number, which no logged event has.
+    """
+    began_ms, ended_ms = outage.span
+    action_times_ms = (action.at_ms for action in actions if action.at_ms < began_ms + 1000)
+    at_ms = max([began_ms, *action_times_ms])
+    counts = {"rejected": outage.rejected, "unknown": outage.unknown, "wrong": outage.wrong}
+    outcomes = ", ".join(f"{count:,} {name}" for name, count in counts.items() if count)
+    length = format_duration(max(1, round(outage.span.duration_ms / 1000)))
+    text = f"{pluralize(outage.failed, 'request')} from {outage.clients} failed in {length}"
+    fields = {"clients": outage.clients, **counts, "first_ms": began_ms, "last_ms": ended_ms}
+    event = NodeEvent(at_ms, OPERATOR, 0, -began_ms, FAILURE_KIND, fields)
+    return TimelineRow(at_ms, f"{text}  ({outcomes})", [event], event)
 
 
 def plain_row(group: Sequence[NodeEvent]) -> TimelineRow:

@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+
 from textual.app import ComposeResult
 from textual.widget import Widget
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
-from kvctl.dashboard.model.throughput_history import Histories, bucket_load, summarize_recent_load
+from kvctl.analysis.incidents import name_clients
+from kvctl.dashboard.model.throughput_history import (
+    Histories,
+    LoadBucket,
+    bucket_load,
+    summarize_recent_load,
+)
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.autoscale_pane import autoscale_lines
@@ -20,8 +28,9 @@ from kvctl.dashboard.widgets.fixed_table import (
 )
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, WARN, node_color
 from kvctl.dashboard.widgets.load_chart import chart_lines, format_span, peak_of, trend
-from kvctl.dashboard.widgets.load_headline import load_headline
+from kvctl.dashboard.widgets.load_headline import load_headlines
 from kvctl.dashboard.widgets.node_rows import format_latency, node_marker
+from kvctl.dashboard.widgets.time_axis import format_time_of_day
 from kvctl.dashboard.widgets.wrapped_text import TextPane
 
 COLUMNS = (
@@ -38,6 +47,8 @@ COLUMNS = (
 TOTAL = "total"
 NARRATED_HEIGHT_MIN = 22
 """Below this height, a demo gives the table's lines to the chart, unless it is autoscaling."""
+LINES_PER_HEADLINE = 4
+"""The height of the chart's pane for each line of headlines."""
 AUTOSCALE_INTERVAL_MS = 2000
 
 
@@ -56,7 +67,7 @@ def load_table(context: RenderContext, table_width: int) -> tuple[list[Column], 
     }
     rates = {name: [bucket.ok for bucket in buckets[name]] for name in history}
     latencies = {name: [bucket.p99_ms for bucket in buckets[name]] for name in history}
-    peak_rate, peak_ms = peak_of(*rates.values()), peak_of(*latencies.values())
+    peak_rate, peak_ms = _trend_peaks(context, buckets, widths["TREND"])
     rows = [_row(context, TOTAL, Cell(""), list(history.values()), ("", ""))]
     for name, index in context.node_indexes.items():
         if context.matches(name):
@@ -74,6 +85,20 @@ def load_table(context: RenderContext, table_width: int) -> tuple[list[Column], 
         for column in COLUMNS
     ]
     return columns, rows
+
+
+def _trend_peaks(
+    context: RenderContext, buckets: Mapping[str, Sequence[LoadBucket]], width: int
+) -> tuple[float, float]:
+    """Return the highest rate and p99 of any node, apart from a preload or a cleanup."""
+    scaling: list[LoadBucket] = []
+    for name, node in context.view.nodes.items():
+        samples = context.view.without_setup(node.load)
+        is_filtered = len(samples) < len(node.load)
+        scaling += (
+            bucket_load([samples], context.load_window, width) if is_filtered else buckets[name]
+        )
+    return peak_of(bucket.ok for bucket in scaling), peak_of(bucket.p99_ms for bucket in scaling)
 
 
 def _row(
@@ -143,10 +168,10 @@ class LoadPage(Page):
         view = context.view
         columns, rows = load_table(context, self.table.size.width)
         self.table.show(columns, rows if view.nodes else [], "no nodes have responded yet")
-        span = format_span(context.load_window.span_ms)
-        _set_title(
-            self.table, f"by node (failed attempts cover the last {span}, and include retries)"
-        )
+        period = f"cover the last {format_span(context.load_window.span_ms)}"
+        if (since_ms := context.counted_since_ms) is not None:
+            period = f"are counted since {format_time_of_day(since_ms)}"
+        _set_title(self.table, f"by node (failed attempts {period}, and include retries)")
         pane = self.query_one("#autoscale", TextPane)
         status = None if view.autoscale is None else view.autoscale.status
         pane.display = status is not None
@@ -159,13 +184,13 @@ class LoadPage(Page):
 
     def _paint_chart(self, context: RenderContext) -> None:
         chart = self.query_one("#load-chart", TextPane)
-        view, window = context.view, context.load_window
-        histories = [node.load for node in view.nodes.values()]
-        size = (chart.size.width, chart.size.height - 1)
-        lines = chart_lines(histories, window, context.incident_marks, size, view.traffic_errors)
-        chart.show(load_headline(context), *lines)
-        title = f"requests in the last {format_span(window.span_ms)}"
-        if summarize_recent_load(histories, window).is_estimate:
+        (width, height), window, runs = chart.size, context.load_window, context.charted_runs
+        headlines = load_headlines(context)[: max(1, height // LINES_PER_HEADLINE)]
+        chart.show(*headlines, *chart_lines(context, (width, height - len(headlines))))
+        subject = f"requests from {name_clients(runs)}" if runs else "the nodes' responses"
+        title = f"{subject} in the last {format_span(window.span_ms)}"
+        histories = [node.load for node in context.view.nodes.values()]
+        if not runs and summarize_recent_load(histories, window).is_estimate:
             title += " (~ is an estimate for nodes of an older release)"
         _set_title(chart, title)
 

@@ -33,6 +33,7 @@ from kvctl.analysis.happened_before import (
     shiviz_log,
     sort_causally,
 )
+from kvctl.analysis.incidents import Incident, client_failures
 from kvctl.analysis.interventions import INTERVENTION_KINDS
 from kvctl.dashboard.actions.context_menu import Menu, node_menu_items
 from kvctl.dashboard.export import write_new_file
@@ -156,18 +157,19 @@ class TimelinePage(Page):
     def paint(self, context: RenderContext) -> None:
         self._last_context = context
         width = self.table.size.width
-        inputs = (context.view.events, context.filter, width, self._is_folded)
+        outages = client_failures(context.view)
+        inputs = (context.view.events, outages, context.filter, width, self._is_folded)
         if inputs != self._row_inputs:
             self._row_inputs = inputs
-            self._show_events(context)
+            self._show_events(context, outages)
         self.query_one("#event", WrappedText).show(*self._detail_lines(context), layout=False)
 
-    def _show_events(self, context: RenderContext) -> None:
+    def _show_events(self, context: RenderContext, outages: Sequence[Incident]) -> None:
         events, table = sort_causally(context.view.events), self.table
         self._columns = column_nodes(context.view.nodes, events)
         self._causal_index = CausalIndex(events)
         if self._is_folded:
-            entries = folded_rows([event for event in events if not is_routine(event)])
+            entries = folded_rows([event for event in events if not is_routine(event)], outages)
             hidden = sum(_matches_filter(context, event) for event in filter(is_routine, events))
         else:
             entries, hidden = [plain_row([event]) for event in events], 0
@@ -194,7 +196,8 @@ class TimelinePage(Page):
             return []
         heading = Text(f"{format_local_time(event.at_ms)} {event.node} {event.kind}", "bold")
         generation = "" if event.node == OPERATOR else f"generation {event.generation}, "
-        heading = Text.assemble(heading, (f"  {generation}event {event.seq}", DIM))
+        origin = "counted by the clients" if event.seq < 0 else f"{generation}event {event.seq}"
+        heading = Text.assemble(heading, (f"  {origin}", DIM))
         if len(group := self.selected_events) > 1:
             span = format_age(max(0, group[-1].at_ms - group[0].at_ms))
             heading.append(f"  (1 of {len(group)} in {span})", DIM)
@@ -314,7 +317,7 @@ def _row(
     nodes: tuple[str, ...],
     column_width: int,
 ) -> Row:
-    event, style = entry.anchor, _group_style(entry.events)
+    event, style = entry.anchor, DIM if entry.is_minor else _group_style(entry.events)
     if event.kind in INTERVENTION_KINDS:
         style = f"bold {style}"
     link_color = _column_color(context, event.node)

@@ -9,19 +9,22 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping
-from threading import Thread
+from functools import partial
+from threading import Thread, current_thread
 from typing import TYPE_CHECKING
 
 from rich.text import Text
 from textual.app import App
 
-from kvctl.analysis.cluster_view.observation import TrafficErrors
+from kvctl.bench.publisher import LoadPublisher
 from kvctl.dashboard.actions.controller import notify_read_only
 from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.feeds.live import LiveFeed
 from kvctl.dashboard.model.fault_summary import lettered_sides
 from kvctl.dashboard.model.short_keys import new_traffic_prefix
 from kvctl.dashboard.status_messages import StatusReporter
-from kvctl.dashboard.traffic.generator import RECENT_COUNT, Outcome, Tally, TrafficGenerator
+from kvctl.dashboard.traffic.generator import RECENT_COUNT, Tally, TrafficGenerator
+from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
 from kvctl.dashboard.widgets.glyphs import (
     ALARM,
     BAD,
@@ -39,11 +42,11 @@ from kvctl.text.node_names import natural_order
 from kvctl.text.plural import pluralize
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from kvctl.engine.base import Engine
 
 REFRESH_S = 0.3
-REPORT_INTERVAL_MS = 800
-"""The shortest time between two reports of errors to the load page."""
 QUIT_TIMEOUT_S = 5.0
 """How long quitting waits for the keys to be deleted."""
 SIDES_MAX = 4
@@ -60,7 +63,10 @@ _MARKS = {
 class TrafficRun:
     """The clients of one run of background traffic, each in its own thread."""
 
-    def __init__(self, open_engine: Callable[[], Engine]) -> None:
+    def __init__(self, open_engine: Callable[[], Engine], log_path: Path | None = None) -> None:
+        """Create a run, which publishes its requests in the client load log at `log_path`."""
+        self.publisher = None if log_path is None else LoadPublisher(log_path, "T")
+        self._meter = TrafficMeter()
         self.prefix = new_traffic_prefix()
         self.clients: dict[str, TrafficGenerator] = {}
         """The clients by the letter of their side. The main client's is ""."""
@@ -117,13 +123,28 @@ class TrafficRun:
                 client.tally.nodes = nodes
 
     def _start_client(self, side: str) -> TrafficGenerator:
-        self.clients[side] = client = TrafficGenerator(self._open_engine, self.prefix, side)
-        self._threads.append(Thread(target=client.run, name=f"traffic {side}", daemon=True))
-        self._threads[-1].start()
+        client = TrafficGenerator(self._open_engine, self._meter, self.prefix, side)
+        self.clients[side] = client
+        self._start_thread(client.run, f"traffic {side}")
+        if self.publisher is not None and len(self.clients) == 1:
+            self._start_thread(partial(self._publish, self.publisher), "traffic publisher")
         return client
+
+    def _start_thread(self, target: Callable[[], None], name: str) -> None:
+        thread = Thread(target=target, name=name, daemon=True)
+        thread.start()
+        self._threads.append(thread)
+
+    def _publish(self, publisher: LoadPublisher) -> None:
+        """Publish the run's figures until all clients have ended."""
+        with publisher, publisher.following(self._meter.snapshot):
+            for thread in self._threads:  # The list can grow while this waits.
+                if thread is not current_thread():
+                    thread.join()
 
     def stop(self, *, retry: bool = True) -> None:
         """Stop every client, as `TrafficGenerator.stop` does."""
+        self._meter.stop()
         for client in self.clients.values():
             client.stop(retry=retry)
 
@@ -132,29 +153,6 @@ class TrafficRun:
         deadline_s = time.monotonic() + timeout_s
         for thread in self._threads:
             thread.join(max(0, deadline_s - time.monotonic()))
-
-
-class ErrorReporter:
-    """Adds a run's errors to the view, because nodes cannot count requests that reach none."""
-
-    def __init__(self, monitor: FeedMonitor) -> None:
-        self._monitor = monitor
-        self._reported = Counter[Outcome]()
-        self._reported_ms = monitor.clock()
-
-    def report(self, totals: Counter[Outcome], *, is_final: bool = False) -> None:
-        """Report the errors since the previous report, if one is due.
-
-        An interval lasts until a request has ended, so a series of timeouts leaves no gaps.
-        """
-        now_ms, added = self._monitor.clock(), totals - self._reported
-        elapsed_ms = max(1, now_ms - self._reported_ms)
-        if not added or (elapsed_ms < REPORT_INTERVAL_MS and not is_final):
-            return
-        self._reported, self._reported_ms = totals, now_ms
-        failed, unknown = added[Outcome.FAILED], added[Outcome.UNKNOWN]
-        if (failed or unknown) and not self._monitor.problem:  # An observation would clear it.
-            self._monitor.observe(TrafficErrors(now_ms, elapsed_ms, failed, unknown))
 
 
 class TrafficControl:
@@ -185,7 +183,9 @@ class TrafficControl:
         if self._open_engine is None:
             notify_read_only(self._status, self._monitor)
         elif self._running is None:
-            self._running = run = TrafficRun(self._open_engine)
+            feed = self._monitor.feed
+            log_path = feed.client_load_path if isinstance(feed, LiveFeed) else None
+            self._running = run = TrafficRun(self._open_engine, log_path)
             run.route(lettered_sides(self._monitor.view))
             self._status.show("started background traffic", OK, "press T to stop it")
             self._app.run_worker(self._display(run), name="traffic")
@@ -208,7 +208,7 @@ class TrafficControl:
             client.abandon()
 
     async def _display(self, run: TrafficRun) -> None:
-        pane, errors = TextPane(id="traffic"), ErrorReporter(self._monitor)
+        pane = TextPane(id="traffic")
         await self._app.query_one("#bottom").mount(pane, before="#notice")
         while run.is_alive:
             if any(client.error for client in run.clients.values()):
@@ -217,13 +217,14 @@ class TrafficControl:
                 run.route(lettered_sides(self._monitor.view))
             pane.show(traffic_line(run, self._app.size.width))
             await asyncio.sleep(REFRESH_S)
-            errors.report(run.totals, is_final=run.is_stopping)
         if not self._app.is_running:
             return
         await pane.remove()
         self._running = None
         if error := next((client.error for client in run.clients.values() if client.error), None):
             self._status.show_error(error)
+        elif run.publisher is not None and run.publisher.problem:
+            self._status.show(f"the load page lacks some traffic: {run.publisher.problem}", WARN)
         else:
             summary = ", ".join(f"{run.totals[outcome]:,} {outcome.value}" for outcome in Outcome)
             self._status.show(f"stopped background traffic and deleted its keys ({summary})", OK)

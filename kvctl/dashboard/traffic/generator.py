@@ -21,11 +21,12 @@ from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
-from enum import Enum
+from functools import partial
 from itertools import count
 from threading import Event
 from typing import TYPE_CHECKING
 
+from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import IndeterminateError, StoreError
 
@@ -42,15 +43,6 @@ REQUEST_INTERVAL_S = 0.05
 TIMEOUT_S = 1.0
 CLEANUP_RETRY_S = 2.0
 RECENT_COUNT = 20
-
-
-class Outcome(Enum):
-    """The result of one request."""
-
-    OK = "ok"
-    FAILED = "failed"
-    UNKNOWN = "unknown"
-    """A write that may or may not have been applied."""
 
 
 @dataclass
@@ -77,10 +69,13 @@ class TrafficGenerator:
     Call `run` in a dedicated thread. The other methods can be called from any other thread.
     """
 
-    def __init__(self, open_engine: Callable[[], Engine], prefix: str, side: str = "") -> None:
+    def __init__(
+        self, open_engine: Callable[[], Engine], meter: TrafficMeter, prefix: str, side: str = ""
+    ) -> None:
         """Create the main client, or the client for one `side` of a network partition."""
         self.tally: Tally | None = None
         """The route and the results of the next requests, or None to pause."""
+        self._meter = meter
         self._prefix = prefix
         self._side = side
         self.error: StoreError | None = None
@@ -149,10 +144,12 @@ class TrafficGenerator:
                 self._update_shared_keys(engine, client, tally)
             if is_read:
                 key = f"{self._prefix}{(turn + KEY_COUNT // 2) % KEY_COUNT}".encode()
-                tally.record("get", self._read(client, key, via))
+                operation, send = "get", partial(self._read, client, key, via)
             else:
                 key = f"{self._prefix}{self._side}{turn % KEY_COUNT}".encode()
-                tally.record("put", self._write(client, key, b"%d" % turn, via, has_contexts))
+                operation, value = "put", b"%d" % turn
+                send = partial(self._write, client, key, value, via, has_contexts)
+            tally.record(operation, self._meter.measure(operation, send))
 
     def _update_shared_keys(self, engine: Engine, client: KeyValueClient, tally: Tally) -> None:
         """Update the shared keys that are due, until one fails. That one is retried last."""

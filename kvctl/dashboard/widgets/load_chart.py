@@ -1,4 +1,4 @@
-"""The chart of successful requests, failed attempts and latency, and the trends in table rows.
+"""The chart of successes, failures and latency, and the trends in table rows.
 
     400/s ┤▄▄▄▄▄▄▄▄▄▄▄▄▄▄▄▄┊       ┊▄▄▄▄▄▄ 300/s ok
         0 ┤████████████████▃_______▅██████ requests
@@ -6,8 +6,8 @@
           └──┴ 12:00:15 ────┴ 12:00:30 ───
                 ▲ kill n2  ▲ kill n3
 
-Each outcome has its own plot. A client retries a failed request on other nodes, so a sum of
-successes and failures would mean nothing.
+Each outcome has its own plot. A client retries a failed request on other nodes, so a sum of a
+node's successes and failures would mean nothing.
 """
 
 from __future__ import annotations
@@ -17,8 +17,6 @@ from typing import NamedTuple
 
 from rich.text import Text
 
-from kvctl.analysis.cluster_view.snapshot import LoadSample
-from kvctl.analysis.interventions import Intervention
 from kvctl.dashboard.charts.area_chart import area_chart
 from kvctl.dashboard.charts.line_chart import axis_top, line_chart
 from kvctl.dashboard.charts.sparkline import sparkline
@@ -29,10 +27,10 @@ from kvctl.dashboard.model.throughput_history import (
     samples_in,
     summarize_recent_load,
 )
+from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, INFO, LINE, OK, PARTITIONED, SEPARATOR, WARN
 from kvctl.dashboard.widgets.node_rows import format_count, format_latency
 from kvctl.dashboard.widgets.time_axis import axis_labels, axis_line, label_lines, with_guides
-from kvctl.text.plural import pluralize
 
 SCALE_WIDTH, LEGEND_WIDTH, PLOT_WIDTH_MIN = 8, 17, 10
 TREND_HEADROOM = 1.4
@@ -68,25 +66,37 @@ class _Plot(NamedTuple):
     is_latency: bool = False
 
 
-def chart_lines(
-    histories: Histories,
-    window: Window,
-    marks: Sequence[Intervention],
-    size: tuple[int, int],
-    traffic_errors: Sequence[LoadSample] = (),
-) -> list[Text]:
-    """Chart the combined load of some nodes, and label the `marks` on the time axis.
+class _Series(NamedTuple):
+    """The samples in a chart, and the words for what they count."""
+
+    histories: Histories
+    scaling: Histories
+    """The samples that the scales must cover, which exclude a preload or a cleanup."""
+    successes: str
+    failures: str
+
+
+def chart_lines(context: RenderContext, size: tuple[int, int], node: str = "") -> list[Text]:
+    """Chart the load of one node, or else of the cluster, and label the faults on the time axis.
 
     If there are more plots than lines, omit the last ones. Return no lines if two do not fit.
     """
     width, height = size
-    plot_width = width - SCALE_WIDTH - LEGEND_WIDTH
+    plot_width, window = width - SCALE_WIDTH - LEGEND_WIDTH, context.load_window
     if height < 4 or plot_width < PLOT_WIDTH_MIN:
         return []
-    labels = axis_labels(marks, window, plot_width)
+    labels = axis_labels(context.incident_marks, window, plot_width)
     guides = [label.column for label in labels]
-    *rates, latency = _node_plots(histories, window, plot_width, guides)
-    plots = [*rates, *_traffic_plots(traffic_errors, window, plot_width), latency]
+    view, runs = context.view, () if node else context.charted_runs
+    by_node = [view.nodes[name].load for name in ([node] if node else view.nodes)]
+    if runs:
+        by_run = [run.samples for run in runs]
+        series = _Series(by_run, by_run, "requests", "requests")
+    else:
+        series = _Series(by_node, list(map(view.without_setup, by_node)), "responses", "attempts")
+    plots = _outcome_plots(series, window, plot_width, guides)
+    if runs:
+        plots += _attempt_plots(by_node, window, plot_width)
     footer = label_lines(labels, width - SCALE_WIDTH, max(1, (height - len(plots)) // 2))
     room = height - 1 - max(1, len(footer))
     plots = plots[:room]
@@ -102,35 +112,39 @@ def chart_lines(
     return lines + [Text(" " * SCALE_WIDTH) + line for line in footer]
 
 
-def _node_plots(
-    histories: Histories, window: Window, width: int, guides: Collection[int]
+def _outcome_plots(
+    series: _Series, window: Window, width: int, guides: Collection[int]
 ) -> list[_Plot]:
     """Return the plots of the successes, of each kind of failure that occurred, and of latency."""
-    ok, rejected, unknown, p99_ms = zip(*bucket_load(histories, window, width), strict=True)
-    summary = summarize_recent_load(histories, window)
+    buckets = bucket_load(series.histories, window, width)
+    is_filtered = list(map(len, series.scaling)) != list(map(len, series.histories))
+    scaling = bucket_load(series.scaling, window, width) if is_filtered else buckets
+    ok, rejected, unknown, p99_ms, wrong = zip(*buckets, strict=True)
+    summary = summarize_recent_load(series.histories, window)
     prefix = "~" if summary.is_estimate else ""
     rate = "-" if summary.ok_per_s is None else prefix + _format_rate(summary.ok_per_s)
-    steady = _without_bursts(ok, guides)
-    plots = [_Plot(ok, _scale_top(steady), OK, (f"{rate} ok", "requests"), weight=6)]
+    steady = _without_bursts([bucket.ok for bucket in scaling], guides)
+    plots = [_Plot(ok, _scale_top(steady), OK, (f"{rate} ok", series.successes), weight=6)]
     for name, values, total, color in (
         ("rejected", rejected, summary.rejected, BAD),
         ("unknown", unknown, summary.unknown, WARN),
+        ("wrong", wrong, summary.wrong, PARTITIONED),
     ):
         if total:
             top = _scale_top(values, steady)  # On its own scale, one failure would fill the plot.
-            legend = (f"{prefix}{_format_total(total)} {name}", "attempts")
+            legend = (f"{prefix}{_format_total(total)} {name}", series.failures)
             weight = 0 if peak_of(values) < RARE_FRACTION * top else 4
             plots.append(_Plot(values, top, color, legend, weight))
     p99 = "-" if summary.p99_ms is None else format_latency(summary.p99_ms)
-    legend = (f"p99 {p99}", "of ok requests")
-    top = axis_top(peak_of(p99_ms))
+    legend = (f"p99 {p99}", f"of ok {series.successes}")
+    top = axis_top(peak_of(bucket.p99_ms for bucket in scaling))
     return [*plots, _Plot(p99_ms, top, INFO, legend, weight=3, is_latency=True)]
 
 
 def _without_bursts(rates: Sequence[float | None], guides: Collection[int]) -> list[float]:
     """Return the rates that the scale must cover, given the columns of the faults and recoveries.
 
-    A burst, such as the preload of `kvctl bench`, would flatten the load during the incident.
+    A burst, as when a client catches up after a stall, would flatten the load during the incident.
     """
     busy = sorted(filter(None, rates))
     if not busy or not guides:
@@ -142,16 +156,17 @@ def _without_bursts(rates: Sequence[float | None], guides: Collection[int]) -> l
     return [rate for rate in busy if rate <= STEADY_FACTOR * usual]
 
 
-def _traffic_plots(errors: Sequence[LoadSample], window: Window, width: int) -> list[_Plot]:
-    """Return a plot of the background traffic's errors, if it had any."""
-    total = sum(sample.failed for sample in samples_in([errors], window))
+def _attempt_plots(by_node: Histories, window: Window, width: int) -> list[_Plot]:
+    """Return a plot of the attempts that failed at the nodes, which other clients may have sent."""
+    total = sum(sample.failed for sample in samples_in(by_node, window))
     if not total:
         return []
-    buckets = bucket_load([errors], window, width)
-    rates = ((bucket.rejected or 0.0) + (bucket.unknown or 0.0) for bucket in buckets)
-    values = [rate or None for rate in rates]  # The traffic may not have been running.
-    legend = (f"T: {pluralize(total, 'error')}", "at the client")
-    return [_Plot(values, _scale_top(values), PARTITIONED, legend, weight=2)]
+    values = [
+        None if bucket.rejected is None else bucket.rejected + (bucket.unknown or 0.0)
+        for bucket in bucket_load(by_node, window, width)
+    ]
+    legend = (f"{_format_total(total)} at nodes", "failed attempts")
+    return [_Plot(values, _scale_top(values), DIM, legend, weight=2)]
 
 
 def _scale_top(*series: Iterable[float | None]) -> float:

@@ -173,8 +173,6 @@ class NodeDetail(TextPane):
         width, height = last_size(self)
         remaining = height - len(lines) - 1
         if name in context.view.nodes and remaining >= CHART_HEIGHT_MIN:
-            history = [context.view.nodes[name].load]
             size = (width, min(remaining, CHART_HEIGHT_MAX))
-            chart = chart_lines(history, context.load_window, context.incident_marks, size)
-            lines += [Text(), *chart]
+            lines += [Text(), *chart_lines(context, size, name)]
         self.show(*lines)

@@ -41,7 +41,13 @@ SHARED_FILES = {
         "../../registry.lock",
     ),
     "registry": ("../../registry.sqlite*", "../../registry.unreadable"),
-    "sidecars": ("*gateway*", "autoscale.json", "deferred-*.log", "operator.jsonl*"),
+    "sidecars": (
+        "*gateway*",
+        "autoscale.json",
+        "deferred-*.log",
+        "operator.jsonl*",
+        "client-load.jsonl*",
+    ),
     "lost+found": ("lost+found/*/*",),
 }
 """Patterns relative to the cluster's directory."""

@@ -11,7 +11,8 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.client import Client
 from kvctl.dashboard.traffic import generator
-from kvctl.dashboard.traffic.generator import Outcome, Tally, TrafficGenerator
+from kvctl.dashboard.traffic.generator import Tally, TrafficGenerator
+from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl_node.errors import IndeterminateError
@@ -103,7 +104,9 @@ def test_a_linearizable_key_is_written_only_at_the_shown_revision(
 def test_traffic_on_linearizable_keys_recovers_from_an_unknown_outcome(
     cluster: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    traffic = TrafficGenerator(partial(open_engine, EngineOptions(cluster.name)), "kvctl-traffic:")
+    traffic = TrafficGenerator(
+        partial(open_engine, EngineOptions(cluster.name)), TrafficMeter(), "kvctl-traffic:"
+    )
     traffic.tally = tally = Tally()
     put, numbers = Client.put, count()
 

@@ -9,7 +9,7 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.dashboard.traffic import generator
 from kvctl.dashboard.traffic.control import TrafficRun
-from kvctl.dashboard.traffic.generator import Outcome
+from kvctl.dashboard.traffic.meter import Outcome
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from tests.support.waiting import DEADLINE_S, wait_until

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 import pytest
 
 from kvctl.analysis.cluster_view.observation import AutoscaleReport
 from kvctl.cluster.state.autoscale import AutoscaleDocument
-from kvctl.dashboard.traffic.control import ErrorReporter
-from kvctl.dashboard.traffic.generator import Outcome
 from kvctl.dashboard.widgets.narration_pane import Narration, Subject
 from tests.dashboard.dashboard_pilot import Dashboard, FakeLookups, run_dashboard
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up
@@ -68,18 +64,15 @@ def test_a_demo_on_a_small_screen_gives_the_entire_page_to_the_chart() -> None:
     run_dashboard(scenario, *load.observations, size=(80, 24), narration=narration)
 
 
-def test_failing_background_traffic_is_shown_although_the_nodes_report_nothing() -> None:
-    load = ScriptedLoad().run(5, n1=IDLE, n2=IDLE, n3=IDLE)
+def test_the_chart_and_the_timeline_say_whose_requests_failed() -> None:
+    load = ScriptedLoad().clients(T={"rejected": 2, "unknown": 1}).run(5, n1=IDLE, n2=IDLE, n3=IDLE)
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("8")
-        errors, totals = ErrorReporter(dashboard.app.monitor), Counter[Outcome]()
-        for added in ([Outcome.OK], [], [Outcome.FAILED], [Outcome.UNKNOWN]):
-            load.now_ms += 1000
-            totals = totals + Counter(added)
-            errors.report(totals)
-        await dashboard.settle()
-        assert "FAILING  2 background requests failed in the last 3s" in dashboard.text
-        assert "T: 2 errors" in dashboard.text
+        for text in ("requests from T in the last 30s", "15 requests from T failed", "10 rejected"):
+            assert text in dashboard.text
+        await dashboard.press("6")
+        assert "15 requests from T failed in 5s" in dashboard.text
+        assert "counted by the clients" in dashboard.text
 
     run_dashboard(scenario, *load.observations, size=(80, 24), clock=lambda: load.now_ms)

@@ -1,15 +1,21 @@
-"""Scripted polls of three nodes that count their requests."""
+"""Scripted polls of three nodes that count their requests, and the reports of their clients."""
 
 from __future__ import annotations
 
-from typing import Self
+from typing import Any, Self
 
 from msgspec.structs import replace
 
 from kvctl.analysis.cluster_view.load_samples import count_outcomes
-from kvctl.analysis.cluster_view.observation import Observation, ProcessStatus
+from kvctl.analysis.cluster_view.observation import (
+    NodeResponse,
+    NodeSilent,
+    Observation,
+    ProcessStatus,
+)
 from kvctl.dashboard.feeds.base import FeedKind
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.processes.client_load import ClientLoad
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.request_counts import RequestCounts
 from tests.unit.analysis.cluster_view.scripted_cluster import (
@@ -28,6 +34,8 @@ def served(count: int, took_ms: float = 2.0) -> RequestCounts:
 
 
 IDLE, SERVING, REJECTING = RequestCounts(), served(100), RequestCounts(rejected=300)
+HEALTHY, SETUP = {"ok": 100, "p99_ms": 3.0}, {"is_workload": False}
+"""The fields of a client's row."""
 
 
 class ScriptedLoad:
@@ -39,8 +47,14 @@ class ScriptedLoad:
         # These failures precede the first poll, so no page may show them.
         self._totals = dict.fromkeys(NAMES, RequestCounts(rejected=7))
         self._started_ms = dict.fromkeys(NAMES, BEGAN_MS - 60_000)
+        self._rows: dict[str, dict[str, Any]] = {}
         for name in NAMES:
             self._poll(name, IDLE)
+
+    def clients(self, **rows: dict[str, Any]) -> Self:
+        """Set the row that each run reports per second. The run `T` is the background traffic."""
+        self._rows = rows
+        return self
 
     def run(self, seconds: int, **nodes: RequestCounts | ProcessStatus) -> Self:
         """Advance the time, given each node's counts per second or the reason for its silence.
@@ -51,6 +65,9 @@ class ScriptedLoad:
             self.now_ms += 1000
             for name in NAMES:
                 self._poll(name, nodes.get(name, ProcessStatus.DEAD))
+            for run, fields in self._rows.items():
+                row = ClientLoad(self.now_ms, 1000, run, "T" if run == "T" else "bench", True)
+                self.observations.append(replace(row, **fields))
         return self
 
     def _poll(self, name: str, load: RequestCounts | ProcessStatus) -> None:
@@ -68,6 +85,28 @@ class ScriptedLoad:
             uptime_s=(self.now_ms - started_ms) / 1000,
         )
         self.observations.append(replace(response, snapshot=snapshot))
+        if failed := load.rejected + load.unknown:
+            self.event(
+                name,
+                "requests_failed",
+                first_ms=self.now_ms - 1000,
+                last_ms=self.now_ms,
+                rejected=load.rejected,
+                unknown=load.unknown,
+                causes={"no quorum": failed},
+            )
+
+    def event(self, node: str, kind: str, **fields: object) -> Self:
+        self.observations.append(
+            NodeEvent(self.now_ms, node, 1, len(self.observations), kind, fields)
+        )
+        return self
+
+    def reopened(self) -> Self:
+        """Forget the polls, which leaves what a new dashboard would read from the files."""
+        polls = NodeResponse | NodeSilent
+        self.observations = [item for item in self.observations if not isinstance(item, polls)]
+        return self
 
     def operator(self, action: str, *names: str) -> Self:
         """Log an operator's action, such as `killed`."""

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.cluster_view.observation import ProcessStatus, TrafficErrors
+from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.dashboard.feeds.recorder import FeedRecorder
 from kvctl.dashboard.feeds.replay import read_recording
 from kvctl.dashboard.model.throughput_history import (
@@ -25,6 +25,7 @@ from tests.unit.analysis.cluster_view.scripted_cluster import (
     view_after,
 )
 from tests.unit.dashboard.scripted_load import (
+    HEALTHY,
     IDLE,
     REJECTING,
     SERVING,
@@ -119,12 +120,13 @@ def test_a_crash_is_marked_but_not_attributed_to_the_operator() -> None:
     assert [mark.label for mark in marks] == ["kill n2", "kill n3", "start n2,n3", "n1 exited"]
 
 
-def test_a_recording_keeps_the_counts_and_the_errors_of_the_traffic(tmp_path: Path) -> None:
-    load, path = outage(), tmp_path / "outage.jsonl"
-    load.observations.append(TrafficErrors(load.now_ms, 1000, failed=2, unknown=1))
+def test_a_recording_keeps_the_counts_of_the_nodes_and_the_clients(tmp_path: Path) -> None:
+    load, path = outage().clients(a=HEALTHY).run(2, n1=SERVING), tmp_path / "outage.jsonl"
     with FeedRecorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
         for observation in load.observations:
             recorder.record(observation)
+    with path.open("a") as file:  # Release 0.17.0 recorded the errors of the traffic this way.
+        file.write('{"type":"traffic_errors","at_ms":1,"duration_ms":800,"failed":2,"unknown":1}\n')
     replayed = read_recording(path).view_at(load.now_ms)
     assert replayed.nodes == load.context().view.nodes
-    assert [sample.failed for sample in replayed.traffic_errors] == [3]
+    assert [sample.counts.ok for sample in replayed.client_runs["a"].samples] == [100, 100]

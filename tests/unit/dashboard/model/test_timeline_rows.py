@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.analysis.failure_periods import Span
 from kvctl.analysis.happened_before import sort_causally
+from kvctl.analysis.incidents import Incident
 from kvctl.dashboard.model.timeline_rows import folded_rows
 from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
-from tests.unit.analysis.incidents import History, two_kills
+from tests.unit.analysis.incidents import History, to_ms, two_kills
 
 
 def rows(history: History) -> list[tuple[float, str]]:
@@ -27,6 +29,24 @@ def test_cause_detection_impact_and_recovery_each_have_a_row_with_their_own_time
         (19, "operator started n2,n3"),
         (23, "n2 caught up on 20 hints from n1,n3"),
     ]
+
+
+def test_the_clients_row_follows_the_fault_within_its_first_second() -> None:
+    outage = Incident(Span(to_ms(10) - 400, to_ms(20)), rejected=990, unknown=10, clients="bench")
+    texts = [row.text for row in folded_rows(sort_causally(two_kills().events), [outage])]
+    assert texts[4:7] == [
+        "operator killed n3",
+        "1,000 requests from bench failed in 10s  (990 rejected, 10 unknown)",
+        "3,000 attempts failed in 10s: no quorum  (3,000 rejected)",
+    ]
+
+
+def test_the_backlog_of_a_pause_is_a_minor_row() -> None:
+    history = History()
+    history.add("n1", 20, "was_stalled", stalled_ms=15_000)
+    history.fail("n1", 20, 21, rejected=700, cause="deadline exceeded")
+    (row,) = [row for row in folded_rows(history.events) if row.is_minor]
+    assert row.text == "700 attempts expired while a node was paused"
 
 
 def test_a_period_adds_up_all_nodes_and_ends_after_a_pause() -> None:

@@ -1,4 +1,4 @@
-"""Tests for the load page's chart and headline, as they read without color."""
+"""Tests for the load page's chart, as it reads without color."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ from itertools import product
 
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.load_chart import chart_lines
-from kvctl.dashboard.widgets.load_headline import load_headline
 from kvctl_node.protocol.request_counts import RequestCounts
 from tests.unit.dashboard.scripted_load import (
+    HEALTHY,
     IDLE,
     REJECTING,
     SERVING,
+    SETUP,
     ScriptedLoad,
     outage,
     served,
@@ -19,9 +20,7 @@ from tests.unit.dashboard.scripted_load import (
 
 
 def chart(context: RenderContext, width: int = 55, height: int = 9) -> list[str]:
-    histories = [node.load for node in context.view.nodes.values()]
-    lines = chart_lines(histories, context.load_window, context.incident_marks, (width, height))
-    return [line.plain.rstrip() for line in lines]
+    return [line.plain.rstrip() for line in chart_lines(context, (width, height))]
 
 
 def test_an_outage_is_a_hole_between_its_labels() -> None:
@@ -29,12 +28,12 @@ def test_an_outage_is_a_hole_between_its_labels() -> None:
     assert [*plots, labels] == [
         " 400/s ┤     ┊         ┊         ┊",
         "       │███████████████┊         █████ 300/s ok",
-        "       │███████████████┊         █████ requests",
+        "       │███████████████┊         █████ responses",
         "     0 ┤███████████████┊_________█████",
         " 400/s ┤     ┊         ▄▄▄▄▄▄▄▄▄▄┊     3,000 rejected",
         "     0 ┤_____┊_________██████████┊____ attempts",
         "   2ms ┤⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉⠉┊         ⠉⠉⠉⠉⠉ p99 2.0ms",
-        "     0 ┤     ┊         ┊         ┊     of ok requests",
+        "     0 ┤     ┊         ┊         ┊     of ok responses",
         "             ▲ kill n2 ▲ kill n3 ▲ start n2,n3",
     ]
 
@@ -74,16 +73,24 @@ def test_an_idle_chart_does_not_change() -> None:
     assert chart(load.run(7, n1=IDLE, n2=IDLE, n3=IDLE).context()) == before
 
 
-def test_the_headline_follows_an_incident() -> None:
-    load = ScriptedLoad()
+def test_the_clients_add_up_and_the_failed_attempts_of_the_nodes_remain() -> None:
+    load = ScriptedLoad().clients(a=HEALTHY, b={"ok": 50, "wrong": 1, "p99_ms": 8})
+    text = "\n".join(chart(load.run(9, n1=served(999), n2=REJECTING).context(), height=12))
+    for legend in ("150/s ok", "9 wrong", "2,700 at nodes", "p99 8.0ms"):
+        assert legend in text
 
-    def headline(seconds: int, **nodes: RequestCounts) -> str:
-        return load_headline(load.run(seconds, **nodes).context()).plain
 
-    assert "no requests" in headline(2, n1=IDLE)
-    assert "no failed attempts" in headline(2, n1=SERVING)
-    assert "FAILING  1,200 attempts failed in the last 4s" in headline(4, n1=REJECTING)
-    assert "no node is responding" in headline(5)
-    assert "FAILING  300 attempts" in headline(1, n1=REJECTING)
-    afterward = headline(60, n1=SERVING)
-    assert afterward.startswith("1,200 attempts failed within 4s") and "300 at other" in afterward
+def test_a_killed_benchmark_leaves_a_gap_until_other_clients_take_over() -> None:
+    load = ScriptedLoad().clients(a=HEALTHY).run(10, n1=SERVING).clients().run(10, n1=IDLE)
+    lines = chart(load.context())
+    assert "- ok" in "".join(lines) and "_" not in "".join(lines)
+    assert "70/s ok" in "".join(chart(load.run(5, n1=served(70)).context()))
+
+
+def test_a_preload_sets_no_scale() -> None:
+    load = ScriptedLoad().clients(a=SETUP).run(20, n1=served(5000, 300))
+    context = load.clients(a=HEALTHY).run(5, n1=SERVING).context()
+    for node in ("", "n1"):
+        lines = [line.plain for line in chart_lines(context, (55, 9), node)]
+        scales = [line.split()[0] for line in lines if "s ┤" in line]
+        assert scales == ["200/s", "2ms" if node else "3ms"]

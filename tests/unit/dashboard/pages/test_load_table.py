@@ -6,7 +6,7 @@ from kvctl.dashboard.pages.load import load_table
 from kvctl.dashboard.widgets.fixed_table import Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN, node_color
 from kvctl_node.protocol.request_counts import RequestCounts
-from tests.unit.dashboard.scripted_load import REJECTING, ScriptedLoad, served
+from tests.unit.dashboard.scripted_load import HEALTHY, REJECTING, SETUP, ScriptedLoad, served
 
 
 def table(text_filter: str = "") -> tuple[list[Column], dict[str, Row]]:
@@ -33,6 +33,14 @@ def test_the_plots_of_the_nodes_use_the_scales_in_the_headings() -> None:
     assert (columns[3].title, columns[8].title) == ("TREND 0-100/s", "LATENCY 0-49.8ms")
     for column in (3, 8):
         assert [rows[name].cells[column].text[-1] for name in ("n1", "n2", "n3")] == list("▁▆ ")
+
+
+def test_a_preload_and_a_cleanup_set_no_scale() -> None:
+    load = ScriptedLoad()
+    for row, counts in ((SETUP, served(5000, 300)), (HEALTHY, served(100, 50))) * 2:
+        load.clients(a=row).run(5, n1=counts)
+    columns, _ = load_table(load.context(), 120)
+    assert (columns[3].title, columns[8].title) == ("TREND 0-100/s", "LATENCY 0-49.8ms")
 
 
 def test_colors_mark_failures_silent_nodes_and_each_nodes_plots() -> None:

@@ -1,0 +1,243 @@
+"""The periods in which clients were, or may have been, affected.
+
+Only a client knows what became of a request. A node counts an attempt that the client retried
+elsewhere, and a response that never arrived, but not a request that never reached it. The
+incidents of kvctl's own clients thus have an exact cost, and those of the nodes are only evidence.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from kvctl.analysis.cluster_view.snapshot import STALL_MS, ClientRun, ClusterView, LoadSample
+from kvctl.analysis.failure_periods import Span, failure_periods, follows_pause, group_periods
+from kvctl.analysis.interventions import find_actions
+from kvctl.engine.operator_events import OPERATOR_KINDS, OperatorAction
+from kvctl_node.protocol.link_fault import CLIENT, LinkFault
+from kvctl_node.protocol.request_counts import LATENCY_BOUNDS_S
+
+SLOW_FACTOR, SLOW_MS_MIN = 10, 50
+"""A p99 is slow from this multiple of the usual one, provided that it reaches the minimum."""
+SLOW_DURATION_MS_MIN = 3000
+"""The shortest slow period. A busy host causes shorter ones."""
+VERY_SLOW_MS = 500
+"""A p99 that is slow whatever the usual one is, and however briefly it lasts."""
+BLACKOUT_MS_MIN = 2000
+"""The shortest time without responses that counts. A busy dashboard can miss a round of polls."""
+_STOPPING_ACTIONS = (OperatorAction.KILL, OperatorAction.STOP, OperatorAction.PAUSE)
+
+
+class Incident(NamedTuple):
+    """A period, and whatever is known about its cost."""
+
+    span: Span
+    rejected: int = 0
+    unknown: int = 0
+    wrong: int = 0
+    peak_p99_ms: float | None = None
+    clients: str = ""
+    """Whose requests these are, such as `bench`, or "" if the figures are the nodes'."""
+    is_estimate: bool = False
+    is_backlog: bool = False
+    """Whether the attempts had been waiting for a paused node, so that no client still was."""
+
+    @property
+    def failed(self) -> int:
+        return self.rejected + self.unknown + self.wrong
+
+
+def name_clients(runs: Iterable[ClientRun]) -> str:
+    """Return a phrase such as `bench`, `T` or `2 benchmarks and T`."""
+    sources = Counter(run.source for run in runs)
+    benchmarks = "bench" if sources["bench"] == 1 else f"{sources['bench']} benchmarks"
+    names = {benchmarks: sources["bench"], "T": sources["T"]}
+    return " and ".join(name for name, count in names.items() if count)
+
+
+# ---------------------------------------------------------------- kvctl's own clients
+
+
+def client_failures(view: ClusterView) -> list[Incident]:
+    """Return the periods in which requests failed, with the stalls that led to their timeouts."""
+    disrupted = [
+        (run, sample)
+        for run in view.client_runs.values()
+        for sample in run.samples
+        if sample.is_disrupted
+    ]
+    return [incident for incident in _client_incidents(disrupted) if incident.failed]
+
+
+def client_slowdowns(view: ClusterView, since_ms: int) -> list[Incident]:
+    """Return the periods in which requests were slow or stalled."""
+    slow = [
+        (run, sample)
+        for run in view.client_runs.values()
+        for sample in _slow_samples(list(_undisturbed_samples(run)), since_ms)
+    ]
+    return list(filter(_is_notable, _client_incidents(slow)))
+
+
+def _undisturbed_samples(run: ClientRun) -> Iterator[LoadSample]:
+    """Yield the samples whose latency does not include a suspension of the client itself."""
+    resumed = {gap.ended_ms for gap in run.gaps}
+    resumed_ms = 0
+    for sample in run.samples:
+        if sample.began_ms in resumed:
+            resumed_ms = sample.began_ms
+        if sample.began_ms - max(sample.p99_ms or 0, sample.oldest_waiting_ms) >= resumed_ms:
+            yield sample
+
+
+def _client_incidents(samples: Iterable[tuple[ClientRun, LoadSample]]) -> list[Incident]:
+    incidents = []
+    for span, group in group_periods(samples, lambda pair: _affected_span(pair[1])):
+        clients = name_clients({id(run): run for run, _ in group}.values())
+        incidents.append(_sum_up(span, [sample for _, sample in group])._replace(clients=clients))
+    return incidents
+
+
+def _affected_span(sample: LoadSample) -> Span:
+    """Return the sample's interval, from the start of a stall that began in the previous one."""
+    waited_ms = sample.oldest_waiting_ms - sample.duration_ms if sample.is_stalled else 0
+    return Span(sample.began_ms - min(max(0, waited_ms), STALL_MS), sample.at_ms)
+
+
+def _sum_up(span: Span, samples: Sequence[LoadSample]) -> Incident:
+    return Incident(
+        span,
+        sum(sample.counts.rejected for sample in samples),
+        sum(sample.counts.unknown for sample in samples),
+        sum(sample.wrong for sample in samples),
+        max(map(_p99_at_least_ms, samples)) or None,
+        is_estimate=any(sample.is_estimate for sample in samples),
+    )
+
+
+# ---------------------------------------------------------------- latency
+
+
+def _p99_at_least_ms(sample: LoadSample) -> float:
+    """Return a client's p99, or the lower bound of a node's, or 0 if no request succeeded."""
+    if sample.p99_ms is not None:
+        return sample.p99_ms
+    buckets = sample.counts.latency_buckets
+    above = sum(buckets) / 100
+    for index in range(min(len(buckets) - 1, len(LATENCY_BOUNDS_S)), 0, -1):
+        above -= buckets[index]
+        if above < 0:
+            return 1000 * LATENCY_BOUNDS_S[index - 1]
+    return 0.0
+
+
+def _slow_samples(samples: Sequence[LoadSample], since_ms: int) -> list[LoadSample]:
+    latencies = list(map(_p99_at_least_ms, samples))
+    ranked = sorted(filter(None, latencies)) or [0.0]
+    usual_ms = ranked[len(ranked) // 10]
+    slow_ms = min(max(SLOW_MS_MIN, SLOW_FACTOR * usual_ms), VERY_SLOW_MS)
+    return [
+        sample
+        for sample, p99_ms in zip(samples, latencies, strict=True)
+        if sample.at_ms > since_ms and (p99_ms >= slow_ms or sample.is_stalled)
+    ]
+
+
+def _is_notable(slowdown: Incident) -> bool:
+    is_very_slow = slowdown.peak_p99_ms is None or slowdown.peak_p99_ms >= VERY_SLOW_MS
+    return is_very_slow or slowdown.span.duration_ms >= SLOW_DURATION_MS_MIN
+
+
+# ---------------------------------------------------------------- the nodes
+
+
+def failed_attempts(view: ClusterView) -> list[Incident]:
+    """Return the periods in which the nodes rejected attempts or reported them as unknown.
+
+    They come from the events, which also cover the time before the view began. Nodes before release
+    0.17.0 log none, so their samples are used.
+    """
+    logged = [
+        Incident(
+            failures.span,
+            failures.rejected,
+            failures.unknown,
+            is_backlog=follows_pause(failures.span, view.events),
+        )
+        for failures, _ in failure_periods(view.events)
+    ]
+    samples = (sample for node in view.nodes.values() for sample in node.load)
+    estimated = _node_incidents(item for item in samples if item.is_estimate and item.failed)
+    return sorted((*logged, *estimated), key=lambda incident: incident.span)
+
+
+def node_slowdowns(view: ClusterView, since_ms: int) -> list[Incident]:
+    """Return the periods in which some node was slow to respond. The peak is a lower bound."""
+    slow = [
+        sample
+        for node in view.nodes.values()
+        for sample in _slow_samples(view.without_setup(node.load), since_ms)
+    ]
+    return [
+        incident
+        for incident in _node_incidents(slow)
+        if _is_notable(incident) and not follows_pause(incident.span, view.events)
+    ]
+
+
+def _node_incidents(samples: Iterable[LoadSample]) -> list[Incident]:
+    return [_sum_up(*period) for period in group_periods(samples, lambda sample: sample.span)]
+
+
+def blackouts(view: ClusterView) -> list[Incident]:
+    """Return the periods in which no node responded, according to the polls or the events."""
+    spans = [
+        *(span for span in view.blackouts if span.duration_ms >= BLACKOUT_MS_MIN),
+        *([Span(view.at_ms, view.at_ms)] if view.is_blacked_out else ()),
+        *_logged_blackouts(view),
+    ]
+    return [Incident(span) for span, _ in group_periods(spans, lambda span: span)]
+
+
+def _logged_blackouts(view: ClusterView) -> Iterator[Span]:
+    """Yield the periods in which the operator had killed, stopped or paused every node."""
+    stopped: set[str] = set()
+    began_ms = None
+    for event in sorted(view.events, key=lambda event: event.at_ms):
+        if event.kind in ("node_started", "was_stalled"):  # Not every recovery is an action.
+            stopped.discard(event.node)
+        elif OPERATOR_KINDS.get(event.kind) in _STOPPING_ACTIONS:
+            stopped.add(str(event.fields.get("member")))
+        elif event.kind == OperatorAction.RESUME.value:
+            stopped.discard(str(event.fields.get("member")))
+        else:
+            continue
+        if stopped.issuperset(view.nodes):
+            began_ms = began_ms or event.at_ms
+        elif began_ms is not None:
+            yield Span(began_ms, event.at_ms)
+            began_ms = None
+    if began_ms is not None and view.is_blacked_out:
+        yield Span(began_ms, view.at_ms)
+
+
+def client_link_cuts(view: ClusterView) -> list[Incident]:
+    """Return the periods in which a fault dropped all requests or replies on some client link."""
+    began_ms = {
+        fault.id: onset.at_ms
+        for fault in view.faults.values()
+        if _cuts_clients(fault) and (onset := view.fault_onsets.get(fault.id))
+    }
+    ended_ms = dict.fromkeys(began_ms, view.at_ms)
+    for action in find_actions(view.events):
+        if action.fault is not None and _cuts_clients(action.fault):
+            times_ms = began_ms if action.events[0].kind == "fault_set" else ended_ms
+            times_ms[action.fault.id] = action.at_ms
+    spans = [Span(began_ms[fault_id], at_ms) for fault_id, at_ms in ended_ms.items()]
+    return [Incident(span) for span, _ in group_periods(spans, lambda span: span)]
+
+
+def _cuts_clients(fault: LinkFault) -> bool:
+    resets_all = fault.reset is True and not fault.is_selective
+    return fault.touches(CLIENT) and (fault.cuts or resets_all)

@@ -1,0 +1,74 @@
+"""The totals of all clients of the background traffic, in the form that a benchmark reports."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable
+from enum import Enum
+
+from kvctl.bench.histogram import LatencyHistogram
+from kvctl.bench.progress import Phase, Snapshot
+
+
+class Outcome(Enum):
+    """The result of one request."""
+
+    OK = "ok"
+    FAILED = "failed"
+    UNKNOWN = "unknown"
+    """A write that may or may not have been applied."""
+
+
+class TrafficMeter:
+    """Counts and times the requests of several threads, each with one request in flight."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._began_s = time.monotonic()
+        self._ended_s: float | None = None
+        self._counts = Counter[tuple[str, Outcome]]()
+        self._histogram = LatencyHistogram()
+        self._sent_s: dict[int, float] = {}
+        """The time at which each thread sent its request in flight."""
+
+    def measure(self, operation: str, request: Callable[[], Outcome]) -> Outcome:
+        """Send a `get` or a `put`, and count its outcome."""
+        thread = threading.get_ident()
+        with self._lock:
+            self._sent_s[thread] = time.monotonic()
+        outcome = request()
+        with self._lock:
+            now_s = time.monotonic()
+            latency_s = now_s - self._sent_s.pop(thread)
+            self._counts[operation, outcome] += 1
+            if outcome is Outcome.OK:
+                self._histogram.record(latency_s)
+            if self._ended_s is not None:
+                self._ended_s = now_s
+        return outcome
+
+    def stop(self) -> None:
+        """End the measurement once the requests in flight have completed."""
+        with self._lock:
+            self._ended_s = self._ended_s or time.monotonic()
+
+    def snapshot(self) -> Snapshot:
+        """Return the totals so far."""
+        with self._lock:
+            now_s, counts = time.monotonic(), self._counts
+            ended_s = None if self._sent_s else self._ended_s
+            ages = LatencyHistogram()
+            for sent_s in self._sent_s.values():
+                ages.record(now_s - sent_s)
+            return Snapshot(
+                Phase.MEASURING if ended_s is None else Phase.ENDED,
+                elapsed_s=(ended_s or now_s) - self._began_s,
+                reads=counts["get", Outcome.OK],
+                writes=counts["put", Outcome.OK],
+                rejected=counts["get", Outcome.FAILED] + counts["put", Outcome.FAILED],
+                indeterminate=counts["put", Outcome.UNKNOWN],
+                histogram=dict(self._histogram),
+                waiting_ages=dict(ages),
+            )

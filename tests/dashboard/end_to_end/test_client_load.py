@@ -1,0 +1,108 @@
+"""Tests that the dashboard learns what the clients of `kvctl bench` and of `T` saw."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from functools import partial
+
+import pytest
+
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.incidents import client_failures
+from kvctl.api import Cluster
+from kvctl.dashboard.traffic.control import TrafficRun
+from kvctl.dashboard.traffic.meter import Outcome
+from kvctl.engine.base import EngineOptions
+from kvctl.engine.registry import open_engine
+from tests.dashboard.end_to_end.test_live_feed import Watcher, watch
+from tests.support.waiting import DEADLINE_S
+
+pytestmark = pytest.mark.ci
+
+
+@pytest.fixture
+def cluster(three_nodes: Cluster) -> Iterator[Cluster]:
+    yield three_nodes
+    three_nodes.reset(purge=True)
+    assert not three_nodes.directory.client_load_path.exists()
+
+
+def start_bench(cluster: Cluster, options: str) -> subprocess.Popen[bytes]:
+    command = f"bench --rate 50 --keys 8 -o json {options}"
+    return subprocess.Popen(
+        [sys.executable, "-m", "kvctl", *command.split()],
+        env=os.environ | cluster.environment(),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    )
+
+
+def successes(view: ClusterView) -> int:
+    return sum(sample.counts.ok for run in view.client_runs.values() for sample in run.samples)
+
+
+def failures(view: ClusterView) -> int:
+    return sum(incident.failed for incident in client_failures(view))
+
+
+def have_ended(view: ClusterView) -> bool:
+    return {run.has_ended for run in view.client_runs.values()} == {True}
+
+
+@pytest.mark.parametrize("clients", [1, pytest.param(2, marks=pytest.mark.long)])
+def test_the_dashboard_counts_what_bench_reports_also_afterward(
+    cluster: Cluster, clients: int
+) -> None:
+    report = {}
+
+    async def compare(watcher: Watcher) -> None:
+        await watcher.until(have_ended)
+        assert (successes(watcher.view), failures(watcher.view)) == (
+            report["ops"],
+            report["errors"],
+        )
+
+    async def outage(watcher: Watcher) -> None:
+        with start_bench(cluster, f"--time 10m --clients {clients}") as bench:
+            try:
+                await watcher.until(successes)
+                await asyncio.to_thread(cluster.kill, "n1", "n2", "n3")
+                await watcher.until(failures)
+            finally:
+                bench.terminate()
+                await asyncio.to_thread(cluster.start, "n1", "n2", "n3")
+            report.update(json.loads(bench.communicate(timeout=DEADLINE_S)[0]))
+        await compare(watcher)
+
+    watch(cluster, outage)
+    watch(cluster, compare)
+
+
+def test_an_unwritable_log_does_not_fail_bench(cluster: Cluster) -> None:
+    cluster.directory.client_load_path.mkdir()
+    with start_bench(cluster, "--time 200ms") as bench:
+        _, stderr = bench.communicate(timeout=DEADLINE_S)
+    cluster.directory.client_load_path.rmdir()
+    assert bench.returncode == 0 and stderr.count(b"client-load.jsonl") == 1
+
+
+def test_the_background_traffic_is_published_like_a_benchmark(cluster: Cluster) -> None:
+    new_engine = partial(open_engine, EngineOptions(cluster.name, home=cluster.home))
+    run = TrafficRun(new_engine, cluster.directory.client_load_path)
+
+    async def scenario(watcher: Watcher) -> None:
+        run.route({})
+        try:
+            await watcher.until(successes)
+        finally:
+            run.stop()
+            await asyncio.to_thread(run.join, DEADLINE_S)
+        await watcher.until(have_ended)
+        assert successes(watcher.view) == run.totals[Outcome.OK]
+
+    watch(cluster, scenario)

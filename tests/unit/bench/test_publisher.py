@@ -1,0 +1,119 @@
+"""Tests for the rows that a benchmark publishes for the dashboard."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from kvctl.bench.progress import Phase, Snapshot
+from kvctl.bench.publisher import LoadPublisher
+from kvctl.errors import KvctlError
+from kvctl.processes import client_load
+from kvctl.processes.client_load import ClientLoad, parse_rows
+from kvctl.processes.log_tail import read_lines
+
+
+class Run:
+    """A publisher without its thread, with a scripted clock and measurement."""
+
+    def __init__(self, path: Path) -> None:
+        self.path, self.now_ms, self.totals = path, 1, Snapshot()
+        self.publisher = LoadPublisher(path, "bench", clock=lambda: self.now_ms)
+
+    def tick(self, at_s: float, phase: Phase = Phase.MEASURING, **totals) -> None:
+        self.now_ms, self.totals = round(1000 * at_s), Snapshot(phase, **totals)
+        self.publisher.publish()
+
+    @property
+    def rows(self) -> list[ClientLoad]:
+        return list(parse_rows(read_lines(self.path)))
+
+    @property
+    def figures(self) -> list[tuple[int, int, bool, int, int]]:
+        return [
+            (row.at_ms - row.duration_ms, row.at_ms, row.is_workload, row.ok, row.rejected)
+            for row in self.rows
+        ]
+
+
+@pytest.fixture
+def run(tmp_path: Path) -> Run:
+    return Run(tmp_path / "client-load.jsonl")
+
+
+def test_the_rows_tell_the_workload_from_the_preload_and_the_verification(run: Run) -> None:
+    with run.publisher.following(lambda: run.totals):
+        run.tick(1, Phase.STARTING)
+        run.tick(2, elapsed_s=0.3, writes=30)
+        run.tick(3, elapsed_s=1.3, writes=90, rejected=40)
+        run.tick(4, Phase.ENDED, elapsed_s=1.8, writes=90, rejected=90)
+        run.tick(5, Phase.ENDED, elapsed_s=1.8, writes=90, rejected=90)
+    assert run.figures == [
+        (0, 1000, False, 0, 0),
+        (1000, 1700, False, 0, 0),
+        (1700, 2000, True, 30, 0),
+        (2000, 3000, True, 60, 40),
+        (3000, 3500, True, 0, 50),
+        (3500, 5000, False, 0, 0),
+    ]
+
+
+def test_a_suspension_leaves_a_gap_and_loses_no_failure(run: Run) -> None:
+    with run.publisher.following(lambda: run.totals):
+        run.tick(1, elapsed_s=1, writes=100)
+        run.tick(11, elapsed_s=11, writes=105, rejected=3)
+        run.tick(12, elapsed_s=12, writes=205, rejected=4)
+    assert run.figures == [(0, 1000, True, 100, 0), (11_000, 12_000, True, 100, 4)]
+
+
+def test_a_measurement_that_ends_between_two_rows_is_published(tmp_path: Path) -> None:
+    path = tmp_path / "log"
+    totals = Snapshot(Phase.ENDED, elapsed_s=0.0001, reads=1, wrong=2)
+    with LoadPublisher(path, "bench") as publisher, publisher.following(lambda: totals):
+        pass
+    rows = list(parse_rows(read_lines(path)))
+    assert [(row.ok, row.wrong) for row in rows if row.is_workload] == [(1, 2)]
+    assert rows[-1].is_last and all(a.at_ms == b.at_ms - b.duration_ms for a, b in pairwise(rows))
+
+
+def test_the_files_are_bounded(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(client_load, "FILE_BYTES_MAX", 500)
+    for second in range(1, 100):
+        run.tick(second)
+    assert sum(file.stat().st_size for file in run.path.parent.iterdir()) <= 3 * 500
+    assert run.rows[-1].at_ms == 99_000
+
+
+def test_a_failure_to_write_is_noted_and_later_rows_are_written(run: Run) -> None:
+    run.path.mkdir()
+    run.tick(1)
+    run.path.rmdir()
+    run.tick(2)
+    assert "cannot write" in run.publisher.problem and run.figures == [(1000, 2000, False, 0, 0)]
+
+
+def test_an_unresponsive_worker_does_not_fail_the_run(run: Run) -> None:
+    def time_out() -> Snapshot:
+        raise KvctlError("the benchmark does not respond")
+
+    with run.publisher.following(time_out):
+        run.tick(1)
+    assert "does not respond" in run.publisher.problem
+    assert not any(row.is_workload for row in run.rows)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        b"\xff",
+        b'{"type": "clients", "at_ms": 5',
+        b'{"type": "clients", "at_ms": 5, "duration_ms": 0, "run": "a", "source": "T"}',
+        b'{"type": "clients", "at_ms": 5, "duration_ms": 1, "run": "a", "source": "\\u001b"}',
+    ],
+)
+def test_a_corrupt_line_is_skipped(run: Run, line: bytes) -> None:
+    run.path.write_bytes(line)
+    run.tick(1)
+    assert [row.at_ms for row in run.rows] == [1000]
