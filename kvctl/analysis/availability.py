@@ -13,6 +13,9 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache, lru_cache
 
+from msgspec import UNSET
+from msgspec.structs import replace
+
 from kvctl.analysis.cluster_view.connectivity import Sides, serving_nodes
 from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.cluster_view.snapshot import ClusterView
@@ -35,7 +38,7 @@ from kvctl_node.protocol.link_fault import LinkFault
 Ranges = tuple[RangeAvailability, ...]
 """The availability of each range of the ring."""
 _REQUESTS: Mapping[str, Callable[[RangeAvailability], bool]] = {
-    "read": lambda item: item.reads is ReadAvailability.ALL,
+    "read": lambda item: item.reads >= ReadAvailability.STALE,
     "write": lambda item: item.writes is not RangeHealth.BROKEN,
 }
 _BOTH_REQUESTS = "read and write"
@@ -76,6 +79,7 @@ def _side_outlook(model: RequestModel, nodes: frozenset[str], ranges: Ranges) ->
         reads=reads[ReadAvailability.ALL],
         reads_stand_ins=reads[ReadAvailability.FALLBACK_KEYS],
         no_reads=reads[ReadAvailability.NONE],
+        reads_stale=reads[ReadAvailability.STALE] or UNSET,
     )
 
 
@@ -186,9 +190,9 @@ def describe_lost_quorums(after: ClusterOutlook) -> list[str]:
 def describe_availability(sides: Mapping[str, Ranges], noun: str) -> list[str]:
     """Return four versions of a clause about the failing requests, longest first.
 
-    Return an empty list if no request fails. `sides` maps the letter of each side of a network
-    partition to the ranges as that side sees them. Without a partition, its only key is "". `noun`
-    is the word for what the ranges contain.
+    Return an empty list if no request fails or is stale. `sides` maps the letter of each side of a
+    network partition to the ranges as that side sees them. Without a partition, its only key is "".
+    `noun` is the word for what the ranges contain.
     """
     shares = {
         verb: [format_share(sum(map(is_served, ranges)), len(ranges)) for ranges in sides.values()]
@@ -197,8 +201,12 @@ def describe_availability(sides: Mapping[str, Ranges], noun: str) -> list[str]:
     if shares["read"] == shares["write"]:
         shares = {_BOTH_REQUESTS: shares["read"]}
     failing = {verb: values for verb, values in shares.items() if set(values) != {"100%"}}
+    stale = _describe_stale_share(sides, noun)
     if not failing:
-        return []
+        available = f"all {noun} are available"
+        return (
+            [f"{available}, but {stale}", stale, stale, "some reads may be stale"] if stale else []
+        )
     subjects = [f"side {letter}" if letter else "clients" for letter in sides]
     brief_subjects = [letter or "clients" for letter in sides]
     clauses, brief_clauses = [], []
@@ -208,7 +216,18 @@ def describe_availability(sides: Mapping[str, Ranges], noun: str) -> list[str]:
         brief_clauses.append(_describe_shares(brief_subjects, brief_verb, values, noun))
     text = "; ".join(clauses)
     unaffected = "".join(f"; all {verb}s have a quorum" for verb in shares if verb not in failing)
-    return [text + unaffected, text, "; ".join(brief_clauses), f"some {noun} are unavailable"]
+    longest = f"{text}; {stale}" if stale else text + unaffected
+    return [longest, text, "; ".join(brief_clauses), f"some {noun} are unavailable"]
+
+
+def _describe_stale_share(sides: Mapping[str, Ranges], noun: str) -> str:
+    """Return a clause about the reads that fall back on `allow_stale`, or "" if none does."""
+    shares = [
+        f"{format_share(count, len(ranges))} of {noun}{f' on side {letter}' if letter else ''}"
+        for letter, ranges in sides.items()
+        if (count := sum(item.reads is ReadAvailability.STALE for item in ranges))
+    ]
+    return f"reads of {', '.join(shares)} may be stale" if shares else ""
 
 
 def _describe_shares(subjects: Sequence[str], verb: str, shares: Sequence[str], noun: str) -> str:
@@ -224,8 +243,13 @@ def describe_side(side: SideOutlook) -> str:
 
     "Existing" keys were written before the network partition, and "new" keys on this side after it.
     If sides overlap, the subject is the nodes that reach the entire side, and the others follow in
-    parentheses.
+    parentheses. A second sentence gives the share of stale reads, if there are any.
     """
+    if side.reads_stale:
+        total = side.reads + side.reads_stale + side.reads_stand_ins + side.no_reads
+        readable = replace(side, reads=side.reads + side.reads_stale, reads_stale=UNSET)
+        stale = _describe_share(side.reads_stale, total, "keys")
+        return f"{describe_side(readable)} Reads of {stale} may be stale."
     names = format_names(side.through)
     if others := set(side.nodes).difference(side.through):
         names += f" (reaching {format_names(others)})"

@@ -11,6 +11,7 @@ node coordinates the request if it fills a slot itself, and otherwise forwards i
 * Every key is readable if R primaries respond. If R is reached only with the help of fallback
   nodes, just the keys on those nodes are readable, because a key's absence from a fallback node
   does not prove that the key does not exist. A rebuilding primary is like a fallback node in this.
+* With `allow_stale`, a client falls back on any authoritative primary that serves clients.
 
 A linearizable key needs a majority of its authoritative primaries, for reads and for writes.
 
@@ -31,6 +32,7 @@ from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
 from kvctl.analysis.impairments import Impairments
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
+from kvctl_node.config.sections import permits_stale_read
 from kvctl_node.ring.partition_map import PartitionMap
 
 
@@ -40,7 +42,9 @@ class ReadAvailability(IntEnum):
     NONE = 0
     FALLBACK_KEYS = 1
     """Only the keys that are stored on enough fallback nodes."""
-    ALL = 2
+    STALE = 2
+    """Every key that has a value, which may be stale (`allow_stale`)."""
+    ALL = 3
 
 
 class RangeHealth(IntEnum):
@@ -61,7 +65,9 @@ class RangeAvailability(NamedTuple):
 
     @property
     def health(self) -> RangeHealth:
-        """The overall health, which is `BROKEN` unless every key is readable."""
+        """The overall health, which is `BROKEN` unless every existing key is readable."""
+        if self.reads is ReadAvailability.STALE:
+            return min(self.writes, RangeHealth.DEGRADED)
         return self.writes if self.reads is ReadAvailability.ALL else RangeHealth.BROKEN
 
 
@@ -87,6 +93,14 @@ class RequestModel(NamedTuple):
     """Whether the requests are for linearizable keys."""
     transitional: frozenset[str] = frozenset()
     """The joining and leaving members, which are never fallback nodes."""
+    allow_stale: bool = False
+    """The cluster's `allow_stale` setting."""
+
+    @property
+    def has_stale_reads(self) -> bool:
+        """Whether a get without a read quorum falls back on a stale read."""
+        level = self.quorum.level if isinstance(self.quorum, MultiDcQuorum) else "quorum"
+        return self.allow_stale and permits_stale_read(self.quorum, level)
 
     def for_linearizable_keys(self) -> RequestModel:
         """Return the model for Paxos, which needs a majority of the primaries, whatever R and W."""
@@ -164,7 +178,13 @@ class _Range:
             results.append(self._by_coordinator[coordinator])
             if results[-1] == self._best_case:
                 return results[-1]
+        if self._model.has_stale_reads and self._has_serving_primary(through):
+            results.append(RangeAvailability(RangeHealth.BROKEN, ReadAvailability.STALE))
         return best_of(results) if results else UNAVAILABLE
+
+    def _has_serving_primary(self, through: Collection[str]) -> bool:
+        serving = self._state.open_to_clients - self._state.not_coordinating
+        return not (serving & self._authoritative).isdisjoint(through)
 
     def _coordinate(self, node: str) -> RangeAvailability:
         if node in self._state.not_coordinating:

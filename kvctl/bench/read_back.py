@@ -16,7 +16,7 @@ from itertools import takewhile
 from typing import NamedTuple, Protocol
 
 from kvctl.client.batch_protocols import OnRequest, ReadWriteBatch, TimedRequest
-from kvctl.client.client import Client
+from kvctl.client.client import Client, stale_reads_default
 from kvctl.client.topology import ClusterMap
 from kvctl.errors import ClusterUnreachableError
 from kvctl.processes.polling import poll
@@ -144,7 +144,10 @@ class ReadBack:
         self._responders = {}
         self._error = ""
         self._progress_s = self._clock()
-        with self._client.batch(self._in_flight, on_done=self._on_get) as batch:
+        with (
+            stale_reads_default(self._client, False),
+            self._client.batch(self._in_flight, on_done=self._on_get) as batch,
+        ):
             for key in takewhile(self._is_progressing, list(self.unchecked)):
                 if (r := quorum_of(key)) is None:
                     batch.get(key)  # An external store rejects the option.

@@ -34,6 +34,7 @@ Internal modules, in the order in which a request passes through them:
   `topology_refresh` keeps its topology and connections current.
 * `slow_nodes`: finds the nodes that keep requests waiting. `detours` sends new requests around
   them, and `hedging` sends an overdue read to a second node.
+* `stale_reads`: falls back on the reachable primaries if a get with `allow_stale` has no quorum.
 * `connection`: queues the requests for one node, and tracks its health.
 * `environment`: the interfaces to the clocks, randomness and network. `zmq_transport` implements
   them with the encrypted sockets that `sockets` creates. `fd_budget` checks for descriptors.

@@ -13,6 +13,7 @@ from __future__ import annotations
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -22,7 +23,7 @@ from kvctl.client.arguments import as_bytes, check_count
 from kvctl.client.contract import KeyValueClient
 from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import register_for_fork
-from kvctl.client.operations import AnyOptions, Operation, wrong_type_error
+from kvctl.client.operations import AnyOptions, Operation, check_allow_stale, wrong_type_error
 from kvctl.client.request import Pending, PendingPage
 from kvctl.client.request_builder import RequestBuilder
 from kvctl.client.request_loop import RequestLoop
@@ -66,6 +67,7 @@ def connect(
     dc: str | None = None,
     level: str | None = None,
     remember: int = 0,
+    allow_stale: bool | None = None,
 ) -> Client:
     """Create a client for a cluster on this host. No connection is made until the first request.
 
@@ -80,6 +82,8 @@ def connect(
         level: Default consistency level: `"local"`, `"quorum"` or `"each"`. Defaults to the
             cluster's setting, and has no effect in a single-data-center cluster.
         remember: Number of recent requests to keep in `Client.remembered`.
+        allow_stale: Default for that option of `get`, which accepts a possibly stale value if there
+            is no read quorum. Defaults to the cluster's setting.
 
     Returns:
         A `Client`. Close it, or use it as a context manager.
@@ -88,7 +92,7 @@ def connect(
         `ClusterNotFoundError`: The cluster does not exist, or no cluster was named and the choice
             is ambiguous.
         `ConfigError`: The cluster's name, configuration or client key is invalid or unreadable.
-        `InvalidRequestError`: `timeout_s`, `dc` or `level` is invalid.
+        `InvalidRequestError`: `timeout_s`, `dc`, `level` or `allow_stale` is invalid.
         `OpenFilesError`: The hard limit on open files leaves no room for a connection. The soft
             limit is raised as needed.
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
@@ -98,6 +102,7 @@ def connect(
         create = partial(Client, config, directory.keys)
     client = create(timeout_s=timeout_s, dc=dc, level=level)
     client.remember(remember)
+    set_allow_stale(client, allow_stale)
     return client
 
 
@@ -307,6 +312,30 @@ def watch_failovers(client: KeyValueClient, on_failover: Callable[[str, str], No
     """Set `Router.on_failover`. The clients of other engines never leave their data center."""
     if isinstance(client, BaseClient):
         client._loop.router.on_failover = on_failover
+
+
+def set_allow_stale(client: object, allow_stale: bool | None) -> None:
+    """Set a client's default for `allow_stale`, which only the built-in engine can turn on."""
+    check_allow_stale(allow_stale)
+    if isinstance(client, BaseClient):
+        client._loop.allow_stale = allow_stale
+    elif allow_stale:
+        raise InvalidRequestError("only the built-in engine supports `allow_stale`")
+
+
+@contextmanager
+def stale_reads_default(client: object, allow_stale: bool | None) -> Iterator[None]:
+    """Apply `set_allow_stale` to the gets that begin and end inside the block.
+
+    The clients that kvctl creates for itself never read stale values, because most commands act on
+    what they read. A command that only displays a value passes None, to follow the cluster.
+    """
+    before = client._loop.allow_stale if isinstance(client, BaseClient) else None
+    set_allow_stale(client, allow_stale)
+    try:
+        yield
+    finally:
+        set_allow_stale(client, before)
 
 
 class Client(BaseClient, KeyValueClient):

@@ -11,7 +11,7 @@ from enum import Enum, auto
 from random import Random
 from typing import NamedTuple, Protocol
 
-from kvctl_node.config import NodeSpec
+from kvctl_node.config import ClusterConfig, NodeSpec
 
 
 class Disconnect(Enum):
@@ -63,6 +63,9 @@ class Transport(Protocol):
 
     def seed_nodes(self) -> Sequence[NodeSpec]:
         """Return the nodes that a new client would start with, or none if they are unknown."""
+
+    def current_config(self) -> ClusterConfig | None:
+        """Return the configuration that a new client would load, or None if it is unknown."""
 
     def is_cluster_recreated(self) -> bool:
         """Return True if another cluster is known to have taken the place of the client's own."""

@@ -56,11 +56,16 @@ class GetOptions(CommonOptions, total=False):
             reads monotonic. `"none"` leaves them stale. A linearizable key ignores this option,
             because its Paxos read may have to write.
         explain: Include each replica's response in `GetResult.explanation`.
+        allow_stale: If no node can reach a read quorum, return the value on the reachable
+            primary replicas, and set `GetResult.possibly_stale`. If they have no value, the
+            read still fails. It never applies to strict mode, R = N, `via`, blocking repair or
+            a linearizable key. Defaults to the client's setting, and then to the cluster's.
     """
 
     r: Quorum | None
     repair: str
     explain: bool
+    allow_stale: bool | None
 
 
 class WriteOptions(CommonOptions, total=False):
@@ -121,6 +126,13 @@ def _check_get(options: AnyOptions) -> None:
     repair = options.get("repair", "async")
     if not isinstance(repair, str) or repair not in ("async", "blocking", "none"):
         raise InvalidRequestError(f"`repair` must be async, blocking or none, not {repair!r}")
+    check_allow_stale(options.get("allow_stale"))
+
+
+def check_allow_stale(allow_stale: object) -> None:
+    """Raise `InvalidRequestError` for a value such as "false", which would count as true."""
+    if not isinstance(allow_stale, bool | None):
+        raise wrong_type_error(allow_stale, "`allow_stale` must be True, False or None")
 
 
 def _check_write(options: AnyOptions) -> None:
@@ -268,7 +280,8 @@ class Support:
         if operation not in self._options:
             raise self._error(f"{self._store} does not support `{operation.name}`")
         for name, value in options.items():
-            if name not in self._options[operation] and value != operation.defaults[name]:
+            is_off = value == operation.defaults[name] or (name == "allow_stale" and not value)
+            if not is_off and name not in self._options[operation]:
                 raise self._error(f"{self._store} does not support `{name}` in `{operation.name}`")
 
 

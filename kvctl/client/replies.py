@@ -8,7 +8,7 @@ from kvctl.client.connection import Connection
 from kvctl.client.dispatch import RESET, Dispatcher
 from kvctl.client.outcome import is_retryable, rejection_error
 from kvctl.client.read_window import SMALL_BYTES
-from kvctl.client.request import Pending, PendingRead
+from kvctl.client.request import Pending, PendingGet, PendingRead
 from kvctl_node.errors import FailureKind, ProtocolError
 from kvctl_node.protocol.client_messages import (
     ClientDescribe,
@@ -138,6 +138,8 @@ class ReplyHandler(Dispatcher):
         if failed.busy:
             self._on_key_busy(pending, failed, now)
             return
+        if failed.has_value and isinstance(pending, PendingGet):
+            pending.has_stale_value = True
         if is_retryable(failed):
             if pending.refusal is not None and self.router.is_remote(pending.node or ""):
                 failed = pending.refusal  # A remote node's rejection is less informative.

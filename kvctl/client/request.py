@@ -416,6 +416,13 @@ class PendingGet(Pending):
 
     answer = (GetDone,)
 
+    allow_stale: bool | None = None
+    """The get's own `allow_stale` option."""
+    has_stale_value: bool = False
+    """Whether a primary replica that rejected the get reported that it holds a value."""
+    missing_primaries: tuple[str, ...] | None = None
+    """The primaries that `reply` lacks if it is from a stale read, and otherwise None."""
+
     def result(self) -> GetResult:
         """Block until the read is done, and return its `GetResult`.
 
@@ -424,7 +431,7 @@ class PendingGet(Pending):
         """
         reply = self.wait_for_reply()
         assert isinstance(reply, GetDone)
-        return GetResult(
+        result = GetResult(
             self.key,
             reply.content,
             cluster_id=self.driver.cluster_id,
@@ -435,6 +442,9 @@ class PendingGet(Pending):
             is_linearizable=self.is_linearizable,
             failover_dc=self.failover_dc,
         )
+        if self.missing_primaries is not None:
+            result.possibly_stale, result.missing_primaries = True, self.missing_primaries
+        return result
 
 
 class PendingProbe(Pending):

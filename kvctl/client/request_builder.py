@@ -137,6 +137,7 @@ class EncodedGet(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     explain: bool = False
     lists: bool = False
     via: str | None = None
+    allow_stale: bool | None = None
 
 
 PendingT = TypeVar("PendingT", bound=Pending)
@@ -413,6 +414,7 @@ class RequestBuilder:
             repair=_REPAIR_MODES[options.get("repair", "async")],
             explain=bool(options.get("explain")),
             lists=bool(lists),
+            allow_stale=options.get("allow_stale"),
             via=options.get("via"),
             timeouts=self._timeouts(options.get("timeout_s"), writes=False),
         )
@@ -442,6 +444,7 @@ class RequestBuilder:
         )  # fmt: skip
         if options.quorum_name is not None:
             pending.quorum_name = options.quorum_name
+        pending.allow_stale = options.allow_stale
         if is_linearizable:
             pending.is_linearizable = True
             pending.begin_attempt(started_at, self._clock, skew_s=self._skew_s)

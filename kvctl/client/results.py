@@ -231,6 +231,12 @@ class GetResult:
     """The data center that served a read at level `local` or `each` in place of the client's own,
     or None. Such a read can miss writes that were acknowledged in the client's data center.
     """
+    possibly_stale: bool = False
+    """Whether the read had no quorum, and fell back on `allow_stale`. The value may have been
+    overwritten or deleted.
+    """
+    missing_primaries: tuple[str, ...] = ()
+    """The primary replicas that did not respond to a `possibly_stale` read."""
 
     def __init__(
         self,
@@ -414,6 +420,9 @@ class GetResult:
             document["revision"] = revision
         if self.failover_dc is not None:
             document["failover_dc"] = self.failover_dc
+        if self.possibly_stale:
+            document["possibly_stale"] = True
+            document["missing_primaries"] = list(self.missing_primaries)
         if self.explanation is not None:
             document["explanation"] = self.explanation
         return document

@@ -118,14 +118,14 @@ class ZmqTransport:
 
     def seed_nodes(self) -> tuple[NodeSpec, ...]:
         """Return the nodes in `cluster.json`, unless it is unreadable or of another cluster."""
-        config = self._current_config()
+        config = self.current_config()
         return config.nodes if config and config.cluster_id == self._cluster_id else ()
 
     def is_cluster_recreated(self) -> bool:
-        config = self._current_config()
+        config = self.current_config()
         return config is not None and config.cluster_id != self._cluster_id
 
-    def _current_config(self) -> ClusterConfig | None:
+    def current_config(self) -> ClusterConfig | None:
         """Return the content of `cluster.json`, or None if it is unreadable."""
         try:
             status = self._directory.config_path.stat()

@@ -30,7 +30,7 @@ _SIMPLE_TYPES: dict[object, tuple[tuple[type, ...], str]] = {
     Path: ((str, os.PathLike), "a path"),
 }
 """The accepted classes and the description of each annotation."""
-_CLIENT_OPTIONS = ("timeout_s", "dc", "level", "remember")
+_CLIENT_OPTIONS = ("timeout_s", "dc", "level", "remember", "allow_stale")
 _REQUEST_OPTIONS = ("via", "r", "w", "mode")
 """The options of a request that are easily mistaken for those of a client."""
 

@@ -100,6 +100,8 @@ class BuiltinEngine(Engine):
         return self.options.timeout_s if wait else None
 
     # ------------------------------------------------------------------ data
+    #
+    # kvctl acts on most of what it reads, so these clients ignore the cluster's `allow_stale`.
 
     def connect(
         self, *, timeout_s: float, dc: str | None = None, level: str | None = None
@@ -108,7 +110,13 @@ class BuiltinEngine(Engine):
 
         cluster, home, remember = self.options.cluster, self.options.home, self.options.remember
         return connect(
-            cluster, home=home, timeout_s=timeout_s, dc=dc, level=level, remember=remember
+            cluster,
+            home=home,
+            timeout_s=timeout_s,
+            dc=dc,
+            level=level,
+            remember=remember,
+            allow_stale=False,
         )
 
     def connect_async(
@@ -118,7 +126,13 @@ class BuiltinEngine(Engine):
 
         cluster, home, remember = self.options.cluster, self.options.home, self.options.remember
         return connect_async(
-            cluster, home=home, timeout_s=timeout_s, dc=dc, level=level, remember=remember
+            cluster,
+            home=home,
+            timeout_s=timeout_s,
+            dc=dc,
+            level=level,
+            remember=remember,
+            allow_stale=False,
         )
 
     # ------------------------------------------------------------------ inspection

@@ -27,6 +27,7 @@ class Capability(Enum):
     DATA_TYPES = "counters and sets"
     QUORUM_MODES = "quorum modes"
     READ_REPAIR_MODES = "read repair modes"
+    STALE_READS = "stale reads as a last resort"
     PARTIAL_SCANS = "partial scans"
     LOAD = "bulk loading"
     BENCH = "benchmarks"

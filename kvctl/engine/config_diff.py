@@ -6,7 +6,7 @@ change is silently ignored. An omitted field is never a conflict. There are thre
 * **Applied at startup** (`APPLIED_AT_START`): settings that may differ between nodes and that
   existing data does not depend on. They are saved only while no node is running, and one that the
   file omits then returns to its default.
-* **Applied live** by `kvctl config set`: R, W and the quorum mode.
+* **Applied live** by `kvctl config set`: R, W, the quorum mode and `allow_stale`.
 * **Rejected**: all other fields, because data on disk or guarantees to clients depend on them.
   Examples are the number of token ranges, the nodes, and the retry window.
 
@@ -62,7 +62,7 @@ APPLIED_AT_START = frozenset(
 `repair.reap_grace_ms` and `timing.hint_ttl_ms` are excluded, because hints stored under the old
 values may still exist. Size limits are excluded, because stored data may exceed the new limit.
 """
-_LIVE = {"r": "quorum.r", "w": "quorum.w", "mode": "quorum.mode"}
+_LIVE = {"r": "quorum.r", "w": "quorum.w", "mode": "quorum.mode", "allow_stale": "allow_stale"}
 CHANGEABLE = {**_LIVE, **{name: name for name in sorted(APPLIED_AT_START)}}
 """The full names of the settings that `kvctl config set` can change, by command-line name."""
 EXPLAINED = {"n": "quorum.n", **_LIVE, "durability": "storage.durability"}

@@ -87,6 +87,7 @@ def connect(
     dc: str | None = None,
     level: str | None = None,
     remember: int = 0,
+    allow_stale: bool | None = None,
 ) -> KeyValueClient:
     """Create a client for a cluster. No connection is made until the first request.
 
@@ -106,6 +107,8 @@ def connect(
             cluster's setting, and has no effect in a single-data-center cluster.
         remember: Number of recent requests to keep in `Client.remembered`. Only the built-in
             engine keeps them.
+        allow_stale: Default for that option of `get`, which accepts a possibly stale value if there
+            is no read quorum. Defaults to the cluster's setting.
 
     Raises:
         `ClusterNotFoundError`: The cluster does not exist, or no cluster was named and the choice
@@ -116,12 +119,16 @@ def connect(
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
     home = check_selection(cluster, home)
-    if _is_simulated(cluster):
-        from kvctl.client import client  # noqa: PLC0415 - most commands need no client
+    from kvctl.client import client as builtin  # noqa: PLC0415 - most commands need no client
 
-        return client.connect(timeout_s=timeout_s, dc=dc, level=level, remember=remember)
-    engine = open_engine(EngineOptions(cluster, home=home, remember=remember))
-    return engine.connect(timeout_s=timeout_s, dc=dc, level=level)
+    client: KeyValueClient
+    if _is_simulated(cluster):
+        client = builtin.connect(timeout_s=timeout_s, dc=dc, level=level, remember=remember)
+    else:
+        engine = open_engine(EngineOptions(cluster, home=home, remember=remember))
+        client = engine.connect(timeout_s=timeout_s, dc=dc, level=level)
+    builtin.set_allow_stale(client, allow_stale)
+    return client
 
 
 def connect_async(
@@ -132,6 +139,7 @@ def connect_async(
     dc: str | None = None,
     level: str | None = None,
     remember: int = 0,
+    allow_stale: bool | None = None,
 ) -> AsyncClient:
     """Create an asyncio client for a cluster.
 
@@ -143,12 +151,16 @@ def connect_async(
     built-in engine has raise `InvalidRequestError` (see `kvctl help cassandra`).
     """
     home = check_selection(cluster, home)
-    if _is_simulated(cluster):
-        from kvctl.client.async_client import connect_async  # noqa: PLC0415 - loads asyncio
+    from kvctl.client.async_client import connect_async  # noqa: PLC0415 - loads asyncio
+    from kvctl.client.client import set_allow_stale  # noqa: PLC0415 - most commands need no client
 
-        return connect_async(timeout_s=timeout_s, dc=dc, level=level, remember=remember)
-    engine = open_engine(EngineOptions(cluster, home=home, remember=remember))
-    return engine.connect_async(timeout_s=timeout_s, dc=dc, level=level)
+    if _is_simulated(cluster):
+        client = connect_async(timeout_s=timeout_s, dc=dc, level=level, remember=remember)
+    else:
+        engine = open_engine(EngineOptions(cluster, home=home, remember=remember))
+        client = engine.connect_async(timeout_s=timeout_s, dc=dc, level=level)
+    set_allow_stale(client, allow_stale)
+    return client
 
 
 def recorded_engine(cluster: str | None, home: Path | None = None) -> str:

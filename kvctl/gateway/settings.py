@@ -40,6 +40,9 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
     scripts: bool = False
     """Whether to run Lua scripts, which can run code as the gateway's user. This requires the `lua`
     extra and a password, which is generated if there is no `password_file`."""
+    allow_stale: bool = False
+    """Whether a read without a quorum returns a possibly stale value, even if the cluster's
+    `allow_stale` setting is off."""
 
     def password(self) -> bytes:
         """Return the password, or b"" if none is required.

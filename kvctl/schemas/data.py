@@ -125,6 +125,10 @@ class GetDocument(Document, kw_only=True):
     failover_dc: str | UnsetType = UNSET
     """The data center that served a read at level `local` or `each` in place of the client's own.
     Absent otherwise."""
+    possibly_stale: bool | UnsetType = UNSET
+    """True if the read had no quorum, and fell back on `--allow-stale`. Absent otherwise."""
+    missing_primaries: list[str] | UnsetType = UNSET
+    """The primary replicas that did not respond to a possibly stale read."""
     revision: int | UnsetType = UNSET
     """The revision of a linearizable key, which is 0 if it is not found. Absent on other keys."""
     explanation: ExplanationDocument | UnsetType = UNSET

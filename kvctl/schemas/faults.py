@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec import UNSET, UnsetType
+
 from kvctl.schemas.base import Document
 from kvctl_node.protocol.link_fault import LinkFault
 
@@ -66,6 +68,9 @@ class SideOutlook(Document, kw_only=True):
     """Ranges in which only the keys stored on fallback nodes are readable."""
     no_reads: int
     """Ranges in which no key is readable."""
+    reads_stale: int | UnsetType = UNSET
+    """Ranges without a read quorum in which `allow_stale` makes the existing keys readable. The
+    other counts exclude them. Absent if there are none."""
 
 
 class ClusterOutlook(Document, kw_only=True):
@@ -89,6 +94,6 @@ class ClusterOutlook(Document, kw_only=True):
     no_read: int
     """Ranges that cannot reach a read quorum of primary replicas on any side.
 
-    Keys stored on fallback nodes may still be readable.
+    Keys stored on fallback nodes may still be readable, and with `allow_stale`, so may others.
     """
     sides: tuple[SideOutlook, ...]

@@ -34,6 +34,8 @@ class QuorumChange(Document):
     """Nodes that will apply the new quorum settings when they next start."""
     at_start: dict[str, Any] | UnsetType = UNSET
     """New values of the changed settings that take effect only when a node restarts."""
+    allow_stale: bool | UnsetType = UNSET
+    """The new value of `allow_stale`, if the command set it."""
 
 
 class ServerSettingsDocument(Document):
@@ -104,6 +106,8 @@ class ExplainDocument(Document, kw_only=True):
     durability: str
     """`os` if acknowledged writes survive a process crash, or `fsync` if they also survive a power
     failure."""
+    allow_stale: bool | UnsetType = UNSET
+    """True if a get without a read quorum falls back on a stale read. Absent otherwise."""
     read_failures_tolerated: int
     """Number of a key's replicas that can fail without losing the read quorum (N - R)."""
     write_failures_tolerated: int

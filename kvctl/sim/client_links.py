@@ -18,7 +18,7 @@ from kvctl.client.environment import Disconnect
 from kvctl.sim.hosts import SimulatedHosts
 from kvctl.sim.network import Link
 from kvctl.sim.tasks import Signal, current_task
-from kvctl_node.config import NodeSpec
+from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.client_messages import (
     RESET_FRAME,
@@ -92,6 +92,9 @@ class SimulatedTransport:
 
     def seed_nodes(self) -> tuple[NodeSpec, ...]:
         return self.links.hosts.config.nodes
+
+    def current_config(self) -> ClusterConfig:
+        return self.links.hosts.config
 
     def is_cluster_recreated(self) -> bool:
         return False

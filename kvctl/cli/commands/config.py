@@ -1,8 +1,8 @@
 """`kvctl config`: validate, show, change and explain cluster settings.
 
-R, W, the quorum mode and autoscaling settings change immediately. All other settings take effect
-when each node next starts. An engine without default quorums (Cassandra) has its own setting
-names, which it validates itself.
+R, W, the quorum mode, `allow_stale` and autoscaling settings change immediately. All other settings
+take effect when each node next starts. An engine without default quorums (Cassandra) has its own
+setting names, which it validates itself.
 """
 
 from __future__ import annotations
@@ -28,7 +28,12 @@ from kvctl.cli.registration import command
 from kvctl.cli.suggestions import equivalent_hint
 from kvctl.cluster.config.explain import explain as explain_quorum
 from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes
-from kvctl.cluster.config.quorum_overlap import describe_overlap, stale_reads_note
+from kvctl.cluster.config.quorum_overlap import (
+    describe_allow_stale,
+    describe_overlap,
+    reads_fall_back,
+    stale_reads_note,
+)
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.engine.config_diff import (
@@ -64,7 +69,7 @@ _HINT_SETTINGS_MAX = 8
 """The maximum number of setting names to list in a hint."""
 _EDIT_HEADER = """\
 # Cluster settings. Unchanged and deleted lines keep their current values.
-# quorum.* and autoscale.* take effect immediately; other settings when each node restarts.
+# quorum.*, allow_stale and autoscale.* take effect immediately; others when each node restarts.
 """
 _SERVER_EDIT_HEADER = """\
 # Cassandra settings, which take effect when each node restarts. Add a line for any other setting.
@@ -208,10 +213,10 @@ def set_(
 ) -> ExitCode:
     """Change cluster settings.
 
-    R, W, the quorum mode and autoscaling settings take effect immediately. Other settings, such as
-    timeouts and rate limits, are saved and take effect when each node restarts. The replication
-    factor (N) and the settings that determine how data is stored cannot be changed after the
-    cluster is created; choose them with `kvctl up --replicas` and `kvctl up --config`.
+    R, W, the quorum mode, allow_stale and autoscaling settings take effect immediately. Other
+    settings, such as timeouts and rate limits, are saved and take effect when each node restarts.
+    The replication factor (N) and the settings that determine how data is stored cannot be changed
+    after the cluster is created; choose them with `kvctl up --replicas` and `kvctl up --config`.
 
     On Cassandra, a name is a setting of cassandra.yaml, `jvm.heap_mb` or `jvm.options`, and the
     value `default` removes a setting. See `kvctl help cassandra settings`.
@@ -361,6 +366,8 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
             run.out.note(note)
         for note in slow_write_notes(after):
             run.out.note(note)
+    if "allow_stale" in settings:
+        run.out.note(describe_allow_stale(run.builtin().config))
     confirmed_by = ",".join(change.confirmed) or "-"
     row = (str(quorum.n), str(quorum.r), str(quorum.w), quorum.mode, confirmed_by)
     run.out.action_result(change, Table((">N", ">R", ">W", "MODE", "CONFIRMED BY"), [row]))
@@ -383,7 +390,7 @@ def explain(
     settings: Annotated[
         Names,
         "NAME=VALUE",
-        "Settings to explain: n, r, w, mode or durability, such as n=5 r=3.",
+        "Settings to explain: n, r, w, mode, allow_stale or durability, such as n=5 r=3.",
         complete_settings(EXPLAINED),
     ] = (),
 ) -> None:
@@ -406,6 +413,7 @@ def explain(
         config.linearizable,
         len(config.nodes) or None,
         has_dcs=len(config.replicas) > 1,
+        allow_stale=reads_fall_back(config),
     )
     levels = list(explain_levels(config))
     if run.out.is_json:
@@ -422,6 +430,8 @@ def explain(
         for sentence in describe_waits(quorum):
             run.out.wrapped_line(sentence)
         run.out.wrapped_line(describe_overlap(quorum.n, quorum.r, quorum.w, quorum.mode))
+        if config.allow_stale:
+            run.out.wrapped_line(f"{describe_allow_stale(config)}.")
         run.out.line("Guarantees (+ provided, - not provided):")
     for guarantee in explanation.guarantees:
         if is_plain:

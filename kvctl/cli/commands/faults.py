@@ -381,7 +381,13 @@ def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
         ring = PartitionedRing.from_description(config, fetch_description(client)).active
     dc_by_node = {spec.name: spec.dc for spec in config.nodes}
     quorum = with_data_centers(status.quorum, dc_by_node, config.level)
-    model = RequestModel(ring.map, quorum, impairments, transitional=ring.transitional)
+    model = RequestModel(
+        ring.map,
+        quorum,
+        impairments,
+        transitional=ring.transitional,
+        allow_stale=config.allow_stale,
+    )
     if "" in config.linearizable:  # The empty prefix makes every key linearizable.
         model = model.for_linearizable_keys()
     outlook = cluster_outlook(model)
@@ -412,6 +418,11 @@ def _explain_outlook(outlook: ClusterOutlook, model: RequestModel) -> Iterator[s
         )
         yield "New keys are those written on the same side during the partition."
         yield "The other side sees new keys only after the partition heals."
+    if any(side.reads_stale for side in outlook.sides):
+        yield (
+            "With allow_stale on, a get that finds no read quorum on any side returns a primary "
+            "replica's value, if it has one. That does not apply to --via."
+        )
     if len(outlook.sides) > 1:
         yield (
             "Until every node has detected the partition (`kvctl wait noticed`), a put may exit "

@@ -23,6 +23,12 @@ from kvctl.schemas.cluster import GatewayDocument, GatewayState
 from kvctl.terminal.output import Document, OutputFormat, Table
 
 GatewayName = Literal["redis", "http"]
+AllowStale = Annotated[
+    bool,
+    "If a read has no quorum, return a reachable primary replica's value, which may be outdated "
+    "or deleted.",
+]
+NoAllowStale = Annotated[bool, "Follow the cluster's `allow_stale` setting again."]
 
 
 @command("redis", needs=Capability.GATEWAY)
@@ -50,6 +56,8 @@ def redis(
         "password is required, and is generated unless you give one.",
     ] = False,
     no_scripts: Annotated[bool, "Disable Lua scripts again, and keep the password."] = False,
+    allow_stale: AllowStale = False,
+    no_allow_stale: NoAllowStale = False,
 ) -> ExitCode:
     """Start a gateway for Redis clients such as redis-cli and redis-py.
 
@@ -63,6 +71,7 @@ def redis(
       kvctl gateway redis --port 6380 --password-file ~/.kvctl-password
     """
     check_mutually_exclusive(scripts=scripts, no_scripts=no_scripts)
+    check_mutually_exclusive(allow_stale=allow_stale, no_allow_stale=no_allow_stale)
     settings = read_settings(run.builtin().open()[0]) or GatewaySettings()
     if port is not None:
         settings = replace(settings, port=port)
@@ -72,6 +81,8 @@ def redis(
         settings = replace(settings, transactions=transactions)
     if scripts or no_scripts:
         settings = replace(settings, scripts=scripts)
+    if allow_stale or no_allow_stale:
+        settings = replace(settings, allow_stale=allow_stale)
     run.builtin().set_gateway(REDIS, settings)
     code = _show(run, run.out.action_result, "redis")
     if scripts:
@@ -105,6 +116,8 @@ def http(
     token_file: Annotated[
         Path | None, "File whose first line is the bearer token that clients must send."
     ] = None,
+    allow_stale: AllowStale = False,
+    no_allow_stale: NoAllowStale = False,
 ) -> ExitCode:
     """Start a gateway for HTTP clients such as curl.
 
@@ -117,11 +130,14 @@ def http(
       kvctl gateway http                        serve http://127.0.0.1:8098/kv/KEY
       kvctl gateway http --port 8080 --token-file ~/.kvctl-token
     """
+    check_mutually_exclusive(allow_stale=allow_stale, no_allow_stale=no_allow_stale)
     settings = HTTP.read_settings(run.builtin().open()[0]) or HttpGatewaySettings()
     if port is not None:
         settings = replace(settings, port=port)
     if token_file is not None:
         settings = replace(settings, token_file=str(token_file.expanduser().absolute()))
+    if allow_stale or no_allow_stale:
+        settings = replace(settings, allow_stale=allow_stale)
     run.builtin().set_gateway(HTTP, settings)
     code = _show(run, run.out.action_result, "http")
     chosen = HTTP.read_settings(run.builtin().directory) or settings

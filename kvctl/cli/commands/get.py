@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from kvctl.cli.render.trace import RequestTrace
     from kvctl.client import GetResult, KeyValueClient
     from kvctl.client.operations import GetOptions
+    from kvctl_node.config.data_centers import Quorum
 
 
 @command("get", needs=Capability.KEY_VALUE)
@@ -53,6 +55,13 @@ def get(
     r: ReadQuorum = None,
     mode: RequestMode = None,
     via: Via = None,
+    allow_stale: Annotated[
+        bool,
+        "If there is no read quorum, print a reachable primary replica's value, which may be "
+        "outdated or deleted, with a warning. No effect with strict mode, R = N, --via, blocking "
+        "repair or a linearizable key.",
+        Capability.STALE_READS,
+    ] = False,
     with_key: Annotated[bool, "Print key<TAB>value even for a single key."] = False,
     wait_s: Annotated[Seconds | None, "--wait", "Time to wait for the key to exist."] = None,
     explain: Annotated[
@@ -75,6 +84,9 @@ def get(
     is its total, and a set has one line per element. The revision of a linearizable key and the
     expiry of a value are shown on a terminal (on standard error) and with -o json.
 
+    In sloppy mode, a fallback node counts toward R only if it has the key. A get can therefore fail
+    with exit code 3 while puts succeed, unless you or the cluster's settings allow stale reads.
+
     The exit code is 1 if a key is not found, and 6 if a key has siblings. The siblings are listed
     if the output is a terminal or you pass -o json. With --wait, the command polls one key, even
     during an outage, and exits with code 124 if it does not find the key in time. It also waits
@@ -96,9 +108,9 @@ def get(
             raise InvalidRequestError("--wait takes only one key", hint="wait for each key in turn")
     options: GetOptions = {
         "r": r, "mode": mode, "level": at.level, "repair": repair, "via": via, "explain": explain,
+        "allow_stale": allow_stale or None,
     }  # fmt: skip
-    # JSON output has `failover_dc`, and a note would precede the error document of a missing key.
-    connect = partial(run.connect, at, r=r, note_failovers=not run.out.is_json)
+    connect = partial(_connect, run, at, r)
     is_only_key = len(keys) == 1 and not with_key
     if wait_s is not None:
         from kvctl.cli.commands.get_wait import wait_for_key  # noqa: PLC0415 - only for --wait
@@ -108,6 +120,21 @@ def get(
     with connect() as client:
         results = _read_keys(run, client, keys, options, trace)
         return _show_results(run, keys, results, is_only_key=is_only_key)
+
+
+@contextmanager
+def _connect(run: Invocation, at: DcOptions, r: Quorum | None) -> Iterator[KeyValueClient]:
+    """Provide a client that follows the cluster's `allow_stale` setting."""
+    from kvctl.client.client import stale_reads_default  # noqa: PLC0415 - help needs no client
+    from kvctl.client.stale_reads import naming_stale_option  # noqa: PLC0415
+
+    with (
+        # JSON has `failover_dc`, and a note would precede the error document of a missing key.
+        run.connect(at, r=r, note_failovers=not run.out.is_json) as client,
+        stale_reads_default(client, None),
+        naming_stale_option("--allow-stale"),
+    ):
+        yield client
 
 
 def _read_keys(
@@ -168,6 +195,11 @@ def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool) -> ExitC
     run.out.record(result.to_json)
     if run.out.is_json:
         run.out.json_line(result.to_json())
+    elif result.possibly_stale:
+        from kvctl.client.stale_reads import describe_staleness  # noqa: PLC0415 - help needs no client
+
+        key = abbreviate_key(result.key)
+        run.out.warn(f"the value of '{key}' may be stale: {describe_staleness(result)}")
     if not result.found:
         hint = hint_for_pattern(result.text) or equivalent_hint("get", result.text)
         # Skip the hint for scripts, which often just probe for a key.

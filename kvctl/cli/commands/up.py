@@ -92,8 +92,8 @@ class ClusterOptions(Struct, frozen=True):
     ] = None
     mode: Annotated[
         Mode | None,
-        "Quorum mode: `sloppy` (default) counts fallback nodes toward R and W, and `strict` "
-        "counts only primary replicas.",
+        "Quorum mode: `sloppy` (default) counts fallback nodes toward W, and toward R only if they "
+        "have the key, while `strict` counts only primary replicas.",
     ] = None
     level: Annotated[
         Level | None,

@@ -17,8 +17,11 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.registration import command
 from kvctl.cli.render.siblings import describe_dot, format_sibling, is_tombstone
 from kvctl.client.arguments import check_key
+from kvctl.client.client import stale_reads_default
 from kvctl.client.observing import observe_key
 from kvctl.client.results import GetResult, stored_object
+from kvctl.client.stale_reads import describe_staleness
+from kvctl.cluster.config.quorum_overlap import reads_fall_back
 from kvctl.engine.capabilities import Capability, UnsupportedError
 from kvctl.engine.key_copies import KeyCopies, display_dot
 from kvctl.errors import ClusterUnreachableError, ExitCode
@@ -139,7 +142,13 @@ def _describe_current_state(
         yield f"The key was not found on {join_with_and(checked)}."
     if offline := [copy.node for copy in nodes if copy.versions and copy.state != "up"]:
         yield f"This includes the files of {join_with_and(offline)}, which reads cannot reach now."
-    for copy in nodes:
+    yield from _describe_lagging_copies(copies)
+    if reads_fall_back(run.engine.config):
+        yield from _describe_last_resort(run, key)
+
+
+def _describe_lagging_copies(copies: KeyCopies) -> Iterator[str]:
+    for copy in copies.document.nodes.values():
         if copy.current is None:
             yield f"{copy.node} could not be read, and may hold other versions: {copy.problem}."
         elif copy.rebuilding:
@@ -175,12 +184,40 @@ def _read_copies(run: Invocation, key: bytes) -> KeyCopies | None:
     return None if copies.has_old_nodes else copies
 
 
+def _observe(run: Invocation, key: bytes) -> GetResult:
+    """Read the key as `kvctl get` would, but without read repair."""
+    with run.connect() as client, stale_reads_default(client, None):
+        return observe_key(client, key, explain=True)
+
+
+def _describe_last_resort(run: Invocation, key: bytes) -> Iterator[str]:
+    """Describe a get on a cluster that allows stale reads, unless it has a read quorum."""
+    try:
+        result = _observe(run, key)
+    except (ClusterUnreachableError, UnavailableError) as error:
+        yield f"A get fails although allow_stale is on: {error.message}"
+        return
+    if result.possibly_stale:
+        yield from _describe_stale_read(run, result)
+
+
+def _describe_stale_read(run: Invocation, result: GetResult) -> Iterator[str]:
+    values = ", ".join(format_sibling(run.out, sibling) for sibling in result.siblings)
+    yield f"A get has no read quorum: {describe_staleness(result)}."
+    yield (
+        f"With allow_stale on, it returns the possibly stale copy on "
+        f"{join_with_and(sorted(result.replied))}: {values}"
+    )
+
+
 def _describe_quorum_read(run: Invocation, key: bytes) -> Iterator[str]:
     try:
-        with run.connect() as client:
-            result = observe_key(client, key, explain=True)
+        result = _observe(run, key)
     except (ClusterUnreachableError, UnavailableError) as error:
         yield f"The key cannot be read: {error.message}"
+        return
+    if result.possibly_stale:
+        yield from _describe_stale_read(run, result)
         return
     if result.found:
         yield from _describe_versions(run, result, "concurrent versions")

@@ -63,11 +63,13 @@ def change_settings(state: LockedState, changes: Mapping[str, Any]) -> QuorumCha
     at_start = [name for name in changes if name in APPLIED_AT_START]
     confirmed: tuple[str, ...] = ()
     unconfirmed: tuple[str, ...] = ()
-    if len(at_start) < len(changes):
+    if changes.keys() - {*at_start, "allow_stale"}:  # Clients read `allow_stale` from the file.
         confirmed, unconfirmed = _broadcast_quorum(state, quorum)
     if any(name.startswith("autoscale.") for name in changes) and running_nodes(state.processes()):
         reconcile_autoscaler(state)
     change = QuorumChange(quorum=quorum, confirmed=confirmed, unconfirmed=unconfirmed)
+    if "allow_stale" in changes:
+        change.allow_stale = config.allow_stale
     if at_start:
         old, new = setting_values(before), setting_values(config)
         change.at_start = {name: new[name] for name in at_start if new[name] != old[name]}

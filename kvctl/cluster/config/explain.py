@@ -141,11 +141,13 @@ def explain(
     nodes: int | None = None,
     *,
     has_dcs: bool = False,
+    allow_stale: bool = False,
 ) -> ExplainDocument:
     """Return the guarantees of validated quorum settings and `linearizable` key prefixes.
 
     `nodes` is the size of the cluster. If it is None, a sloppy quorum is assumed to have as many
-    fallback nodes as it can use. `has_dcs` is whether the nodes are in several data centers.
+    fallback nodes as it can use. `has_dcs` is whether the nodes are in several data centers, and
+    `allow_stale` whether that setting is on and applies to these quorums.
     """
     dc_limit = _DC_LIMIT if has_dcs else ""
     return ExplainDocument(
@@ -154,13 +156,14 @@ def explain(
         w=quorum.w,
         mode=quorum.mode,
         durability=durability,
+        allow_stale=allow_stale or msgspec.UNSET,
         read_failures_tolerated=quorum.n - quorum.r,
         write_failures_tolerated=quorum.n - _required(WriteKind.OVERWRITE, quorum),
         writes=[_write_wait_document(kind, quorum) for kind in WriteKind],
         guarantees=[
             _reads_see_writes(quorum, nodes),
             _one_side_writes(quorum, nodes, dc_limit),
-            _reads_survive(quorum, nodes),
+            _reads_survive(quorum, nodes, allow_stale),
             _writes_survive(quorum, nodes, dc_limit),
             _disk_loss(quorum),
             _power_loss(quorum, durability),
@@ -309,10 +312,15 @@ def _describe_excess(n: int, needed: int) -> str:
     return "If more replicas are down" if needed < n else "If a replica is down"
 
 
-def _reads_survive(quorum: QuorumConfig, nodes: int | None) -> Guarantee:
+def _reads_survive(quorum: QuorumConfig, nodes: int | None, allow_stale: bool) -> Guarantee:
     n, r = quorum.n, quorum.r
     outcome = "reads for that key fail."
-    if _has_fallbacks(quorum, nodes):
+    if allow_stale:
+        outcome = (
+            "a get returns a possibly stale value if a reachable primary replica has one. Scans, "
+            "and gets of missing or deleted keys, still need a read quorum."
+        )
+    elif _has_fallbacks(quorum, nodes):
         outcome = (
             "a read succeeds only if fallback nodes hold the key, because a fallback node that "
             "lacks a key cannot prove that the key does not exist."

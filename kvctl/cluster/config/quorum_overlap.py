@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvctl.text.plural import pluralize
 from kvctl.text.write_waits import uses_r_and_w
 from kvctl_node.config import ClusterConfig
+from kvctl_node.config.sections import permits_stale_read
 
 
 def describe_overlap(n: int, r: int, w: int, mode: str) -> str:
@@ -24,6 +25,24 @@ def describe_overlap(n: int, r: int, w: int, mode: str) -> str:
             "for an unreachable replica."
         )
     return text
+
+
+def reads_fall_back(config: ClusterConfig) -> bool:
+    """Return whether `allow_stale` is on, and applies to a get with the default options."""
+    has_plain_keys = "" not in config.linearizable
+    return config.allow_stale and has_plain_keys and permits_stale_read(config.quorum, config.level)
+
+
+def describe_allow_stale(config: ClusterConfig) -> str:
+    """Describe the effect of the `allow_stale` setting, without a final period."""
+    if not config.allow_stale:
+        return "allow_stale is off: a get without a read quorum fails"
+    if not reads_fall_back(config):
+        return "allow_stale is on, but applies only to sloppy gets of plain keys with 1 < R < N"
+    return (
+        "allow_stale is on: a get without a read quorum returns a reachable primary replica's "
+        "value, which may be outdated or deleted"
+    )
 
 
 def stale_reads_note(config: ClusterConfig) -> str:

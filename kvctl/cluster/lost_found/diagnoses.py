@@ -161,7 +161,8 @@ def _compare(state: LockedState, entries: Sequence[Entry]) -> None:
     paths = [path / name for path, _ in entries for name in (LOST_FOUND_RECORDS, CONFLICTS_FILE)]
     failures: list[str] = []
     with ExitStack() as stack:
-        client = stack.enter_context(connect(state.config.name, home=state.directory.home))
+        home = state.directory.home
+        client = stack.enter_context(connect(state.config.name, home=home, allow_stale=False))
         files = {path: stack.enter_context(_draft(path).open("wb")) for path in paths}
 
         def write(result: Result) -> None:

@@ -7,7 +7,9 @@ from os import fsdecode
 from typing import TYPE_CHECKING, Any
 
 from kvctl.cli.commands.incr import choose_amount
+from kvctl.client.client import stale_reads_default
 from kvctl.client.operations import DELETE, GET, INCREMENT, PUT, SET_ADD, SET_REMOVE, Operation
+from kvctl.client.stale_reads import describe_staleness, naming_stale_option
 from kvctl.dashboard.actions.action import BRIEF_WIDTH, Action, ActionResult, abbreviate
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S, write
 from kvctl.dashboard.actions.syntax import CommandLine
@@ -34,7 +36,9 @@ def _given_options(line: CommandLine, operation: Operation) -> dict[str, Any]:
     return {
         name: line.values[name]
         for name in prompt_options(operation)
-        if name in line.values and line.values[name] != operation.defaults[name]
+        if name in line.values
+        and line.values[name] is not False  # An omitted flag leaves the client's default.
+        and line.values[name] != operation.defaults[name]
     }
 
 
@@ -107,7 +111,8 @@ def read_key(line: CommandLine, key: str) -> Action:
     """Build an action that shows the value of `key`."""
 
     def request(client: KeyValueClient) -> ActionResult:
-        result = client.get(key, **_given_options(line, GET))
+        with stale_reads_default(client, None), naming_stale_option("--allow-stale"):
+            result = client.get(key, **_given_options(line, GET))
         versions = result.siblings
         if len(versions) > 1:
             text = f"{len(versions)} siblings"
@@ -115,8 +120,10 @@ def read_key(line: CommandLine, key: str) -> Action:
             text = _format_version(versions[0]) if versions else "not found"
         size = f" ({len(text)} characters)" if len(text) > BRIEF_WIDTH else ""
         revision = f" (revision {result.revision})" if result.revision else ""
-        failover = _describe_failover(result)
-        return ActionResult(f"{abbreviate(key)}: {abbreviate(text)}{size}{revision}{failover}")
+        caveat = _describe_failover(result)
+        if result.possibly_stale:
+            caveat = f" (may be stale: {describe_staleness(result)})"
+        return ActionResult(f"{abbreviate(key)}: {abbreviate(text)}{size}{revision}{caveat}")
 
     return _request_action(line.words([key]), request)._replace(is_read_only=True)
 

@@ -169,7 +169,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
 def _side_line(side: SideOutlook, letters: Mapping[str, str]) -> Text:
     if side.no_writes or side.no_reads:
         style = BAD
-    elif side.writes_degraded or side.reads_stand_ins:
+    elif side.writes_degraded or side.reads_stand_ins or side.reads_stale:
         style = WARN
     else:
         style = OK

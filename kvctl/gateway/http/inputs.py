@@ -27,7 +27,7 @@ from kvctl_node.config.fixed_settings import VALUE_SIZE_HINT
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import InvalidRequestError, TooLargeError
 
-READ_PARAMETERS: Final = ("r", "mode", "level", "via")
+READ_PARAMETERS: Final = ("r", "mode", "level", "via", "allow_stale")
 DELETE_PARAMETERS: Final = ("w", "mode", "level", "via")
 PUT_PARAMETERS: Final = (*DELETE_PARAMETERS, "ttl")
 INCREMENT_PARAMETERS: Final = ("by", *PUT_PARAMETERS)
@@ -67,6 +67,16 @@ def positive_integer(query: dict[str, str], name: str, *, hint: str = "") -> int
     if not re.fullmatch(r"[1-9][0-9]{0,17}", text):
         raise InvalidRequestError(f"{name} must be a positive integer, not {text!r}", hint=hint)
     return int(text)
+
+
+def boolean(query: dict[str, str], name: str, default: bool | None) -> bool | None:
+    """Return a parameter that is `true` or `false`. Raises `InvalidRequestError`."""
+    text = query.get(name)
+    if text is None:
+        return default
+    if text.lower() not in ("true", "false"):
+        raise InvalidRequestError(f"{name} must be true or false, not {text!r}")
+    return text.lower() == "true"
 
 
 def amount(query: dict[str, str]) -> int:

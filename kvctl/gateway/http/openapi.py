@@ -8,7 +8,13 @@ from typing import Any, Final
 import msgspec
 
 from kvctl.gateway.http import inputs
-from kvctl.gateway.http.responses import CONTEXT_HEADER, JSON_TYPE, TYPE_HEADER, VALUE_TYPE
+from kvctl.gateway.http.responses import (
+    CONTEXT_HEADER,
+    JSON_TYPE,
+    STALE_HEADER,
+    TYPE_HEADER,
+    VALUE_TYPE,
+)
 from kvctl.schemas.base import documented_fields
 from kvctl.schemas.cluster import ErrorDetails, ErrorDocument
 from kvctl.schemas.data import (
@@ -44,6 +50,10 @@ _HEADERS: Final[Json] = {
     "ETag": {
         "description": "The revision of a linearizable key that exists, in double quotes.",
         "schema": _TEXT,
+    },
+    STALE_HEADER: {
+        "description": "Present if the read had no quorum, and fell back on `allow_stale`.",
+        "schema": {**_TEXT, "enum": ["true"]},
     },
     TYPE_HEADER: {
         "description": "The key's data type.",
@@ -149,9 +159,9 @@ def _key_operations(config: ClusterConfig) -> Json:
             "summary": "Read a key",
             "parameters": _query(config, inputs.READ_PARAMETERS),
             "responses": {
-                "200": found | _headers(CONTEXT_HEADER, "ETag", TYPE_HEADER),
+                "200": found | _headers(CONTEXT_HEADER, "ETag", TYPE_HEADER, STALE_HEADER),
                 "300": _json("The key has conflicting siblings.", GetDocument)
-                | _headers(CONTEXT_HEADER),
+                | _headers(CONTEXT_HEADER, STALE_HEADER),
                 "304": unchanged | _headers(CONTEXT_HEADER, "ETag"),
                 "404": _json("The key has no value.", ErrorDocument) | _headers(CONTEXT_HEADER),
                 **failed,
@@ -230,6 +240,11 @@ def _query(config: ClusterConfig, names: Sequence[str]) -> list[Json]:
             {**_TEXT, "enum": ["local", "quorum", "each"]},
         ),
         "via": ("The node to send the request to.", {**_TEXT, "enum": list(config.names)}),
+        "allow_stale": (
+            "Whether a read without a quorum returns a reachable primary replica's value, which "
+            "may be outdated or deleted. Defaults to the gateway's and the cluster's setting.",
+            {"type": "boolean"},
+        ),
         "ttl": (
             "Time until the value expires, such as `30s` or `730d`. It must end by the year 9999. "
             "For a counter or a set, it applies only if the update creates the key.",

@@ -23,6 +23,7 @@ from kvctl_node.errors import (
 
 CONTEXT_HEADER: Final = "X-Kvctl-Context"
 TYPE_HEADER: Final = "X-Kvctl-Type"
+STALE_HEADER: Final = "X-Kvctl-Possibly-Stale"
 VALUE_TYPE: Final = "application/octet-stream"
 JSON_TYPE: Final = "application/json"
 

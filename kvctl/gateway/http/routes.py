@@ -16,6 +16,7 @@ from msgspec import UNSET
 from kvctl.client.async_client import AsyncClient
 from kvctl.client.request import Page, ScanCursor
 from kvctl.client.results import KeyOnlyResult, PutResult
+from kvctl.client.stale_reads import naming_stale_option
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.gateway.http import inputs
 from kvctl.gateway.http.access import check_token, reject_web_pages
@@ -28,6 +29,7 @@ from kvctl.gateway.http.preconditions import (
 )
 from kvctl.gateway.http.responses import (
     CONTEXT_HEADER,
+    STALE_HEADER,
     TYPE_HEADER,
     HttpError,
     etag_header,
@@ -81,11 +83,13 @@ class HttpApi:
         *,
         token: str | None,
         stall_timeout_s: float = STALL_TIMEOUT_S,
+        allow_stale: bool = False,
     ) -> None:
         self.client = client
         self.config = config
         self.stall_timeout_s = stall_timeout_s
         self._token = token
+        self._allow_stale = allow_stale or None  # None follows the cluster's setting.
 
     async def respond(self, request: web.BaseRequest) -> web.Response:
         """Run the operation that a request selects. Raises a `StoreError` if it fails."""
@@ -126,8 +130,13 @@ class HttpApi:
 
     async def _get(self, key: bytes, request: web.BaseRequest) -> web.Response:
         query = inputs.parse_query(request, inputs.READ_PARAMETERS)
-        result = await self.client.get(key, r=inputs.quorum(query, "r"), **_common(query))
+        r = inputs.quorum(query, "r")
+        allow_stale = inputs.boolean(query, "allow_stale", self._allow_stale)
+        with naming_stale_option("`?allow_stale=true`"):
+            result = await self.client.get(key, r=r, allow_stale=allow_stale, **_common(query))
         headers = {CONTEXT_HEADER: result.context, **etag_header(result.revision)}
+        if result.possibly_stale:
+            headers[STALE_HEADER] = "true"
         if not result.found:
             message = f"key '{result.text}' not found"
             raise HttpError(404, "not_found", message, headers=headers, exit_code=ExitCode.NO)

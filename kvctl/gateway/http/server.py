@@ -62,7 +62,7 @@ async def _run(directory: ClusterDirectory) -> None:
     connections_max = reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(config.nodes)))
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(PagingClient(config, directory.keys))
-        api = HttpApi(client, config, token=settings.token())
+        api = HttpApi(client, config, token=settings.token(), allow_stale=settings.allow_stale)
         connections = _Connections(SharedCounts(directory.path).claim)
         connections.error_log = ErrorLog(directory, HTTP.name)
         plan = PlanFollower(directory, HTTP.name, connections.discard_requests)

@@ -16,12 +16,15 @@ HTTP_PORT: Final = 8098
 
 
 class HttpGatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The port and bearer token of the HTTP gateway."""
+    """The settings of the HTTP gateway."""
 
     port: int = HTTP_PORT
     """The port to listen on, on the loopback interface, or 0 for any free port."""
     token_file: str | None = None
     """The absolute path of a file whose first line is the token, or None for no authentication."""
+    allow_stale: bool = False
+    """Whether a read without a quorum returns a possibly stale value, even if the cluster's
+    `allow_stale` setting is off."""
 
     def token(self) -> str | None:
         """Read the token from `token_file`.

@@ -18,7 +18,7 @@ from kvctl.gateway.redis.command_context import (
 )
 from kvctl.gateway.redis.key_batch import Incremented, KeyState, OnDone
 from kvctl.gateway.redis.key_scheduler import Procedure, Step
-from kvctl.gateway.redis.read_modify_write import single_type, string_of
+from kvctl.gateway.redis.read_modify_write import read_step, single_type, string_of
 from kvctl.gateway.redis.resp_encoder import (
     Members,
     UnsupportedError,
@@ -60,7 +60,7 @@ class _Increments:
                 if self._gateway.is_linearizable(self._key):
                     raise InvalidRequestError(NOT_AN_INTEGER) from error
                 # A set and siblings have their own errors.
-                string_of((yield partial(self._gateway.batch.get, r=self.kind.r)))
+                string_of((yield read_step(self._gateway.batch, self.kind.r)))
                 problem = f"{self.kind.command.decode()} is not supported on a plain value"
                 raise not_linearizable_error(problem) from error
             except IntegerOverflowError:

@@ -93,7 +93,13 @@ class KeyBatch(Protocol):
     def check(self, key: bytes, value: bytes | None) -> None: ...
 
     def get(
-        self, key: bytes, *, r: int | None, timeout_s: float | None, on_done: OnDone[KeyState]
+        self,
+        key: bytes,
+        *,
+        r: int | None,
+        allow_stale: bool | None = None,
+        timeout_s: float | None,
+        on_done: OnDone[KeyState],
     ) -> object: ...
 
     def put(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 
 from kvctl.client.results import GetResult, Version
 from kvctl.gateway.redis.atomic_commands import set_atomically
@@ -16,7 +15,7 @@ from kvctl.gateway.redis.command_context import (
 from kvctl.gateway.redis.expiry_commands import parse_string_options
 from kvctl.gateway.redis.key_batch import KeyState
 from kvctl.gateway.redis.key_scheduler import Procedure
-from kvctl.gateway.redis.read_modify_write import Entry, string_of, write_step
+from kvctl.gateway.redis.read_modify_write import Entry, read_step, string_of, write_step
 from kvctl.gateway.redis.resp_encoder import OK, STATUS_OK, Members, Status, Value
 from kvctl.gateway.redis.resp_parser import parse_int, parse_uint
 from kvctl.gateway.redis.session import ReplySlot
@@ -40,7 +39,7 @@ def _read_versions(
     gateway: GatewayContext, reply: ReplySlot, key: bytes, to_value: Callable[[GetResult], Value]
 ) -> None:
     """Reply with `to_value(result)`, which needs more of the cluster's result than `KeyState`."""
-    get = partial(gateway.batch.get, r=reply.session.r)
+    get = read_step(gateway.batch, reply.session.r)
 
     def steps() -> Procedure[Value]:
         return to_value((yield get))

@@ -21,7 +21,13 @@ from kvctl.gateway.redis.key_scheduler import (
     ReadOutcome,
 )
 from kvctl.gateway.redis.pacer import WINDOW_KEYS, KeyDone, MultiKeyJob
-from kvctl.gateway.redis.read_modify_write import ABSENT, Entry, read_modify_write, write_step
+from kvctl.gateway.redis.read_modify_write import (
+    ABSENT,
+    Entry,
+    read_modify_write,
+    read_step,
+    write_step,
+)
 from kvctl.gateway.redis.resp_encoder import OK, Value, conflict_error
 from kvctl.gateway.redis.session import ReplySlot
 from kvctl_node.errors import IndeterminateError, StoreError, TooLargeError, WrongTypeError
@@ -165,7 +171,7 @@ def _del(gateway: KeyContext, reply: ReplySlot, arguments: list[bytes]) -> None:
             if not result.found:
                 return result
         else:
-            result = yield partial(batch.get, r=r)
+            result = yield read_step(batch, r)
             yield write_step(batch, ABSENT, w)
         found += result.found
         return None

@@ -64,6 +64,11 @@ def expiry_of(result: KeyState) -> int | None:
     return None if None in times else max(filter(None, times), default=None)
 
 
+def read_step(batch: KeyBatch, r: int | None) -> Step:
+    """Return the step that reads a key in order to act on it, and so never accepts a stale read."""
+    return partial(batch.get, r=r, allow_stale=False)
+
+
 def write_step(batch: KeyBatch, entry: Entry, w: int | None, context: str | None = None) -> Step:
     """Return the step that puts `entry`, or deletes the key if `entry` has no value."""
     if entry.value is None:
@@ -84,7 +89,7 @@ def read_modify_write(
     can be a procedure itself.
     """
     while True:
-        current: KeyState = yield partial(batch.get, r=r)
+        current: KeyState = yield read_step(batch, r)
         change = modify(current)
         entry, result = change if isinstance(change, tuple) else (yield from change)
         try:

@@ -24,7 +24,7 @@ from functools import partial
 from typing import Final
 
 from kvctl.client.batch import Batch
-from kvctl.client.client import ExemptClient
+from kvctl.client.client import ExemptClient, set_allow_stale
 from kvctl.client.clock import monotonic
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.error_log import ErrorLog
@@ -74,6 +74,7 @@ def run_gateway(directory: ClusterDirectory) -> None:
 
         def connect(config: ClusterConfig) -> Batch:
             client = ExemptClient(config, directory.keys, timeout_s=OPERATION_TIMEOUT_S)
+            set_allow_stale(client, settings.allow_stale or None)
             return stack.enter_context(client).batch(IN_FLIGHT)
 
         def discard_requests() -> None:

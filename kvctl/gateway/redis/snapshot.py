@@ -150,7 +150,13 @@ class _MemoryBatch:
         """Do nothing, because `load` checks keys and `put` checks values."""
 
     def get(
-        self, key: bytes, *, r: int | None, timeout_s: float | None, on_done: OnDone[KeyState]
+        self,
+        key: bytes,
+        *,
+        r: int | None,
+        allow_stale: bool | None = None,
+        timeout_s: float | None,
+        on_done: OnDone[KeyState],
     ) -> None:
         entry = self._current(key)
         siblings = () if entry.deleted else (entry,)

@@ -82,6 +82,11 @@ def parse_settings(assignments: Iterable[str] = ()) -> Settings:
         else:
             raise ConfigError(f"unknown setting {name!r}")
     config = parse_config(msgspec.json.encode(document), toml=False, source="the `cluster` line")
+    if config.allow_stale:
+        raise ConfigError(
+            "the lab does not support allow_stale, because each step sends its request to one node",
+            hint="pass `-r 1` to a get to read a single replica",
+        )
     return Settings(config, seed, assignments)
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from kvctl.client.client import DEFAULT_TIMEOUT_S, Client
+from kvctl.client.client import DEFAULT_TIMEOUT_S, Client, set_allow_stale
 from kvctl.errors import ClusterUnreachableError, SimulationError
 from kvctl.simtest.adapters.traced_async_client import TracedAsyncClient
 from kvctl.simtest.adapters.traced_client import RunClient, TracedClient
@@ -61,12 +61,15 @@ class Simulation:
         timeout_s: float = DEFAULT_TIMEOUT_S,
         dc: str | None = None,
         level: str | None = None,
+        allow_stale: bool | None = None,
     ) -> Client:
         """Create a client to set up or check data. No faults occur outside `run`.
 
-        `timeout_s`, `dc` and `level` are as in `connect`.
+        The arguments are as in `connect`.
         """
-        return TracedClient(self._run, timeout_s=timeout_s, dc=dc, level=level)
+        client = TracedClient(self._run, timeout_s=timeout_s, dc=dc, level=level)
+        set_allow_stale(client, allow_stale)
+        return client
 
     def run(self, *functions: Callable[..., object]) -> list[RunOutcome]:
         """Run functions concurrently under faults, then heal the cluster and let it converge.

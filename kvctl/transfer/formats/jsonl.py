@@ -131,6 +131,8 @@ _PRINTED_ONLY = {
     "replied",
     "degraded",
     "failover_dc",
+    "possibly_stale",
+    "missing_primaries",
     "explanation",
 }
 """Fields in the output of `get` and `scan` that describe the read and not the record."""

@@ -128,6 +128,9 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     ports_chosen: bool = False
     """Whether kvctl assigned all the ports, and may therefore reassign them if another program
     takes one."""
+    allow_stale: bool = False
+    """Whether a sloppy get that cannot reach a read quorum returns the value on the reachable
+    primary replicas, marked as possibly stale. Clients apply this setting, and can override it."""
 
     @property
     def names(self) -> tuple[str, ...]:

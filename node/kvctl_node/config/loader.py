@@ -152,8 +152,9 @@ def encode_config(config: ClusterConfig) -> bytes:
     release reject only the clusters that use them.
     """
     fields = msgspec.structs.asdict(config)
-    if not config.linearizable:
-        del fields["linearizable"]
+    for name in ("linearizable", "allow_stale"):
+        if not fields[name]:
+            del fields[name]
     fields["autoscale"] = msgspec.structs.asdict(config.autoscale)
     for name in ("speedup", "host_cpu_max"):
         if fields["autoscale"][name] == getattr(AutoscaleConfig(), name):

@@ -6,6 +6,7 @@ from enum import IntEnum
 
 import msgspec
 
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import ConfigError
 
 FRAME_BYTES_MAX = 64 * 1024 * 1024
@@ -66,6 +67,20 @@ class QuorumConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
                     "replication factor",
                 )
         QuorumMode.parse(self.mode)
+
+
+def permits_stale_read(quorum: QuorumConfig, level: str, r: int = 0, mode: int = 0) -> bool:
+    """Return whether `allow_stale` applies to a get with these wire values of R and the mode.
+
+    The get must be sloppy, and wait for more than one replica but not for all. `quorum` and `level`
+    are the cluster's defaults.
+    """
+    if (mode or QuorumMode.parse(quorum.mode)) != QuorumMode.SLOPPY:
+        return False
+    r = r or ConsistencyLevel.parse(level)
+    if r == ConsistencyLevel.QUORUM:
+        r = quorum.r
+    return r < 0 or 1 < r < quorum.n  # The other levels read only one data center.
 
 
 class StorageConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -20,7 +20,7 @@ from typing import Any
 
 from kvctl_node.causality.causal_context import fold_version
 from kvctl_node.causality.dvvset import decode_object
-from kvctl_node.causality.expiry import hide_expired
+from kvctl_node.causality.expiry import has_live_value, hide_expired
 from kvctl_node.causality.idempotency import EMPTY_IDEMPOTENCY_LOG, decode_idempotency_log
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
@@ -95,15 +95,14 @@ class GetCoordinator(RequestCoordinator):
         here, request, plan = self.here, self._request, self._plan
         needed = self._r if request.repair != _BLOCKING else self._blocking_quorum_size()
         quorum = self._quorum = plan.quorum(needed)
-        if self._r > len(plan.by_node):
-            reason = f"read quorum not met: {describe_reachable(plan)}, R={self._r} required"
-            self.fail(
-                FailureKind.UNAVAILABLE, reason, UNREACHABLE_HINT, cause=FailureCause.NO_QUORUM
-            )
-            return
         own = here.name
         local, is_authoritative = here.replica.read_for_quorum(self._partition, request.key)
         self._local = local
+        if self._r > len(plan.by_node):
+            shortfall = f"{describe_reachable(plan)}, R={self._r} required"
+            cause = FailureCause.NO_QUORUM
+            self.reject(self._failure(shortfall, UNREACHABLE_HINT, cause, is_authoritative))
+            return
         if is_authoritative:
             quorum.add_ack(own)
         else:
@@ -216,11 +215,20 @@ class GetCoordinator(RequestCoordinator):
                 "down, and `kvctl doctor` if a disk is corrupt or lost"
             )
         shortfall = describe_shortfall(quorum, self._plan, wording, timed_out=self.timed_out)
-        message = f"read quorum not met: {shortfall}{reason}"
         cause = shortfall_cause(timed_out=self.timed_out)
-        self.respond(
-            Failed(self.origin.request_id, FailureKind.UNAVAILABLE, message, hint, cause=cause)
+        is_authoritative = self.here.name in self._quorum.acked
+        self.respond(self._failure(shortfall + reason, hint, cause, is_authoritative))
+
+    def _failure(self, shortfall: str, hint: str, cause: int, is_authoritative: bool) -> Failed:
+        """Return the reply for a missed quorum. `is_authoritative` describes the local record."""
+        has_value = (
+            is_authoritative
+            and self.here.name not in self._plan.fallbacks
+            and has_live_value(self._content, self.began.wall_ms)
         )
+        message = f"read quorum not met: {shortfall}"
+        kind = FailureKind.UNAVAILABLE
+        return Failed(self.origin.request_id, kind, message, hint, cause=cause, has_value=has_value)
 
     # ------------------------------------------------------------ read repair
 

@@ -391,6 +391,8 @@ class Failed(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=39):
     """The put's write quorum if it lacked only the read quorum of an overwrite, otherwise 0."""
     cause: int = 0
     """The failure cause, which is more specific than `kind`, or 0 if the node names none."""
+    has_value: bool = False
+    """True if a get missed its quorum on a primary replica that has a live value for the key."""
 
 
 class FailureCause(IntEnum):

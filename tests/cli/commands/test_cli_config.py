@@ -30,6 +30,7 @@ EXPECTED = {
     "tiny-memtable": (3, QuorumConfig(3, 2, 2)),
     "fast-read": (3, QuorumConfig(3, 1, 3, "strict")),
     "fast-write": (3, QuorumConfig(3, 3, 1, "strict")),
+    "stale-reads": (5, QuorumConfig(3, 2, 2)),
     "strict": (5, QuorumConfig(3, 2, 2, "strict")),
 }
 

@@ -17,6 +17,7 @@ SAMPLES = ROOT / "sample_configs"
 FAILURES = {
     "fast-read": [("3", "kvctl put price 2 --via n1")],
     "fast-write": [("3", "kvctl get price --via n1"), ("3", "kvctl put price 3 --via n1")],
+    "stale-reads": [("3", "kvctl update user:4 -- tr a-z A-Z")],
 }
 """The commands that a sample says will fail, with their exit codes."""
 

@@ -221,3 +221,20 @@ def test_a_fault_on_all_nodes_or_links(effect: dict[str, Any], state: str) -> No
         (item.writes, item.reads is ReadAvailability.ALL) for item in ring_availability(model)
     }
     assert {names.get(outcome, "no read quorum") for outcome in outcomes} == {state}
+
+
+@pytest.mark.parametrize(
+    ("quorum", "has_stale_reads"),
+    [(QuorumConfig(), True), (QuorumConfig(mode="strict"), False), (QuorumConfig(r=3), False)],
+)
+def test_allow_stale_covers_the_ranges_with_a_primary_but_no_quorum(
+    quorum: QuorumConfig, has_stale_reads: bool
+) -> None:
+    ring, running = make_ring(), tuple(NAMES[2:])
+    model = RequestModel(ring, quorum, Impairments(running), allow_stale=True)
+    [side] = cluster_outlook(model).sides
+    with_one_primary = sum(len(set(owners) & set(running)) == 1 for owners in ring.owners)
+    assert with_one_primary
+    assert (side.reads_stale or 0) == (with_one_primary if has_stale_reads else 0)
+    assert side.reads == side_outlook(ring, quorum, running).reads
+    assert ("may be stale" in describe_side(side)) == has_stale_reads

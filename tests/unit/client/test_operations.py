@@ -19,7 +19,7 @@ every_operation = pytest.mark.parametrize("operation", OPERATIONS, ids=lambda ea
 EXAMPLES = {
     **{"r": 3, "w": 3, "mode": "strict", "level": "each", "via": "n2", "timeout_s": 50},
     **{"repair": "blocking", "explain": True, "blind": True, "ttl_s": 5, "expires_ms": 5},
-    **{"if_revision": 7, "if_value": b"old", "if_absent": True},
+    **{"if_revision": 7, "if_value": b"old", "if_absent": True, "allow_stale": True},
 }
 """A value other than the default for each option. A context comes from a real write."""
 
@@ -51,7 +51,7 @@ def test_every_option_changes_the_request(cluster, operation, monkeypatch) -> No
     def build(**options):
         pending = client._builder.build(operation, "k", argument, options)
         fields = msgspec.structs.asdict(pending.request) | {"id": 0, "sequence": 0}
-        return fields, pending.via
+        return fields, pending.via, getattr(pending, "allow_stale", None)
 
     assert build(**operation.defaults) == build()
     for name in operation.defaults:

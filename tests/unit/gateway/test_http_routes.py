@@ -32,6 +32,7 @@ from tests.support.simulated_store import CONFIG
 PARAMETERS = {
     "r": ("3", {"r": 3}),
     "w": ("ALL", {"w": "all"}),
+    "allow_stale": ("true", {"allow_stale": True}),
     "mode": ("strict", {"mode": "strict"}),
     "level": ("each", {"level": "each"}),
     "via": ("n2", {"via": "n2"}),

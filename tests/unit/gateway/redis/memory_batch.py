@@ -64,7 +64,7 @@ class MemoryBatch:
         if not key:
             raise InvalidRequestError("a key cannot be empty.")
 
-    def get(self, key: bytes, **options: Any) -> None:
+    def get(self, key: bytes, *, allow_stale: bool | None = None, **options: Any) -> None:
         self._submit(False, key, partial(self._read, key), **options)
 
     def put(

@@ -1,0 +1,214 @@
+"""Stale reads: a get that has no read quorum falls back on what the reachable primaries hold.
+
+This is the last resort of a get with `allow_stale`. The client does it, because only the client
+knows that failover is exhausted. A coordinator on the minority side of a partition would answer
+before the client had tried the majority.
+
+The client asks each primary replica for its own record, with a strict get at R=1 that repairs
+nothing, and merges the responses. The get succeeds only if that yields a live value. A tombstone or
+a missing record does not prove that the key is absent, so the get then keeps its error.
+
+The primaries are asked when the get has failed, or shortly before its deadline if it is still
+waiting for an unresponsive node. Their responses are used only once the get has failed, so a get
+that can reach a quorum within its timeout always does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import reduce
+from math import inf
+
+import msgspec
+
+from kvctl.client.replies import ReplyHandler
+from kvctl.client.request import Pending, PendingGet, PendingRead
+from kvctl.client.results import GetResult
+from kvctl_node.causality.dvvset import EMPTY_OBJECT, decode_object, encode_object, merge_objects
+from kvctl_node.config import ClusterConfig, QuorumMode
+from kvctl_node.config.sections import permits_stale_read
+from kvctl_node.errors import StoreError, UnavailableError
+from kvctl_node.protocol.client_messages import ClientGet, GetDone, RepairMode
+
+LEAD_SHARE = 0.2
+"""The fraction of a get's timeout that is left when the primaries are asked, at the latest."""
+STRAGGLER_WAIT_S = 0.25
+"""How long a failed get waits for the remaining primaries once one of them has responded."""
+
+_PYTHON_OPTION = "`allow_stale=True`"
+_STALE_HINT = (
+    f"use {_PYTHON_OPTION} to accept a reachable replica's value, which may be outdated or deleted"
+)
+_NO_VALUE = "; a stale read found no value on a reachable primary replica"
+
+
+@contextmanager
+def naming_stale_option(option: str) -> Iterator[None]:
+    """Make the hint of an error in the block name `option` instead of the Python option."""
+    try:
+        yield
+    except UnavailableError as error:
+        error.hint = error.hint.replace(_PYTHON_OPTION, option)
+        raise
+
+
+def describe_staleness(result: GetResult) -> str:
+    """Return why a `possibly_stale` result has no read quorum."""
+    if not result.missing_primaries:
+        return "its primary replicas responded, but not to each other"
+    noun = "replica" if len(result.missing_primaries) == 1 else "replicas"
+    return f"primary {noun} {', '.join(result.missing_primaries)} did not respond"
+
+
+class _StaleRead(msgspec.Struct):
+    """The state of one get's last resort."""
+
+    error: StoreError | None = None
+    """The error of the get, or None while it is still trying to reach a quorum."""
+    reads: dict[str, PendingRead] = {}
+    """The read of each primary replica. Empty until the topology is known."""
+
+    @property
+    def replies(self) -> list[GetDone]:
+        return [read.reply for read in self.reads.values() if isinstance(read.reply, GetDone)]
+
+    def is_complete(self, now: float) -> bool:
+        """Return whether no further response is worth waiting for."""
+        reads = self.reads.values()
+        responded_at = min(
+            (read.finished_at for read in reads if isinstance(read.reply, GetDone)), default=inf
+        )
+        return all(read.done for read in reads) or now >= responded_at + STRAGGLER_WAIT_S
+
+
+class StaleReader(ReplyHandler):
+    """The part of `RequestLoop` that falls back on stale reads."""
+
+    allow_stale: bool | None = None
+    """The default for gets, or None to follow the cluster's setting."""
+    _config: ClusterConfig
+    """The configuration that the client was created with."""
+    _stale_reads: dict[PendingGet, _StaleRead]
+
+    def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
+        """Fail a request, unless it is a get that has a last resort."""
+        if type(pending) is PendingGet and type(error) is UnavailableError:
+            stale = self._stale_reads.get(pending)
+            if stale is None and self._may_be_stale(pending):
+                stale = self._begin_stale_read(pending, now)
+            if stale is not None:
+                stale.error = stale.error or error
+                pending.node, pending.retry_at = None, inf
+                if now >= pending.deadline:
+                    self._conclude(pending, stale, now)
+                return
+            if pending.has_stale_value and self._stale_choice(pending) is None:
+                self._suggest_stale_read(pending, error)
+        super()._fail(pending, error, now)
+
+    def _fail_finally(self, pending: Pending, error: StoreError) -> None:
+        """Fail a request for a reason that has nothing to do with its quorum."""
+        super()._fail(pending, error, self.monotonic())
+
+    def _suggest_stale_read(self, get: PendingGet, error: StoreError) -> None:
+        if self._is_eligible(get):
+            error.hint = f"{error.hint}, or {_STALE_HINT}" if error.hint else _STALE_HINT
+
+    def _stale_choice(self, get: PendingGet) -> bool | None:
+        """Return the choice of the get or its client, or None if the cluster's setting applies."""
+        return self.allow_stale if get.allow_stale is None else get.allow_stale
+
+    def _current_config(self) -> ClusterConfig:
+        config = self._transport.current_config()
+        return config if config and config.cluster_id == self.cluster_id else self._config
+
+    def _may_be_stale(self, get: PendingGet) -> bool:
+        choice = self._stale_choice(get)
+        is_allowed = self._current_config().allow_stale if choice is None else choice
+        return is_allowed and self._is_eligible(get)
+
+    def _is_eligible(self, get: PendingGet) -> bool:
+        """Return whether the get asks for no guarantee that a stale read would break."""
+        request = get.request
+        assert isinstance(request, ClientGet)
+        if not get.is_movable or request.lists or request.repair == RepairMode.BLOCKING:
+            return False
+        # The file has a change first, and only the nodes have one from `Client.set_quorum`.
+        config, topology = self._current_config(), self.router.topology
+        quorums = [config.quorum] if topology is None else [config.quorum, topology.quorum]
+        return all(
+            permits_stale_read(quorum, config.level, request.r, request.mode) for quorum in quorums
+        )
+
+    def _begin_stale_read(self, get: PendingGet, now: float) -> _StaleRead:
+        if self.router.topology is None or not self.refresher.is_current:
+            self.refresher.refresh(now)
+        stale = self._stale_reads[get] = _StaleRead()
+        return stale
+
+    def _prepare_stale_reads(self, now: float) -> None:
+        """Begin the last resort of the gets that are about to time out."""
+        expiring = [
+            get
+            for get in self._in_flight.values()
+            if type(get) is PendingGet
+            and get.deadline - now <= LEAD_SHARE * (get.deadline - get.started_at)
+            and get not in self._stale_reads
+            and get not in self._reads.waiting
+        ]
+        for get in filter(self._may_be_stale, expiring):
+            self._begin_stale_read(get, now)
+
+    def _advance_stale_reads(self, now: float) -> None:
+        """Ask the primaries once they are known, and complete the gets that have their answer."""
+        for get, stale in list(self._stale_reads.items()):
+            if not get.done and not stale.reads:
+                described = self.refresher.last_request
+                is_known = self.router.topology is not None and self.refresher.is_current
+                if not is_known and described is not None and not described.done:
+                    continue
+                self._ask_primaries(get, stale, now)
+            if not get.done and stale.error is not None and stale.is_complete(now):
+                self._conclude(get, stale, now)
+            if get.done:
+                self.discard(self._stale_reads.pop(get).reads.values())
+
+    def _ask_primaries(self, get: PendingGet, stale: _StaleRead, now: float) -> None:
+        topology = self.router.topology
+        if topology is None or not self._is_eligible(get):
+            return
+        assert isinstance(get.request, ClientGet)
+        # Nodes have already accepted the record's size, or the get would be waiting for room.
+        request = msgspec.structs.replace(
+            get.request,
+            deadline_ms=int((get.deadline + self.clock.ahead_s) * 1000),
+            r=1,
+            mode=int(QuorumMode.STRICT),
+            repair=int(RepairMode.NONE),
+            bytes_max=0,
+        )
+        primaries = topology.owners_of(get.key)
+        stale.reads = {node: self.send_read(request, node, now) for node in primaries}
+
+    def _conclude(self, get: PendingGet, stale: _StaleRead, now: float) -> None:
+        """Complete a failed get with the primaries' value, or else with its error."""
+        assert stale.error is not None
+        replies = stale.replies
+        records = [decode_object(reply.content) for reply in replies if reply.content]
+        merged = reduce(merge_objects, records) if records else EMPTY_OBJECT
+        if not merged.versions:
+            if stale.reads:
+                stale.error.message += _NO_VALUE
+            super()._fail(get, stale.error, now)
+            return
+        replied = tuple(dict.fromkeys(node for reply in replies for node in reply.replied))
+        get.missing_primaries = tuple(sorted(stale.reads.keys() - replied))
+        get.reply = msgspec.structs.replace(
+            replies[0],
+            id=get.request.id,
+            content=encode_object(merged),
+            replied=replied,
+            degraded=True,
+        )
+        self._finish(get, now)
