@@ -51,14 +51,20 @@ class DashboardReporter(ScenarioReporter):
         """Whether the narrated step has named its view, which then applies to all its commands."""
         self._is_output_on_page = False
         """Whether the page shows the current command's table, which the pane would have to cut."""
+        self._page = 0
         self._passed = 0
         """The number of checks that `_passed_line` summarizes."""
         self._passed_line: Text | None = None
 
     def on_step(self, number: int, total: int, narration: str) -> None:
-        """Start a new page, unless the step has no narration and continues the previous one."""
+        """Start a new page, unless the step has no narration and continues the previous one.
+
+        The title counts pages, because the viewer sees each as one step.
+        """
         if narration or number == 1:
-            self._narration.next_step(f"{self._scenario.title} (step {number} of {total})")
+            self._page += 1
+            pages = 1 + sum(bool(step.say) for step in self._scenario.steps[1:])
+            self._narration.next_step(f"{self._scenario.title} (step {self._page} of {pages})")
             self._paragraphs(narration)
             self._is_view_named = False
 

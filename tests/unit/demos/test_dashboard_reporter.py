@@ -47,7 +47,10 @@ def narration_lines(narration: Narration) -> list[str]:
 @pytest.mark.slow
 def test_each_explained_step_is_a_page_that_the_user_advances() -> None:
     narration = Narration()
-    reporter = DashboardReporter(narration, SCENARIO)
+    steps = "step = [{ say = 'A cart' }, { run = 'kvctl conflicts' }, { say = 'The end' }]"
+    reporter = DashboardReporter(
+        narration, parse_scenario(f"title = 'Two writers'\n{steps}", source="s")
+    )
 
     def play() -> None:
         reporter.on_step(1, 3, "A cart\nis filled.\n\nIt is bread.")
@@ -77,10 +80,11 @@ def test_each_explained_step_is_a_page_that_the_user_advances() -> None:
                 "# output omitted",
                 "# check passed: one version",
             ]
-            assert "Two writers (step 1 of 3)" in dashboard.text
+            assert "Two writers (step 1 of 2)" in dashboard.text
             assert dashboard.app.page.NAME == "conflicts", "it shows what the command is about"
             await dashboard.press("n")
             await dashboard.until(lambda: "Now the end." in dashboard.text)
+            assert narration.title == "Two writers (step 2 of 2)"
             await dashboard.until(lambda: narration.hint == CONTINUE_HINT)
             await dashboard.pilot.click("#story")
             playing.result(DEADLINE_S)
