@@ -19,7 +19,6 @@ import msgspec
 
 from kvctl.bench.progress import Phase, RunningBench, Snapshot
 from kvctl.errors import KvctlError
-from kvctl.schemas.reports import BenchInterval
 from kvctl_node.errors import ConfigError
 
 CONTROL_VARIABLE = "_KVCTL_BENCH_FD"
@@ -55,7 +54,6 @@ class BenchControl:
         self._run_id: int | None = None
         self._unanswered = 0
         self._latest = Snapshot()
-        self._interval_start = Snapshot()
 
     def __enter__(self) -> Self:
         return self
@@ -80,14 +78,6 @@ class BenchControl:
     def is_measuring(self) -> bool:
         """Return whether the measurement is in progress, without waiting for the child to start."""
         return self.snapshot().phase is Phase.MEASURING
-
-    def interval(self) -> BenchInterval | None:
-        """Return the figures since the previous call, or None unless the child is measuring."""
-        current = self.snapshot()
-        if current.phase is not Phase.MEASURING:
-            return None
-        previous, self._interval_start = self._interval_start, current
-        return current.since(previous)
 
     def snapshot(self) -> Snapshot:
         """Return the child's totals, or the last known ones if it has closed its end."""

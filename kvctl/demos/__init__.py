@@ -13,6 +13,7 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `assertions`: checks on a command's output.
 * `exit_codes`: the check of a command's exit code.
 * `bench_checks`: when a check on the output of `bench` proves nothing.
+* `bench_sample`: a sample of a running `bench`, and how its waiting requests could change it.
 * `step_checks`: evaluates all the checks of one step.
 * `comparisons`: how a check compares two values.
 * `output_selectors`: the path syntax that selects a value from the output.
@@ -20,6 +21,7 @@ A scenario is a TOML file with narration, kvctl commands, and assertions about t
 * `cluster_fixture`: the cluster that a scenario runs on, temporary or existing.
 * `command_executor`: runs a kvctl command line and captures its output.
 * `child_process`: runs a subprocess within limits, and stops everything that it started.
+* `pipelines`: finds the processes that read another one's output.
 * `recorded_main`: the entry point of a command that runs in a subprocess.
 * `workload`: runs `bench` or a program in the background.
 * `lab_backend`: runs the commands in `kvctl.lab` instead of on real nodes.

@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
+from msgspec import to_builtins
+from msgspec.structs import replace
+
+from kvctl.bench.interval_table import describe_waiting
 from kvctl.demos.assertions import Check, evaluate_check
+from kvctl.demos.bench_sample import Sample
+from kvctl.demos.output_selectors import ValueNotFoundError
 from kvctl.demos.step import Step
 from kvctl.demos.variables import Variables
+from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CheckResult, Verdict
 from kvctl.text.plural import pluralize
+
+_STALL_FIELDS = ("ops", "ops_per_s", "waiting", "oldest_waiting_ms")
+_UPPER_LIMITS = ("at_most", "less_than")
+_FAILED_REQUEST_CODES = (ExitCode.UNAVAILABLE, ExitCode.INDETERMINATE, ExitCode.UNREACHABLE)
 
 
 def evaluate_bench_check(
@@ -38,6 +51,75 @@ def evaluate_bench_check(
     return result
 
 
+def evaluate_sample_check(
+    check: Check, sample: Sample, variables: Variables, *, step: int, refutes: bool, waits: bool
+) -> CheckResult:
+    """Evaluate a check, but fail a latency limit that the waiting requests already exceed.
+
+    If `waits`, any other check that those requests could change is undecided.
+    """
+
+    def evaluate(metrics: Any) -> CheckResult:
+        return evaluate_check(check, metrics, variables, step=step, refutes=refutes)
+
+    result = evaluate(to_builtins(sample.interval))
+    comparison, operand = check.comparison
+    reached = evaluate(sample.with_current_ages())
+    is_exceeded = comparison in _UPPER_LIMITS and reached.verdict is not Verdict.HOLDS
+    if is_exceeded and reached.found != result.found:
+        return replace(reached, problem=f"{describe_waiting(sample.interval)}; {reached.problem}")
+    if waits and not sample.is_complete:
+        with suppress(ValueNotFoundError):  # `evaluate` has reported it.
+            operand = variables.expand_value(operand)
+        for metrics in sample.possible_metrics(operand):
+            if evaluate(metrics).verdict is not result.verdict:
+                reason = sample.incomplete_reason
+                return CheckResult(step, result.claim, Verdict.UNDECIDED, None, reason)
+    return result
+
+
+def expects_stall(checks: Sequence[Check], sample: Sample, variables: Variables) -> bool:
+    """Return True if a check, such as `ops = 0`, holds only because requests are waiting.
+
+    Such a step describes the stall, so waiting for its end would change the experiment.
+    """
+
+    def holds(check: Check, metrics: Any) -> bool:
+        result = evaluate_check(check, metrics, variables, step=0, refutes=True)
+        return result.verdict is Verdict.HOLDS
+
+    actual, unstalled = to_builtins(sample.interval), sample.without_stall()
+    unstalled["oldest_waiting_ms"] = 0  # Unlike null, this satisfies an upper limit.
+    return any(holds(check, actual) and not holds(check, unstalled) for check in checks)
+
+
+def is_outage_until_the_end(code: int, summary: Any) -> bool:
+    """Return True if requests failed, and `bench` then exited with the error of its cleanup.
+
+    A benchmark whose preload fails has the same exit codes, but prints no summary.
+    """
+    return code in _FAILED_REQUEST_CODES and _count(summary, "errors") > 0
+
+
+def data_warnings(metrics: Any) -> list[str]:
+    """Describe the lost writes and wrong responses in a summary or a sample."""
+    descriptions = {
+        "lost": ("key", "lost: no replica has the last acknowledged write"),
+        "unchecked": ("key", "could not be checked for lost writes"),
+        "wrong": ("response", "wrong: incorrect, or staler than the quorums permit"),
+    }
+    return [
+        f"warning: {pluralize(count, noun)} {problem}"
+        for field, (noun, problem) in descriptions.items()
+        if (count := _count(metrics, field))
+    ]
+
+
+def _count(metrics: Any, field: str) -> int:
+    count = metrics.get(field) if isinstance(metrics, dict) else None
+    return count if isinstance(count, int) else 0
+
+
 def is_vacuous(step: Step, metrics: dict[str, Any] | None) -> bool:
     """Return True if a step makes a claim, but no request completed and no check expects that."""
     checks = (*step.require, *step.check)
@@ -45,7 +127,7 @@ def is_vacuous(step: Step, metrics: dict[str, Any] | None) -> bool:
         return False  # The step only displays the metrics.
     if metrics is None or metrics.get("ops") or metrics.get("errors"):
         return False
-    return not any(_field(check) in ("ops", "ops_per_s") for check in checks)
+    return not any(_field(check) in _STALL_FIELDS for check in checks)
 
 
 def _field(check: Check) -> str:

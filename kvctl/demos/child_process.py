@@ -7,9 +7,10 @@ identifies its descendants, including orphans and those in other process groups.
 from __future__ import annotations
 
 import math
+import os
 import signal
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from subprocess import PIPE, Popen
 from tempfile import TemporaryFile
@@ -17,13 +18,19 @@ from typing import NamedTuple
 
 import psutil
 
-from kvctl.processes.job import GRACE_S, Job, session_members
+from kvctl.demos.pipelines import ignores_interrupt, may_hide_pipeline, pipeline_readers
+from kvctl.processes.job import GRACE_S, POLL_INTERVAL_S, Job, session_members
 from kvctl.processes.signal_deferral import defer_signals
 from kvctl.text.durations import format_duration
 from kvctl.text.sizes import format_size
 
 SIGNAL_EXIT_BASE = 128
 """A shell reports death by a signal as this number plus that of the signal."""
+STOPPED_CODES = tuple(
+    SIGNAL_EXIT_BASE + number for number in (signal.SIGINT, signal.SIGTERM, signal.SIGKILL)
+)
+"""The exit codes of a child that has died of one of the signals that stop it."""
+_STDIO_BUFFER_BYTES = 4096
 
 
 class Limits(NamedTuple):
@@ -84,6 +91,10 @@ class ChildProcess(Job):
         self._limits = limits
         self.stdout, self.stderr = bytearray(), bytearray()
         self._overflow = ""
+        self.cut_off = ""
+        """Why some output may be missing after `stop_and_drain`, or else ""."""
+        self.had_pipeline = False
+        """Whether `stop_and_drain` found a process that was reading another one's output."""
         with TemporaryFile() as file:  # Unlike a pipe, a file never blocks this process.
             file.write(stdin)
             file.seek(0)
@@ -126,6 +137,46 @@ class ChildProcess(Job):
                 self.wait_until(self.has_exited, self._limits.interrupt_grace_s)
             self.terminate()
 
+    def stop_and_drain(self) -> None:
+        """Stop the session as `stop` does, but let its last output pass through any pipeline."""
+        with defer_signals(), closing(self):
+            self._interrupt_writers_first()
+            remaining = {process.pid for process in self.members()}
+            is_output_open = self._is_output_open()
+            self.terminate()
+        has_died = self.result("").code in STOPPED_CODES
+        if remaining and is_output_open and (has_died or remaining != {self.pid}):
+            self.cut_off = "a process did not exit on SIGINT, and had to be terminated"
+        elif has_died and len(self.stdout) >= _STDIO_BUFFER_BYTES and self.stdout[-1:] != b"\n":
+            self.cut_off = "the program died of the signal in the middle of a line"
+
+    def _interrupt_writers_first(self) -> None:
+        """Interrupt the session, but give the readers in a pipeline time to reach end-of-file."""
+        members = self.members()
+        readers = pipeline_readers(members)
+        self.had_pipeline = bool(readers)
+        if may_hide_pipeline(members):
+            self.cut_off = "the signal may have ended a pipeline before the program's last output"
+
+        def have_exited() -> bool:
+            """Return True if only processes that will not exit without SIGTERM are left."""
+            return self.has_exited() and all(
+                ignores_interrupt(process) and process.pid not in readers
+                for process in self.members()
+            )
+
+        _interrupt(process for process in members if process.pid not in readers)
+        self.wait_until(have_exited, self._limits.interrupt_grace_s)
+        if late := [process for process in self.members() if process.pid in readers]:
+            self.cut_off = "a process in the pipeline was still reading, and had to be interrupted"
+            _interrupt(late)
+            self.wait_until(have_exited, self._limits.interrupt_grace_s)
+
+    def _is_output_open(self) -> bool:
+        """Return True if any process can still write to the child's stdout or stderr."""
+        self.wait_until(lambda: not self._pipes.get_map(), POLL_INTERVAL_S)
+        return bool(self._pipes.get_map())
+
     def result(self, exceeded: str) -> ChildResult:
         """Return the result of a child that has been stopped."""
         code = self._process.returncode
@@ -144,3 +195,9 @@ class ChildProcess(Job):
             stream.clear()
         elif not self._overflow:
             stream.extend(chunk)
+
+
+def _interrupt(processes: Iterable[psutil.Process]) -> None:
+    for process in processes:
+        with suppress(ProcessLookupError, PermissionError):  # `sudo` forwards signals.
+            os.kill(process.pid, signal.SIGINT)

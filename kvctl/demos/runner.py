@@ -18,7 +18,9 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from functools import partial
+from itertools import takewhile
 
+from kvctl.demos.bench_checks import data_warnings
 from kvctl.demos.child_process import describe_timeout
 from kvctl.demos.command_executor import (
     CommandResult,
@@ -131,6 +133,8 @@ class ScenarioRunner:
         """The command line and standard input of each step that passed."""
         self._workloads: list[tuple[str, Workload]] = []
         """Every workload that has been started, with its name."""
+        self._unfinished: dict[str, Workload] = {}
+        """The workloads that no step has stopped or waited for, by name."""
 
     def run(self) -> Result:
         """Execute steps until one fails, and return the result.
@@ -145,6 +149,7 @@ class ScenarioRunner:
                     break
         finally:
             self._abort_workloads()
+        self._report_unfinished_workloads()
         verdict, reason = self._verdict()
         return Result(
             scenario=self._scenario.name,
@@ -227,10 +232,14 @@ class ScenarioRunner:
             self._reporter.on_view(view, self._variables.expand(node))
         if step.sleep or step.workload:
             self._reporter.on_action(_describe_action(step))
+        if step.since == "step":
+            self._begin_sample(step)
         if step.sleep:
             self._pause(step.sleep_s)
+        if step.sample:
+            return self._check_sample(number, step)
         if step.workload:
-            return self._check_workload(number, step)
+            return self._finish_workload(number, step)
         if not step.run:
             return True
         arguments = [self._variables.expand(word) for word in step.arguments]
@@ -238,6 +247,9 @@ class ScenarioRunner:
         stdin = self._render_input(step)
         if stdin:
             self._reporter.on_notes([input_note(stdin)])
+        for later in takewhile(lambda later: not later.run, self._scenario.steps[number:]):
+            if later.since == "command":
+                self._begin_sample(later)
         if step.background:
             return self._start_workload(number, step, arguments, stdin)
         return self._check_command(number, step, arguments, stdin)
@@ -257,6 +269,7 @@ class ScenarioRunner:
             with defer_signals():
                 workload = start_workload(self._cluster, arguments, stdin, step.ready)
                 self._workloads.append((step.background, workload))
+                self._unfinished[step.background] = workload
         except (OSError, ValueError) as error:
             problem = describe_spawn_error(error)
         else:
@@ -273,22 +286,35 @@ class ScenarioRunner:
         self._record(CheckResult(number, claim, Verdict.UNDECIDED, None, problem))
         return False
 
-    def _check_workload(self, number: int, step: Step) -> bool:
-        workload = dict(self._workloads)[step.workload]  # A name can be used again.
+    def _begin_sample(self, step: Step) -> None:
+        """Begin the step's sample now, unless its workload has yet to start."""
+        if isinstance(workload := self._unfinished.get(step.sample), BenchWorkload):
+            workload.begin_sample()
+
+    def _check_sample(self, number: int, step: Step) -> bool:
+        workload = self._unfinished[step.sample]
         show = self._shown_fields(step)
         is_first = True
+
+        def must_wait(observation: Observation) -> bool:
+            directory = self._scenario.directory
+            return check_step(number, step, observation, self._variables, directory).is_waiting
 
         def sample() -> Observation:
             """Show every attempt, because each sample covers other requests."""
             nonlocal is_first
             assert isinstance(workload, BenchWorkload)
-            observation = workload.sample(with_header=is_first)
+            timeout_s = step.timeout_s or FALLBACK_TIMEOUT_S
+            observation = workload.sample(must_wait, timeout_s, self._pause, with_header=is_first)
             is_first = False
             self._report(bench_transcript(observation.result, observation.document, show))
             return observation
 
-        if step.sample:
-            return self._conclude(step, *self._retry(number, step, sample))
+        return self._conclude(step, *self._retry(number, step, sample))
+
+    def _finish_workload(self, number: int, step: Step) -> bool:
+        workload = self._unfinished.pop(step.workload)
+        show = self._shown_fields(step)
         finish = partial(workload.stop if step.stop else workload.wait, step.timeout_s, self._pause)
         attempt, elapsed_s = self._retry(number, step, finish)
         result = attempt.observation.result
@@ -306,6 +332,14 @@ class ScenarioRunner:
                 workload.abort()
             for _, workload in self._workloads:
                 workload.join()
+
+    def _report_unfinished_workloads(self) -> None:
+        """Report the wrong responses of the benchmarks that a failed step has cut short."""
+        for name, workload in self._unfinished.items():
+            if isinstance(workload, BenchWorkload) and (summary := workload.summary()):
+                # An aborted benchmark checks no key, which is not worth a warning.
+                warnings = data_warnings(summary | {"unchecked": None})
+                self._reporter.on_notes([f"{warning} (in `{name}`)" for warning in warnings])
 
     def _retry(
         self, number: int, step: Step, observe: Callable[[], Observation]

@@ -109,6 +109,8 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Regular expression for what a background program prints when it is ready."""
     sample: str = ""
     """Background `bench` whose metrics since the previous sample to show and check."""
+    since: str = ""
+    """Later start for a sample: `step` for this step's `sleep`, or `command` for the last `run`."""
     stop: str = ""
     """Workload to stop and then check."""
     wait: str = ""

@@ -4,19 +4,32 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.demos.assertions import evaluate_check
-from kvctl.demos.bench_checks import evaluate_bench_check, is_vacuous
+from kvctl.demos.assertions import Check, evaluate_check
+from kvctl.demos.bench_checks import (
+    evaluate_bench_check,
+    evaluate_sample_check,
+    expects_stall,
+    is_outage_until_the_end,
+    is_vacuous,
+)
+from kvctl.demos.bench_sample import Sample
 from kvctl.demos.command_executor import CommandResult
 from kvctl.demos.exit_codes import check_exit_code, implicit_assertion, path_advice
 from kvctl.demos.output_selectors import ValueNotFoundError, extract_fields, select
 from kvctl.demos.step import Step
 from kvctl.demos.step_commands import injects_fault
 from kvctl.demos.variables import Variables
+from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CheckResult, Verdict
+
+_STREAMS = ("stdout", "stderr")
+_NEED_ALL_OUTPUT = ("lacks", "equals")
+"""The comparisons that hold of a stream only because some text is absent."""
 
 
 class Observation(NamedTuple):
@@ -30,6 +43,9 @@ class Observation(NamedTuple):
     """Whether the exit code only reflects the signal with which the step stopped the command."""
     ended_early: str = ""
     """How a workload had ended before the step could stop it, or "" if it had not."""
+    cut_off: str = ""
+    """Why the output of a stopped program may be incomplete, or else ""."""
+    sample: Sample | None = None
 
 
 class Attempt(NamedTuple):
@@ -38,6 +54,8 @@ class Attempt(NamedTuple):
     observation: Observation
     results: list[CheckResult]
     variables: dict[str, Any]
+    is_waiting: bool = False
+    """Whether the verdict depends on a sample's requests that have not completed."""
 
     @property
     def passed(self) -> bool:
@@ -46,7 +64,7 @@ class Attempt(NamedTuple):
     @property
     def is_final(self) -> bool:
         """Whether `within` must not retry the command."""
-        return self.passed or bool(self.observation.result.problem)
+        return self.passed or self.is_waiting or bool(self.observation.result.problem)
 
 
 def check_step(
@@ -63,6 +81,11 @@ def check_step(
         fields = extract_fields(text, step.extract)
         observation = observation._replace(document=observation.document | fields)
     exit_check = check_exit_code(number, step, arguments, outcome)
+    is_bench = arguments[0] == "bench" and not outcome.problem
+    expects_errors = is_bench and step.exit == ExitCode.NO
+    if expects_errors and is_outage_until_the_end(outcome.code, observation.document):
+        claim = f"requests fail, and `bench` cannot delete its keys (exit code {outcome.code})"
+        exit_check = CheckResult(number, claim, Verdict.HOLDS, outcome.code)
     if exit_check.verdict is not Verdict.HOLDS:
         advice = path_advice(directory, arguments, outcome.stderr)
         exit_check = replace(exit_check, problem=exit_check.problem + advice)
@@ -74,6 +97,8 @@ def check_step(
                     bindings[name] = select(observation.document, variables.expand(selector))
         return Attempt(observation, [exit_check], bindings)
     results, bindings = _check_output(number, step, observation, variables)
+    if observation.sample is not None and _are_waiting(results, observation.sample):
+        return Attempt(observation, results, bindings, is_waiting=True)
     if not (step.sample or (observation.is_stopped and step.exit is None)):
         results.insert(0, exit_check)
     if step.workload and (reason := _why_untested(step, observation)):
@@ -96,15 +121,41 @@ def _check_output(
             reason = f"cannot set variable {name!r}: {error.message}"
             return [CheckResult(number, claim, Verdict.UNDECIDED, None, reason)], bindings
     variables = Variables(variables | bindings)
-    evaluate = evaluate_bench_check if arguments[0] == "bench" else evaluate_check
-    results = [
-        evaluate(check, document, variables, step=number, refutes=False) for check in step.require
-    ]
+    evaluate = partial(_evaluate, number, step, observation, variables)
+    results = [evaluate(check, refutes=False) for check in step.require]
     if _all_hold(results):
-        results += [
-            evaluate(check, document, variables, step=number, refutes=True) for check in step.check
-        ]
+        results += [evaluate(check, refutes=True) for check in step.check]
     return results, bindings
+
+
+def _evaluate(
+    number: int,
+    step: Step,
+    observation: Observation,
+    variables: Variables,
+    check: Check,
+    *,
+    refutes: bool,
+) -> CheckResult:
+    """Evaluate a check, but leave it undecided if what was not observed could change it."""
+    if (sample := observation.sample) is not None:
+        waits = not expects_stall((*step.require, *step.check), sample, variables)
+        return evaluate_sample_check(
+            check, sample, variables, step=number, refutes=refutes, waits=waits
+        )
+    evaluate = evaluate_bench_check if observation.arguments[0] == "bench" else evaluate_check
+    result = evaluate(check, observation.document, variables, step=number, refutes=refutes)
+    needs_all_output = check.value.strip() in _STREAMS and check.comparison[0] in _NEED_ALL_OUTPUT
+    if observation.cut_off and needs_all_output and result.verdict is Verdict.HOLDS:
+        reason = f"the output may be incomplete: {observation.cut_off}"
+        return CheckResult(number, result.claim, Verdict.UNDECIDED, None, reason)
+    return result
+
+
+def _are_waiting(results: Sequence[CheckResult], sample: Sample) -> bool:
+    """Return True if only the sample's waiting requests keep the results from passing."""
+    problems = {result.problem for result in results if result.verdict is not Verdict.HOLDS}
+    return problems == {sample.incomplete_reason}
 
 
 def _why_untested(step: Step, observation: Observation) -> str:

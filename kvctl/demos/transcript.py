@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from kvctl.demos.bench_checks import data_warnings
 from kvctl.demos.command_executor import CommandResult
 from kvctl.demos.output_selectors import ValueNotFoundError, select
 from kvctl.text.command_hints import wants_json
@@ -67,10 +68,13 @@ def build_transcript(
 
 
 def bench_transcript(result: CommandResult, metrics: Any, show: Sequence[str] | None) -> Transcript:
-    """Return the whole output of a background `bench`, or the `metrics` that `show` selects."""
+    """Return the whole output of a background `bench`, or the `metrics` that `show` selects.
+
+    `show` never hides lost writes or wrong responses.
+    """
     stderr = result.stderr.splitlines()
     if show is not None and metrics is not None:
-        return Transcript(stderr, _summary(metrics, show))
+        return Transcript(stderr, [*_summary(metrics, show), *data_warnings(metrics)])
     return Transcript([*result.stdout.decode("utf-8", "replace").splitlines(), *stderr], [])
 
 

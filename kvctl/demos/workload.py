@@ -12,13 +12,15 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
-from signal import SIGINT, SIGKILL, SIGTERM
+from typing import Any
 
 import msgspec
 
 from kvctl.bench.control import BenchControl
 from kvctl.bench.interval_table import HEADER, format_interval
-from kvctl.demos.child_process import SIGNAL_EXIT_BASE, ChildProcess, describe_timeout
+from kvctl.bench.progress import Phase, Snapshot
+from kvctl.demos.bench_sample import Sample
+from kvctl.demos.child_process import STOPPED_CODES, ChildProcess, describe_timeout
 from kvctl.demos.command_executor import CommandResult, RecordedCommand, recorded_document
 from kvctl.demos.exit_codes import NOT_STARTED, failed_to_start
 from kvctl.demos.step_checks import Observation
@@ -30,7 +32,8 @@ from kvctl.text.durations import format_duration
 
 Pause = Callable[[float], None]
 """A function that sleeps, and raises `KeyboardInterrupt` if the user quits."""
-_STOPPED_CODES = tuple(SIGNAL_EXIT_BASE + number for number in (SIGINT, SIGTERM, SIGKILL))
+_FIRST_POLL_S = 0.005
+"""The requests that are in flight on a healthy cluster complete within this time."""
 
 
 class Workload(ABC):
@@ -75,7 +78,7 @@ class Workload(ABC):
         if self._is_ready():
             return ""
         if timeout_s and not self._has_ended():
-            return f"it was not ready within {format_duration(timeout_s)}"
+            return self._explain_late_start(f"it was not ready within {format_duration(timeout_s)}")
         result = self.join()
         if failed_to_start(self.arguments, result):
             return NOT_STARTED
@@ -114,6 +117,13 @@ class Workload(ABC):
     def _observe(self, result: CommandResult) -> Observation:
         """Pair the command's result with the document that selectors use."""
 
+    def _explain_late_start(self, problem: str) -> str:
+        """Add any known cause to the description of a timeout. This may stop the workload."""
+        return problem
+
+    def _stop_child(self) -> None:
+        self._child.stop()
+
     def _has_ended(self) -> bool:
         return not self._thread.is_alive()
 
@@ -130,7 +140,7 @@ class Workload(ABC):
                 child.wait_until(child.has_exited, self._abort_grace_s)
                 self._was_interrupted = not child.has_exited()
             finally:
-                child.stop()
+                self._stop_child()
             self._recorded = self._command.recorded()
             self._result = self._command.result(child.result(""))
 
@@ -139,16 +149,48 @@ class ProgramWorkload(Workload):
     """The user's program, which is ready once it has started and its output matches a pattern."""
 
     def __init__(self, cluster: str, arguments: Sequence[str], stdin: bytes, ready: str) -> None:
-        super().__init__(cluster, arguments, stdin, environment={})
         self._ready = re.compile(ready, re.MULTILINE)
         self._has_started = False
+        self._needs_output = False
+        """Whether a step will examine the output of the stopped program."""
+        super().__init__(cluster, arguments, stdin, environment={})
 
     def stop(self, timeout_s: float | None, pause: Pause) -> Observation:
+        had_printed = bool(self._child.stdout or self._child.stderr)
+        self._needs_output = True
         self.abort()
         observation = self.wait(timeout_s, pause)
         if not self._was_interrupted:
             return observation._replace(ended_early="it had already exited")
-        return observation._replace(is_stopped=observation.result.code in _STOPPED_CODES)
+        is_stopped, cut_off = observation.result.code in STOPPED_CODES, self._child.cut_off
+        # A program that handles the signal has started. A pipeline hides whether it did.
+        may_not_have_started = is_stopped or self._child.had_pipeline
+        # What a program prints to stderr after the signal may only be a traceback.
+        if may_not_have_started and not (had_printed or observation.result.stdout):
+            cut_off = "the program was stopped before it had printed anything; set `ready`"
+        return observation._replace(is_stopped=is_stopped, cut_off=cut_off)
+
+    def _explain_late_start(self, problem: str) -> str:
+        if not self._ready.pattern:
+            return problem
+        self._needs_output = True
+        self.abort()
+        result = self.join()
+        advice = "flush the line, as with `print(..., flush=True)` or `python -u`"
+        if self._ready.search(result.stdout.decode("utf-8", "replace")):
+            return (
+                f"{problem}; the line arrived only when the program was stopped, because output "
+                f"to a pipe is buffered; {advice}"
+            )
+        if not result.stdout:
+            return f"{problem}; nothing arrived on stdout; if the program buffers it, {advice}"
+        return problem
+
+    def _stop_child(self) -> None:
+        if self._needs_output and self._was_interrupted:
+            self._child.stop_and_drain()
+        else:
+            self._child.stop()
 
     def _is_ready(self) -> bool:
         if self._has_ended():
@@ -180,6 +222,9 @@ class BenchWorkload(Workload):
             control.close()
             raise
         self._has_measured = False
+        self._sample_start = Snapshot()
+        self._sample_problem = ""
+        """Why the start of the next sample is unknown, or else ""."""
 
     def wait_until_ready(self, timeout_s: float | None, pause: Pause) -> str:
         try:
@@ -187,18 +232,52 @@ class BenchWorkload(Workload):
         except KvctlError as error:
             return error.message
 
-    def sample(self, *, with_header: bool) -> Observation:
-        """Return the metrics since the previous sample, or since the measurement began."""
+    def begin_sample(self) -> None:
+        """Exclude the requests that have completed so far from the next sample."""
         try:
-            interval = self._control.interval()
+            self._sample_start = self._control.snapshot()
+        except KvctlError as error:
+            self._sample_problem = error.message
+
+    def sample(
+        self,
+        must_wait: Callable[[Observation], bool],
+        timeout_s: float,
+        pause: Pause,
+        *,
+        with_header: bool,
+    ) -> Observation:
+        """Return the metrics since the previous sample, or since the measurement began.
+
+        The sample is extended for as long as `must_wait` is true of it, up to the timeout.
+        """
+        if self._sample_problem:
+            return self._give_up(self._sample_problem)
+        try:
+            end = self._control.snapshot()
+            if end.phase is not Phase.MEASURING:
+                return self._give_up(self.ENDED)
+            sample = Sample(self._sample_start, end, end.elapsed_s)
+            for _ in poll(timeout_s, every_s=POLL_INTERVAL_S, first_s=_FIRST_POLL_S, sleep=pause):
+                sample = sample._replace(end=self._control.snapshot())
+                observation = self._observe_sample(sample, with_header)
+                if sample.end.phase is Phase.ENDED or not must_wait(observation):
+                    break
         except KvctlError as error:
             return self._give_up(error.message)
-        if interval is None:
-            return self._give_up(self.ENDED)
+        self._sample_start = sample.end
+        return observation
+
+    def _observe_sample(self, sample: Sample, with_header: bool) -> Observation:
+        interval = sample.interval
         row = format_interval(interval)
         table = f"{HEADER}\n{row}" if with_header else row
         result = CommandResult(ExitCode.DONE, table.encode(), "")
-        return Observation(self.arguments, result, msgspec.to_builtins(interval))
+        return Observation(self.arguments, result, msgspec.to_builtins(interval), sample=sample)
+
+    def summary(self) -> Any:
+        """Return the JSON summary of a benchmark that has exited, or None if it printed none."""
+        return recorded_document(self._recorded, self.arguments)
 
     def stop(self, timeout_s: float | None, pause: Pause) -> Observation:
         try:
@@ -222,7 +301,7 @@ class BenchWorkload(Workload):
     def _has_deleted_keys(self) -> bool:
         """Return True if the exit code rules out a failed delete, which a lost key would hide."""
         has_finished = self.join().code in (ExitCode.DONE, ExitCode.NO, ExitCode.UNDECIDED)
-        summary = recorded_document(self._recorded, self.arguments)
+        summary = self.summary()
         return has_finished and summary is not None and not summary.get("lost")
 
     def _is_ready(self) -> bool:
@@ -231,9 +310,7 @@ class BenchWorkload(Workload):
         return self._has_measured
 
     def _observe(self, result: CommandResult) -> Observation:
-        return Observation(
-            self.arguments, result, recorded_document(self._recorded, self.arguments)
-        )
+        return Observation(self.arguments, result, self.summary())
 
 
 def start_workload(cluster: str, arguments: Sequence[str], stdin: bytes, ready: str) -> Workload:

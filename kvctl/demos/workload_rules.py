@@ -26,6 +26,8 @@ class WorkloadRules:
                 "`ready` applies only to `kvctl exec` with `background`",
                 hint="remove it; a background `bench` is ready once it is measuring",
             )
+        if step.since:
+            _check_since(step)
         if step.background:
             self._check_start(step, command)
             self._running[step.background] = step
@@ -79,7 +81,7 @@ class WorkloadRules:
                 f"`sample` needs a `bench` workload, but {step.sample!r} is a program",
                 hint="check a program's output with `stop` or `wait`",
             )
-        _reject(step, ("exit", "timeout"), "with `sample`")
+        _reject(step, ("exit",), "with `sample`")
         if step.within and not step.sleep:
             raise ConfigError(
                 "`sample` with `within` also needs `sleep`",
@@ -89,9 +91,24 @@ class WorkloadRules:
 
 def check_cleanup_step(step: Step) -> None:
     """Raise `ConfigError` if a `[[finally]]` step sleeps or uses a workload."""
-    fields = ("background", "ready", "sample", "stop", "wait")
+    fields = ("background", "ready", "sample", "since", "stop", "wait")
     _reject(step, fields, "in [[finally]]", "remove it; every workload is stopped before cleanup")
     _reject(step, ("sleep",), "in [[finally]]", "wait for a condition with `kvctl wait`")
+
+
+def _check_since(step: Step) -> None:
+    if not step.sample:
+        raise ConfigError("`since` applies only to `sample`", hint="remove it")
+    if step.since not in ("step", "command"):
+        raise ConfigError(
+            f"unknown value {step.since!r} for `since`",
+            hint="use `step` or `command`, or omit it to start at the previous sample",
+        )
+    if step.since == "step" and not step.sleep:
+        raise ConfigError(
+            '`since = "step"` also needs `sleep`',
+            hint='set the length of the sample, as in `sleep = "1s"`',
+        )
 
 
 def _reject(step: Step, fields: tuple[str, ...], where: str, hint: str = "remove it") -> None:

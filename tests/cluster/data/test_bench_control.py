@@ -62,15 +62,15 @@ def test_a_stopped_run_reports_a_stall_as_it_happens_then_verifies_and_cleans_up
 
         wait_until(control.is_measuring)
         wait_until(lambda: next_row()["ops"])
-        assert control.interval().p99_ms > 0
+        assert control.snapshot().writes > 0
         cluster.pause("n1")
-        wait_until(lambda: next_row()["ops"] == 0)
-        wait_until(lambda: control.interval().p99_ms is None)
+        wait_until(lambda: next_row()["ops"] == 0 and rows[-1]["waiting"] > KEYS)
+        assert rows[-1]["oldest_waiting_ms"] > 0
         cluster.resume("n1")
         assert control.stop()
         *last_rows, summary = map(json.loads, process.stdout)
         assert process.wait(DEADLINE_S) == 0
-        assert (control.is_measuring(), control.interval(), control.stop()) == (False, None, False)
+        assert (control.is_measuring(), control.stop()) == (False, False)
     assert sum(row["ops"] for row in rows + last_rows) == summary["ops"]
     assert (summary["errors"], summary["lost"], summary["unchecked"]) == (0, 0, 0)
     assert not list(cluster.client().scan("bench/"))

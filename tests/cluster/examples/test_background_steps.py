@@ -86,6 +86,99 @@ def test_a_bench_that_has_ended_can_only_be_waited_for(
     assert (result["verdict"], result["steps"]) == (verdict, 3), result
 
 
+def transcript(cluster: Cluster, *steps: dict[str, Any]) -> str:
+    arguments = ["run", str(write_scenario(Path(), *steps)), "-c", cluster.name]
+    return run_in_process(cluster.name, arguments, b"").stdout.decode()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("check", "timeout", "fields", "verdict"),
+    [
+        ({"value": "max_ms", "at_most": 200}, "1m", {}, "no"),
+        ({"value": "errors", "equals": 0}, "3s", {}, "no"),
+        ({"value": "errors", "equals": 0}, "1m", {"timeout": "0.2s"}, "undecided"),
+    ],
+)
+def test_a_sample_does_not_pass_while_the_cluster_is_frozen(
+    three_nodes: Cluster, check: dict[str, Any], timeout: str, fields: dict[str, str], verdict: str
+) -> None:
+    sample = {"sample": "load", "sleep": "0.5s", "check": [{"claim": "healthy", **check}]}
+    load = step(f"{BENCH} --time 1h --timeout {timeout}", background="load")
+    steps = load, {"sleep": "0.2s"}, step("pause n1 n2 n3 --for 5s"), sample | fields, STOP
+    result = play(three_nodes, *steps)
+    assert (result["verdict"], result["steps"]) == (verdict, 4), result
+
+
+@pytest.mark.ci
+def test_a_sample_waits_for_requests_that_then_succeed(three_nodes: Cluster) -> None:
+    slow = {"claim": "the pause delayed a request", "value": "max_ms", "at_least": 500}
+    result = play(
+        three_nodes,
+        step(f"{BENCH} --time 1h --timeout 1m", background="load"),
+        step("pause n1 n2 n3 --for 2s"),
+        {"sample": "load", "sleep": "0.2s", "check": [*equals(wrong=0), slow]},
+        STOP,
+    )
+    assert result["verdict"] == "holds", result
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("since", "covers"), [("", 3), ("command", 2), ("step", 1)])
+def test_since_excludes_the_earlier_steps_from_a_sample(
+    three_nodes: Cluster, since: str, covers: int
+) -> None:
+    times = [{"claim": name, "value": name, "at_least": 0} for name in ("seconds", "elapsed_s")]
+    result = play(
+        three_nodes,
+        step(f"{BENCH} --time 1h", background="load"),
+        {"sleep": "0.3s"},
+        script("sleep 0.3"),
+        {"sample": "load", "sleep": "0.3s", "since": since, "check": times},
+        STOP,
+    )
+    seconds, elapsed_s = (check["found"] for check in result["checks"])
+    assert seconds >= 0.29 * covers
+    assert elapsed_s - seconds >= 0.29 * (3 - covers)
+
+
+@pytest.mark.ci
+def test_show_never_hides_lost_writes_or_wrong_responses(three_nodes: Cluster) -> None:
+    wrong = [{"claim": "a read misses its key", "value": "wrong", "at_least": 1}]
+    text = transcript(
+        three_nodes,
+        step(f"{BENCH} --workload get --time 1h", background="load"),
+        step("bench --cleanup"),
+        {"sample": "load", "sleep": "0.2s", "within": "1m", "show": [], "check": wrong},
+        STOP | {"exit": 1, "show": ["ops"]},
+    )
+    sampled, stopped = text.split("stopping `load`")
+    assert "HOLDS" in stopped
+    assert "20 keys lost" in stopped
+    assert all(re.search(r"warning: \d+ responses? wrong", part) for part in (sampled, stopped))
+
+
+@pytest.mark.ci
+def test_a_run_that_ends_early_still_reports_wrong_responses(three_nodes: Cluster) -> None:
+    load = step(f"{BENCH} --workload get --time 1h", background="load")
+    text = transcript(three_nodes, load, step("bench --cleanup"), script("sleep 1; false"), STOP)
+    assert re.search(r"warning: \d+ responses? wrong", text)
+
+
+@pytest.mark.ci
+def test_an_outage_that_lasts_until_the_stop_is_expected_with_exit_1(three_nodes: Cluster) -> None:
+    path = write_scenario(
+        Path(),
+        step("bench --rate 100 --keys 20 --time 1h", background="load"),
+        step("kill n2 n3"),
+        STOP | {"sleep": "0.5s", "exit": 1},
+        cleanup=["start --all"],
+    )
+    result = run_json(three_nodes, "run", str(path))
+    assert (result["verdict"], result["cleanup_failures"]) == ("holds", []), result
+    assert bench_keys(three_nodes) == []
+
+
 def test_a_program_runs_from_its_ready_line_until_it_is_stopped(three_nodes: Cluster) -> None:
     program = 'sleep 0.5; trap "printf done; exit 3" INT; echo up >&2; '
     result = play(

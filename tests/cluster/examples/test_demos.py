@@ -6,6 +6,7 @@ The other modes are in `tests/dashboard/end_to_end`, and in `tests/unit/demos/te
 from __future__ import annotations
 
 import json
+import re
 import signal
 import subprocess
 from pathlib import Path
@@ -116,3 +117,17 @@ def test_an_interrupted_demo_leaves_nothing_behind(tmp_path: Path) -> None:
     _, err = process.communicate(timeout=DEADLINE_S)
     assert (process.returncode, err) == (130, "")
     assert leftovers_in(tmp_path) == []
+
+
+@pytest.mark.long
+def test_each_phase_of_the_outage_demo_shows_only_its_own_requests(tmp_path: Path) -> None:
+    """A presenter talks before each fault, while the load keeps running."""
+    path = tmp_path / "paced.toml"
+    path.write_text(scenario_text("outage").replace('say = "Kill', 'sleep = "2s"\nsay = "Kill'))
+    process = start_kvctl(tmp_path, "run", str(path), "--timing", "fast")
+    out, err = process.communicate(timeout=DEADLINE_S)
+    assert process.returncode == 0, out + err
+    _, outage = out.split("killed n2")
+    assert re.findall(r"^ +[0-9.]+s +([0-9,]+) ", outage, re.MULTILINE)[0] == "0"
+    assert re.search(r"# +stale +[0-9]+", outage)
+    assert "check passed: no read was wrong" in outage

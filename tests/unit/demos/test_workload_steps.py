@@ -36,6 +36,9 @@ STOP: dict[str, Any] = {"stop": "load"}
         ([PROGRAM, {"sample": "load"}, STOP], "is a program"),
         ([PROGRAM, STOP | {"check_json": True}], "`check_json` does not apply"),
         ([BENCH, {"sample": "load", "within": "1s"}, STOP], "also needs `sleep`"),
+        ([BENCH, STOP | {"since": "step"}], "`since` applies only"),
+        ([BENCH, {"sample": "load", "since": "fault"}, STOP], "unknown value 'fault'"),
+        ([BENCH, {"sample": "load", "since": "step"}, STOP], "also needs `sleep`"),
         ([BENCH, STOP | {"within": "1s"}], "`within` cannot be used"),
         ([BENCH, STOP | step("heal")], "both `run` and `stop`"),
         ([{"sleep": "1s", "exit": 0}], "must also have `run`"),
@@ -112,6 +115,16 @@ def test_a_claim_about_losses_depends_on_the_unchecked_keys(
 
 def test_the_exit_code_for_unchecked_keys_is_inconclusive() -> None:
     assert verdicts(STOP | {"exit": 0}, 7) == {"undecided"}
+
+
+@pytest.mark.parametrize(
+    ("expected", "code", "errors", "failures"),
+    [(1, 3, 5, set()), (1, 4, 5, set()), (3, 3, 5, set()), (1, 3, 0, {"no"}), (0, 3, 5, {"no"})],
+)
+def test_exit_1_accepts_an_outage_that_also_fails_the_cleanup(
+    expected: int, code: int, errors: int, failures: set[str]
+) -> None:
+    assert verdicts(STOP | {"exit": expected}, code, errors=errors) == failures
 
 
 def test_a_workload_is_checked_despite_its_exit_code() -> None:

@@ -1,0 +1,113 @@
+"""Tests that a check on a background program sees all its output, or else is inconclusive."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from kvctl import Cluster
+from kvctl.demos import pipelines
+from tests.cluster.examples.test_background_steps import STOP, play, script
+
+pytestmark = pytest.mark.slow
+linux_only = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+APP = f"{sys.executable} app.py"
+NO_ERROR = STOP | {"check": [{"claim": "no error", "value": "stdout", "lacks": "ERROR"}]}
+HAS_STARTED = script("test -e started", exit=0, within="1m")
+
+
+@pytest.fixture(autouse=True)
+def environment(three_nodes: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
+    monkeypatch.chdir(tmp_path)
+
+
+def write_app(*lines: str) -> None:
+    """Write a program that runs the lines, creates the file `started`, and then sleeps."""
+    ending = "open('started', 'w').close()", "while True: time.sleep(0.05)"
+    Path("app.py").write_text("\n".join(("import atexit, signal, sys, time", *lines, *ending)))
+
+
+def stop(cluster: Cluster, command: str, ending: dict[str, Any] = NO_ERROR) -> Any:
+    return play(cluster, script(command, background="load"), HAS_STARTED, ending)
+
+
+@linux_only
+@pytest.mark.parametrize(
+    ("pipeline", "line", "verdict"),
+    [
+        ("tee app.log", "ERROR", "no"),
+        pytest.param("tee app.log", "fine", "holds", marks=pytest.mark.ci),
+        pytest.param("sort | (sleep 1; tee app.log)", "ERROR", "no", marks=pytest.mark.ci),
+    ],
+)
+def test_buffered_output_passes_through_a_pipeline(
+    three_nodes: Cluster, pipeline: str, line: str, verdict: str
+) -> None:
+    write_app("print('up', flush=True)", f"atexit.register(print, '{line}')")
+    assert stop(three_nodes, f"{APP} | {pipeline}")["verdict"] == verdict
+    assert line in Path("app.log").read_text()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("command", "lines", "reason"),
+    [
+        (APP, [], "before it had printed anything"),
+        (f"{APP} | cat", [], "before it had printed anything"),
+        (f"{APP} & wait", ["print('up', flush=True)", "print('ERROR')"], "terminated"),
+        (
+            f"exec {APP}",
+            [
+                "signal.signal(signal.SIGINT, signal.SIG_DFL)",
+                "print('.' * 4096, end='', flush=True)",
+                "print('ERROR')",
+            ],
+            "middle of a line",
+        ),
+    ],
+    ids=["silent", "silent pipeline", "terminated", "unflushed"],
+)
+def test_text_that_is_absent_from_incomplete_output_proves_nothing(
+    three_nodes: Cluster, command: str, lines: list[str], reason: str
+) -> None:
+    write_app(*lines)
+    result = stop(three_nodes, command)
+    assert result["verdict"] == "undecided"
+    assert reason in result["reason"]
+
+
+@pytest.mark.ci
+def test_a_pipeline_that_cannot_be_inspected_proves_no_absence(
+    three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pipelines, "_PROC", Path("absent"))
+    write_app("print('up', flush=True)", "atexit.register(time.sleep, 0.3)", "print('ERROR')")
+    assert stop(three_nodes, f"{APP} | cat")["verdict"] == "undecided"
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("code", "verdict"), [(0, "holds"), (1, "undecided")])
+def test_a_quiet_program_that_handles_the_interrupt_must_exit_with_zero(
+    three_nodes: Cluster, code: int, verdict: str
+) -> None:
+    write_app(f"signal.signal(signal.SIGINT, lambda *_: sys.exit({code}))")
+    result = stop(three_nodes, f"exec {APP}")
+    assert result["verdict"] == verdict
+    assert ("expected exit code 0, got 1" in result["reason"]) == bool(code)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("pipeline", ["", pytest.param("| cat", marks=linux_only)])
+def test_an_unflushed_ready_line_is_named_as_the_cause(three_nodes: Cluster, pipeline: str) -> None:
+    write_app("print('listening')")
+    start = script(f"{APP} {pipeline}", background="load", ready="^listening", timeout="3s")
+    result = play(three_nodes, start, STOP)
+    assert result["verdict"] == "undecided"
+    assert "flush=True" in result["reason"]
+    if Path("started").exists():  # A busy host may not have started the program in time.
+        assert "only when the program was stopped" in result["reason"]

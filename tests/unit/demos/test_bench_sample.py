@@ -1,0 +1,100 @@
+"""Tests for the verdict of a sample whose requests have not all completed."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+import pytest
+
+from kvctl.bench.histogram import LatencyHistogram
+from kvctl.bench.progress import Phase, Snapshot
+from kvctl.demos.bench_sample import Sample
+from kvctl.demos.command_executor import CommandResult
+from kvctl.demos.step import Step
+from kvctl.demos.step_checks import Observation, check_step
+from kvctl.demos.variables import Variables
+
+TAKEN_S = 10.0
+
+
+def histogram(count: int, seconds: float) -> dict[int, int]:
+    buckets = LatencyHistogram()
+    buckets.record(seconds, count)
+    return dict(+buckets)
+
+
+def sample(ops: int, waiting: int, age_s: float, *, waited_s: float = 0, **counts: int) -> Sample:
+    end = Snapshot(
+        Phase.MEASURING,
+        TAKEN_S + waited_s,
+        writes=ops,
+        histogram=histogram(ops, 0.002),
+        waiting_ages=histogram(waiting, age_s),
+        **counts,
+    )
+    return Sample(Snapshot(), end, TAKEN_S)
+
+
+HEALTHY = sample(1000, 2, 0.001)
+FROZEN = sample(50, 600, 3)
+STALLED = sample(0, 600, 3)
+
+
+def outcome(taken: Sample, *checks: str, kind: str = "check") -> str:
+    """Return `waits` or the step's verdict, for checks such as `errors equals 0`."""
+    tables: list[dict[str, Any]] = [
+        {"claim": value, "value": value, comparison: int(operand)}
+        for value, comparison, operand in map(str.split, checks)
+    ]
+    step = msgspec.convert({"sample": "load", kind: tables}, Step)
+    document = msgspec.to_builtins(taken.interval)
+    observation = Observation(["bench"], CommandResult(0, b"", ""), document, sample=taken)
+    attempt = check_step(1, step, observation, Variables(), "")
+    verdicts = {result.verdict.value for result in attempt.results}
+    if attempt.is_waiting:
+        assert "undecided" in verdicts and attempt.is_final
+        return "waits"
+    return next(verdict for verdict in ("no", "undecided", "holds") if verdict in verdicts)
+
+
+@pytest.mark.parametrize(
+    ("taken", "checks", "expected"),
+    [
+        (FROZEN, ["errors equals 0"], "waits"),
+        (FROZEN, ["errors equals 0", "ops at_least 1"], "waits"),
+        (FROZEN, ["wrong at_most 599"], "waits"),
+        (FROZEN, ["errors at_most 600"], "holds"),
+        (FROZEN, ["errors differs_from 7"], "waits"),
+        (FROZEN, ["indeterminate at_least 1"], "waits"),
+        (FROZEN, ["max_ms at_most 1000"], "no"),
+        (FROZEN, ["p50_ms at_most 1000"], "no"),
+        (FROZEN, ["max_ms at_most 4000"], "waits"),
+        (FROZEN, ["errors equals 0", "max_ms at_most 1000"], "no"),
+        (FROZEN, ["ops at_least 100"], "no"),
+        (sample(50, 600, 3, rejected=1), ["errors equals 0"], "no"),
+        (sample(1000, 2, 3), ["p99_ms at_most 1000"], "holds"),
+        (sample(1000, 2, 3), ["max_ms at_most 1000"], "no"),
+        (HEALTHY, ["errors equals 0"], "waits"),
+        (HEALTHY, ["errors equals 0", "oldest_waiting_ms at_most 100"], "waits"),
+        (HEALTHY, ["ops at_least 1", "p99_ms at_most 100"], "holds"),
+        (sample(1000, 2, 0.001, waited_s=0.01), ["errors equals 0", "max_ms at_most 9"], "holds"),
+        (sample(1000, 2, 0.011, waited_s=0.01), ["errors equals 0"], "waits"),
+        (sample(1000, 0, 0), ["errors equals 0"], "holds"),
+    ],
+)
+def test_a_check_is_decided_only_if_the_waiting_requests_cannot_change_it(
+    taken: Sample, checks: list[str], expected: str
+) -> None:
+    assert outcome(taken, *checks) == expected
+
+
+@pytest.mark.parametrize("stall", ["ops equals 0", "ops_per_s at_most 1", "waiting at_least 100"])
+def test_a_step_that_expects_a_stall_does_not_wait_for_its_end(stall: str) -> None:
+    assert outcome(STALLED, stall, "errors equals 0") == "holds"
+    assert outcome(STALLED, stall, "max_ms at_most 1000") == "no"
+
+
+def test_a_requirement_waits_too_but_never_fails_the_run() -> None:
+    assert outcome(FROZEN, "errors equals 0", kind="require") == "waits"
+    assert outcome(FROZEN, "max_ms at_most 1000", kind="require") == "undecided"
