@@ -3,10 +3,15 @@ groups:
   - name: kvctl
     rules:
       - alert: KvctlHighErrorRatio
+        # On an idle cluster, one failed request makes the ratio 100%. A client may try a request on
+        # every node, so the second condition takes more than ten failed requests.
         expr: >-
           sum without (node, exported_node, operation, outcome) (rate(kvctl_requests_total{outcome!="ok"}[5m]))
           / sum without (node, exported_node, operation, outcome) (rate(kvctl_requests_total[5m]))
           > 0.05
+          and
+          sum without (node, exported_node, operation, outcome) (increase(kvctl_requests_total{outcome!="ok"}[5m]))
+          > 10 * count without (node, exported_node) (kvctl_node_share_ratio)
         for: 1m
         labels:
           severity: critical

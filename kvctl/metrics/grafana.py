@@ -54,6 +54,8 @@ def _summary_panels() -> Iterator[_Panel]:
     served = _rate("kvctl_requests_total", 'outcome="ok"')
     failed = _rate("kvctl_requests_total", 'outcome!="ok"')
     buckets = f"sum by (cluster, le) ({_rate('kvctl_request_duration_seconds_bucket')})"
+    is_up = f'kvctl_node_state{{{_CLUSTER},kvctl_node_state="up"}}'
+    other_states = f'kvctl_node_state{{{_CLUSTER},kvctl_node_state!="up"}}'
     yield _Panel(
         "successful requests",
         "Client requests served per second.",
@@ -77,9 +79,12 @@ def _summary_panels() -> Iterator[_Panel]:
     )
     yield _Panel(
         "node state",
-        "Current state of each node.",
+        "Number of nodes that are up. Every other node has a line at 1 that names its state.",
         "short",
-        {_NODE_LEGEND + " {{kvctl_node_state}}": f"kvctl_node_state{{{_CLUSTER}}} == 1"},
+        {
+            "{{cluster}} nodes up": f"sum by (cluster) ({is_up})",
+            _NODE_LEGEND + " {{kvctl_node_state}}": f"{other_states} == 1",
+        },
     )
 
 

@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Callable, Mapping
+from importlib.resources import files
 from pathlib import Path
 
 import msgspec
@@ -52,10 +53,11 @@ CASES = {
     "isolated node": (metrics("n1 / n2 n3"), 1, {NO_QUORUM: "n1", PARTITION: ALL}),
     "dead node": (metrics("n1 n2"), 1, {"KvctlNodeNotUp": "n3"}),
     "dead majority": (metrics("n1"), 1, {"KvctlNodeNotUp": "n2 n3", NO_QUORUM: "n1"}),
-    "rejections": (metrics(requests={"get": {"ok": 94, "rejected": 6}}), 1, {ERROR_RATIO: ""}),
-    "unknown outcomes": (metrics(requests={"put": {"unknown": 6}}), 1, {ERROR_RATIO: ""}),
-    "rare failures": (metrics(requests={"get": {"ok": 96}, "put": {"rejected": 4}}), 1, {}),
-    "past failures": (metrics(requests={"get": {"rejected": 6}}), 6, {}),
+    "rejections": (metrics(requests={"get": {"ok": 940, "rejected": 60}}), 1, {ERROR_RATIO: ""}),
+    "unknown outcomes": (metrics(requests={"put": {"unknown": 60}}), 1, {ERROR_RATIO: ""}),
+    "rare failures": (metrics(requests={"get": {"ok": 960}, "put": {"rejected": 40}}), 1, {}),
+    "one failed request": (metrics(requests={"put": {"rejected": 3}}), 1, {}),
+    "past failures": (metrics(requests={"get": {"rejected": 60}}), 6, {}),
     "full disk": (metrics(accepts_writes=False), 1, {"KvctlNodeTakesNoWrites": "n1"}),
     "corruption": (metrics(storage={"corrupt_records": 1}), 0, {"KvctlDamagedRecords": "n1"}),
     "recent hints": (metrics(hints=1), 14, {}),
@@ -137,6 +139,40 @@ def test_promtool_accepts_the_grafana_queries(kvctl: Command, tmp_path: Path) ->
     subprocess.run(["promtool", "check", "rules", tmp_path / "panels.yml"], check=True)
 
 
+@pytest.mark.parametrize("running", [ALL, "n1 n2", ""])
+def test_node_state_panel_counts_the_nodes_that_are_up(
+    kvctl: Command, tmp_path: Path, running: str
+) -> None:
+    panels = kvctl("metrics", "--grafana").document["panels"]
+    (targets,) = (panel["targets"] for panel in panels if panel["title"] == "node state")
+    up, others = (target["expr"].replace("$cluster", "shop") for target in targets)
+    dead = set(ALL.split()) - set(running.split())
+    expected = {
+        up: [{"labels": '{cluster="shop"}', "value": 3 - len(dead)}],
+        f"sum by (node, kvctl_node_state) ({others})": [
+            {"labels": f'{{node="{node}",kvctl_node_state="dead"}}', "value": 1} for node in dead
+        ],
+    }
+    test = {
+        "interval": "1m",
+        "input_series": scraped_series("host", metrics(), metrics(running), 1),
+        "promql_expr_test": [
+            {"expr": expr, "eval_time": "1m", "exp_samples": samples}
+            for expr, samples in expected.items()
+        ],
+    }
+    (tmp_path / "test.yml").write_text(json.dumps({"tests": [test]}))
+    subprocess.run(["promtool", "test", "rules", tmp_path / "test.yml"], check=True)
+
+
+def test_promtool_accepts_the_configuration_in_the_manual(kvctl: Command, tmp_path: Path) -> None:
+    page = files("kvctl.manual").joinpath("guides/monitoring.md").read_text(encoding="utf-8")
+    (config,) = re.findall(r"```yaml\n(.*?)```", page, re.S)
+    (tmp_path / "prometheus.yml").write_text(config)
+    (tmp_path / "kvctl.rules.yml").write_text(kvctl("metrics", "--alerts").text)
+    subprocess.run(["promtool", "check", "config", tmp_path / "prometheus.yml"], check=True)
+
+
 def test_every_rule_fires_in_some_case(kvctl: Command) -> None:
     rules = re.findall(r"alert: (\w+)", kvctl("metrics", "--alerts").text)
     assert set(rules) == {alert for _, _, alerts in CASES.values() for alert in alerts}
@@ -149,7 +185,11 @@ def test_a_total_partition_of_real_nodes_fires_alerts(kvctl: Command, check_aler
         assert kvctl("partition", "n1", "n2", "n3").code == 0
         assert kvctl("wait", "noticed").code == 0
         assert kvctl("put", "k", "v").code == 3
-        after = kvctl("metrics").text
+        after_one = kvctl("metrics").text
+        for _ in range(15):
+            assert kvctl("put", "k", "v").code == 3
+        after_many = kvctl("metrics").text
     finally:
         kvctl("down", "--purge")
-    check_alerts(before, after, 1, {NO_QUORUM: ALL, PARTITION: ALL, ERROR_RATIO: ""})
+    check_alerts(before, after_one, 1, {NO_QUORUM: ALL, PARTITION: ALL})
+    check_alerts(before, after_many, 1, {NO_QUORUM: ALL, PARTITION: ALL, ERROR_RATIO: ""})
