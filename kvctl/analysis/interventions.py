@@ -79,9 +79,19 @@ def find_actions(events: Iterable[NodeEvent]) -> list[Action]:
     by_command = groupby(on_nodes, attrgetter("at_ms", "kind"))
     actions = [Action(at_ms, list(group)) for (at_ms, _), group in by_command]
     faults = {fault_id: _read_fault(group) for fault_id, group in starts.items()}
-    for fault_id, group in (*starts.items(), *ends.items()):
-        actions.append(Action(group[0].at_ms, group, faults.get(fault_id)))
+    for fault_id, group in starts.items():
+        actions.append(Action(group[0].at_ms, group, faults[fault_id]))
+    for fault_id, group in ends.items():
+        fault = faults.get(fault_id)
+        actions.append(Action(_end_ms(group[0], fault), group, fault))
     return sorted(actions, key=attrgetter("at_ms"))
+
+
+def _end_ms(report: NodeEvent, fault: LinkFault | None) -> int:
+    """Return when a fault ended. Its expiry is reported late if the node was down at the time."""
+    if report.fields.get("by") == "expired" and fault and fault.expires_ms:
+        return min(report.at_ms, fault.expires_ms)
+    return report.at_ms
 
 
 def _read_fault(reports: Sequence[NodeEvent]) -> LinkFault | None:

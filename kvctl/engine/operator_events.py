@@ -5,6 +5,9 @@
 
 An action on several nodes has one event for each, all with the same time. `scheduled` is true if
 the action ended a fault that was injected with `--for`.
+
+kvctl also records a `fault_lifted` event for a fault that it removes from the file of a node that
+is not running, unless a running node reports the end of that fault.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ from __future__ import annotations
 from enum import Enum
 
 from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.link_fault import LinkFault
 
 OPERATOR = "(operator)"
 """The `node` of these events. It is not a valid node name."""
@@ -42,3 +46,16 @@ class OperatorAction(Enum):
 
 
 OPERATOR_KINDS = {action.value: action for action in OperatorAction}
+
+
+def healed_event(member: str, fault: LinkFault, *, at_ms: int, seq: int) -> NodeEvent:
+    """Return the event that records the removal of a fault from the file of `member`."""
+    has_expired = fault.expires_ms is not None and fault.expires_ms <= at_ms
+    fields = {
+        "member": member,
+        "fault": fault.id,
+        "fault_kind": fault.kind,
+        "hits": fault.hits,
+        "by": "expired" if has_expired else "command",
+    }
+    return NodeEvent(at_ms, OPERATOR, 0, seq, "fault_lifted", fields)

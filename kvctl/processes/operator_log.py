@@ -1,19 +1,23 @@
 """The operator log, a cluster's file of `kvctl.engine.operator_events`.
 
 It is separate from the nodes' event logs, whose readers expect one node's consecutive events.
-Writers hold the cluster's lock, which keeps the sequence numbers unique.
+Writers lock the file to keep the sequence numbers unique, because `heal` does not hold the
+cluster's lock.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import fcntl
+from collections.abc import Callable, Sequence
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
-from kvctl.engine.operator_events import OperatorAction
+from kvctl.engine.operator_events import OperatorAction, healed_event
 from kvctl.errors import HomeError
 from kvctl.processes.log_tail import LogTail
-from kvctl_node.protocol.events import read_event
+from kvctl_node.protocol.events import NodeEvent, read_event
+from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 
 FILE_BYTES_MAX = 256 * 1024
@@ -23,11 +27,22 @@ def append_action(
     path: Path, action: OperatorAction, names: Sequence[str], *, at_ms: int, scheduled: bool
 ) -> None:
     """Append an event for each of the nodes. Raises `OSError`."""
-    events = [
-        action.event(name, at_ms=at_ms, seq=seq, scheduled=scheduled)
-        for seq, name in enumerate(names, _last_seq(path) + 1)
-    ]
-    with closing(RotatingFile(path, bytes_max=FILE_BYTES_MAX, files_kept=1)) as file:
+    _append(path, [partial(action.event, name, at_ms=at_ms, scheduled=scheduled) for name in names])
+
+
+def append_healed(path: Path, healed: Sequence[tuple[str, LinkFault]], *, at_ms: int) -> None:
+    """Append an event for each node and the fault that it no longer has. Raises `OSError`."""
+    _append(path, [partial(healed_event, name, fault, at_ms=at_ms) for name, fault in healed])
+
+
+def _append(path: Path, builders: Sequence[Callable[..., NodeEvent]]) -> None:
+    """Append the events that `builders` return, given the next sequence numbers as `seq`."""
+    with (
+        closing(RotatingFile(path, bytes_max=FILE_BYTES_MAX, files_kept=1)) as file,
+        path.open("rb") as lock,
+    ):
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        events = [build(seq=seq) for seq, build in enumerate(builders, _last_seq(path) + 1)]
         file.append(b"".join(event.to_line() + b"\n" for event in events))
 
 

@@ -42,9 +42,11 @@ from kvctl.engine.node_selectors import node_groups
 from kvctl.errors import ClusterNotFoundError, HomeError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory, make_private_directory, write_private_file
 from kvctl.processes.discovery import running_nodes
+from kvctl.processes.operator_log import append_healed
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import majority
-from kvctl_node.config.node_layout import FAULTS_FILE, NODES_FOLDER
+from kvctl_node.config.node_layout import EVENT_FILE, FAULTS_FILE, NODES_FOLDER
+from kvctl_node.config.permissions import is_missing
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.admin_messages import (
     FAULT_LIFT,
@@ -314,9 +316,15 @@ class Network:
             config, FAULT_LIFT, dict.fromkeys(config.names, LiftRequest(fault_id))
         )
         healed = [fault for response in responses.values() for fault in response.lifted]
-        for name in _node_directories(self._directory):
-            if name not in responses:
-                healed.extend(_heal_in_file(self._faults_path(name), fault_id))
+        in_files = [
+            (name, fault)
+            for name in _node_directories(self._directory)
+            if name not in responses
+            for fault in _heal_in_file(self._faults_path(name), fault_id)
+        ]
+        reported = {fault.id for fault in healed}
+        self._log_healed([(name, fault) for name, fault in in_files if fault.id not in reported])
+        healed += [fault for _, fault in in_files]
         at_gateways, silent_gateways = self._gateways.remove(fault_id)
         self._registry.update(self._directory.name, lambda run: _without_fault(run, fault_id))
         unresponsive = [name for name in config.names if name not in responses]
@@ -324,6 +332,27 @@ class Network:
             self._counts.with_hits(merge_fault_reports([*healed, *at_gateways])),
             (*locate_processes(self._directory, self._run, unresponsive), *silent_gateways),
         )
+
+    def _log_healed(self, healed: Sequence[tuple[str, LinkFault]]) -> None:
+        """Record the end of faults for nodes that cannot, or warn the caller if that fails.
+
+        A node that has never run has not reported the start of the fault either.
+        """
+        directory = self._directory
+        healed = [
+            (name, fault)
+            for name, fault in healed
+            if not is_missing(directory.node(name) / EVENT_FILE)
+        ]
+        if not healed:
+            return
+        try:
+            append_healed(directory.operator_log_path, healed, at_ms=_now_ms())
+        except OSError as error:
+            self._caller.warn(
+                f"cannot write {directory.operator_log_path}: {error.strerror}; `kvctl events` "
+                "will not show this heal"
+            )
 
     def _check_known(self, config: ClusterConfig, fault_id: str) -> None:
         active = [fault.id for fault in self._active_faults(config)]

@@ -110,6 +110,18 @@ def test_every_link_works_when_the_block_ends(cluster: Cluster, client: Client, 
         client.put(f"after {fault} via {via}", "v", w="all", via=via)
 
 
+@pytest.mark.ci
+def test_fault_that_is_healed_on_a_dead_node_ends_in_the_events(
+    cluster: Cluster, kvctl: Command
+) -> None:
+    faults = [cluster.disk("n2", full=True), cluster.isolate("n2")]
+    with cluster.kill("n2"):
+        cluster.heal()
+    events = documents(kvctl("events", "--kind", "fault_lifted", "-o", "jsonl"))
+    reporters = [{event["node"] for event in events if event["fault"] == id_} for id_ in faults]
+    assert reporters == [{"(operator)"}, {"n1", "n3"}]
+
+
 def test_timed_fault_expires_without_a_kvctl_process(
     cluster: Cluster, client: Client, kvctl: Command
 ) -> None:

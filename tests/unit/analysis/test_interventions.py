@@ -22,6 +22,13 @@ def test_each_command_has_one_label() -> None:
     ]
 
 
+def test_a_fault_that_expires_while_its_node_is_down_ends_on_time() -> None:
+    history = History()
+    history.inject("n1", 1, "f1", "disk", disk_full=True, expires_ms=to_ms(5))
+    history.add("n1", 30, "fault_lifted", fault="f1", by="expired")
+    assert interventions(history.events)[1:] == [(to_ms(5), "heal", True)]
+
+
 @pytest.mark.parametrize(
     ("kind", "links", "effects", "label"),
     [
