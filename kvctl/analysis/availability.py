@@ -133,6 +133,7 @@ def request_model(
         impairments,
         view.is_last_write_wins,
         transitional=view.transitional,
+        allow_stale=view.allow_stale,
     )
     return model.for_linearizable_keys() if "" in view.linearizable else model
 

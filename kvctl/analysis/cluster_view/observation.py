@@ -73,6 +73,7 @@ class ClusterObservation(msgspec.Struct, frozen=True, tag="cluster"):
     """The warnings of the latest health check."""
     is_ring_placeholder: bool = False
     """Whether `ring` was computed from a configuration that no longer determines it."""
+    allow_stale: bool = False
 
 
 class NodeResponse(msgspec.Struct, frozen=True, tag="answer"):

@@ -98,6 +98,7 @@ def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
         hints={pair: queue for pair, queue in view.hints.items() if queue.holder in nodes},
         replica_timeout_ms=cluster.replica_timeout_ms,
         linearizable=cluster.linearizable,
+        allow_stale=cluster.allow_stale,
         reported_warnings=cluster.warnings,
     )
 

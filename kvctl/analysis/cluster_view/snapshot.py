@@ -329,6 +329,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """Whether the engine orders writes by timestamp instead of by vector clock."""
     linearizable: tuple[str, ...] = ()
     """The prefixes of the linearizable keys. The empty prefix matches every key."""
+    allow_stale: bool = False
+    """The cluster's `allow_stale` setting."""
     reported_warnings: tuple[StatusWarning, ...] = ()
     """The warnings of the latest health check, which runs less often than the polls."""
     side_letters: Mapping[str, str] = {}

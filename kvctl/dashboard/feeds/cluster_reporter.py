@@ -93,4 +93,5 @@ class ClusterReporter:
             resets,
             config.linearizable,
             is_ring_placeholder=config.members_changed,
+            allow_stale=config.allow_stale,
         )

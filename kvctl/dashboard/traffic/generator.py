@@ -26,6 +26,7 @@ from itertools import count
 from threading import Event
 from typing import TYPE_CHECKING
 
+from kvctl.client.client import stale_reads_default
 from kvctl.dashboard.traffic.meter import Outcome, TrafficMeter
 from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import IndeterminateError, StoreError
@@ -205,10 +206,12 @@ class TrafficGenerator:
 
     def _read(self, client: KeyValueClient, key: bytes, via: str | None) -> Outcome:
         try:
-            result = client.get(key, via=via)
+            with stale_reads_default(client, None):
+                result = client.get(key, via=via)
         except StoreError:
             return Outcome.FAILED
-        if len(result.siblings) > 1 and not self._side:  # Let the next write resolve the conflict.
+        if len(result.siblings) > 1 and not (self._side or result.possibly_stale):
+            # Let the next write resolve the conflict.
             self._contexts[key] = result.context
             self._uncertain.add(key)
         return Outcome.OK

@@ -135,11 +135,16 @@ def test_every_interface_follows_the_cluster(on: Outage) -> None:
         on.cluster.client(allow_stale=False).get(on.key)
 
 
+def test_the_preview_of_a_partition_counts_the_stale_reads(on: Outage) -> None:
+    outlook = json.loads(on.run("isolate", "n3", "--dry-run", "-o", "json").stdout)
+    assert all(side["reads_stale"] for side in outlook["sides"])
+
+
 def test_commands_that_act_on_a_read_still_need_a_quorum(on: Outage) -> None:
     assert on.run("update", on.key, "--", "tr", "a-z", "A-Z").returncode == 3
     assert on.run("resolve", on.key).returncode == 3
     record = json.dumps({"key": on.counter, "type": "counter", "total": 50})
-    assert on.run("load", "--timeout", "1s", stdin=record).returncode != 0
+    assert "read quorum not met" in on.run("load", stdin=record).stderr
     # The lines of a batch share a client.
     batch = on.run("batch", stdin=f"get {on.key}\nupdate {on.key} -- tr a-z A-Z\n")
     assert (batch.stdout, batch.returncode != 0) == ("alice\n", True)

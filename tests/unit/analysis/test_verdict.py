@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from kvctl.analysis.availability import request_model, ring_availability
 from kvctl.analysis.cluster_view.connectivity import node_conditions
-from kvctl.analysis.request_model import AVAILABLE
+from kvctl.analysis.cluster_view.observation import ClusterObservation
+from kvctl.analysis.request_model import AVAILABLE, RangeHealth
 from kvctl.analysis.verdict import verdict
 from kvctl.engine.status_warnings import StatusWarning
 from tests.unit.analysis.cluster_view.scripted_cluster import all_up, view_after
@@ -16,3 +18,17 @@ def test_the_short_verdict_keeps_the_words_of_a_warning() -> None:
     view = replace(view_after(*all_up()), reported_warnings=(warning,))
     texts = verdict(view, node_conditions(view), {"": (AVAILABLE,)}).texts
     assert set(texts) == {"n1: the network proxy is not running"}
+
+
+def test_the_verdict_and_the_ring_account_for_allow_stale() -> None:
+    view = view_after(
+        *(
+            replace(item, allow_stale=True) if isinstance(item, ClusterObservation) else item
+            for item in all_up()
+        )
+    )
+    model = request_model(view, without=("n1", "n2"))
+    ranges = ring_availability(model)
+    assert min(item.health for item in ranges) is RangeHealth.DEGRADED
+    texts = verdict(view, node_conditions(view), {"": ranges}).texts
+    assert all("may be stale" in text for text in texts)
