@@ -314,11 +314,17 @@ def watch_failovers(client: KeyValueClient, on_failover: Callable[[str, str], No
         client._loop.router.on_failover = on_failover
 
 
+def _request_loop_of(client: object) -> RequestLoop | None:
+    """Return a built-in client's loop. Cassandra's asyncio client is a `BaseClient` without one."""
+    loop = getattr(client, "_loop", None)
+    return loop if isinstance(loop, RequestLoop) else None
+
+
 def set_allow_stale(client: object, allow_stale: bool | None) -> None:
     """Set a client's default for `allow_stale`, which only the built-in engine can turn on."""
     check_allow_stale(allow_stale)
-    if isinstance(client, BaseClient):
-        client._loop.allow_stale = allow_stale
+    if loop := _request_loop_of(client):
+        loop.allow_stale = allow_stale
     elif allow_stale:
         raise InvalidRequestError("only the built-in engine supports `allow_stale`")
 
@@ -330,7 +336,8 @@ def stale_reads_default(client: object, allow_stale: bool | None) -> Iterator[No
     The clients that kvctl creates for itself never read stale values, because most commands act on
     what they read. A command that only displays a value passes None, to follow the cluster.
     """
-    before = client._loop.allow_stale if isinstance(client, BaseClient) else None
+    loop = _request_loop_of(client)
+    before = loop.allow_stale if loop else None
     set_allow_stale(client, allow_stale)
     try:
         yield

@@ -111,7 +111,13 @@ def test_no_public_method_relies_on_the_state_of_the_built_in_client() -> None:
 
 
 @pytest.mark.parametrize(
-    ("url", "options"), [(URL, {"level": "most"}), (URL, {"timeout_s": 0}), (f"{URL}/a/b", {})]
+    ("url", "options"),
+    [
+        (URL, {"level": "most"}),
+        (URL, {"timeout_s": 0}),
+        (URL, {"allow_stale": True}),
+        (f"{URL}/a/b", {}),
+    ],
 )
 def test_invalid_arguments_are_rejected_at_once(url: str, options: dict[str, Any]) -> None:
     with pytest.raises(kvctl.InvalidRequestError):
