@@ -2,8 +2,8 @@
 
 A turn mirrors one iteration of the runtime's event loop: handle all pending input, commit, and only
 then send. A host can crash between any two of these phases, pause (SIGSTOP), or run slowly, so that
-input queues up between turns. Its disk outlives its process, and can fill up, fail, corrupt
-records, be wiped, or be restored to an older state.
+input queues up between turns. Its disk outlives its process, and can be slow, fill up, fail,
+corrupt records, be wiped, or be restored to an older state.
 
 Each host's clocks can be skewed by a constant offset within the configured bound.
 """
@@ -84,6 +84,8 @@ class Host:
     turn_s: float = 0.0
     """The duration of a turn. Input that arrives during a turn waits for the next one."""
     busy_until_s: float = 0.0
+    is_committing: bool = False
+    """True while a slow commit blocks the process, and holds back the output of its turn."""
     turn_pending: bool = False
     """True if input arrived or a timer expired while the host was busy."""
     crash_point: CrashMoment | None = None
@@ -259,7 +261,7 @@ class SimulatedHosts:
         host.node.outbox.clear()
         host.node = None
         host.ended_s = self.time.time_s
-        host.paused = False
+        host.paused = host.is_committing = False
         host.crash_point = None
         host.busy_until_s = 0.0
         host.inbox.clear()
@@ -340,7 +342,7 @@ class SimulatedHosts:
         if host.paused or host.node is None:
             return
         now_s = self.time.time_s
-        if now_s < host.busy_until_s:
+        if now_s < host.busy_until_s or host.is_committing:
             host.turn_pending = True
             return
         host.turn_pending = False
@@ -370,6 +372,28 @@ class SimulatedHosts:
             self.kill(host.name, f"died {crash_point.value}")
             return
         host.storage.fail_next_commit |= crash_point is CrashMoment.COMMIT_FAILS
+        if host.storage.commit_delay_s and host.storage.needs_commit:
+            self._end_turn_later(host, node, now, crash_point)
+        else:
+            self._end_turn(host, node, now, crash_point)
+
+    def _end_turn_later(
+        self, host: Host, node: Node, now: Instant, crash_point: CrashMoment | None
+    ) -> None:
+        """Block the host for the duration of a slow commit. A crash before its end loses it."""
+
+        def end_turn() -> None:
+            if host.node is node:
+                host.is_committing = False
+                self._end_turn(host, node, now, crash_point)
+                self._take_turn(host)
+
+        host.is_committing = True
+        self.time.after(host.storage.commit_delay_s, end_turn)
+
+    def _end_turn(
+        self, host: Host, node: Node, now: Instant, crash_point: CrashMoment | None
+    ) -> None:
         try:
             self._complete(host, node, now, crash_point)
         except StorageError as error:

@@ -148,6 +148,9 @@ class MemoryStorageEngine:
         self._failed = False
         self.full = False
         self.fail_next_commit = False
+        self.commit_delay_s = 0.0
+        """The duration of a commit that has something to write. The host does the waiting."""
+        self.commit_durations_s = (0.0, 0.0)
         self.observers: list[DiskObserver] = []
         self.unsynced: list[DiskImage] | None = None
         """The state before each commit since the last sync, to which a power failure can revert."""
@@ -273,6 +276,13 @@ class MemoryStorageEngine:
     def accepts_writes(self) -> bool:
         return not self.full
 
+    @property
+    def needs_commit(self) -> bool:
+        """Whether the current turn has anything to write or to sync."""
+        return bool(
+            self._pending or self._pending_metadata or self.hints.pending or self._must_sync
+        )
+
     def commit(self) -> None:
         """Commit the current turn's changes.
 
@@ -282,6 +292,8 @@ class MemoryStorageEngine:
         if self._preserved:
             self.lost_found += self._preserved
             self._preserved.clear()
+        if self.needs_commit:
+            self.commit_durations_s = self.commit_durations_s[1], self.commit_delay_s
         if self._pending or self._pending_metadata or self.hints.pending:
             self._commit_pending()
         if self._must_sync:
@@ -341,6 +353,7 @@ class MemoryStorageEngine:
         self.hints.pending.clear()
         self.conflicted = set(self._committed_conflicts)
         self._failed = self._must_sync = self.fail_next_commit = False
+        self.commit_durations_s = (0.0, 0.0)
         for observer in self.observers:
             observer.on_crash()
 

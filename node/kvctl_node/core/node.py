@@ -376,7 +376,7 @@ class Node:
         if sender not in ring.members:
             self._handle_non_member(sender, messages, now)
             return
-        liveness.last_received_s[sender] = now.monotonic_s
+        liveness.health[sender].received_s = now.monotonic_s
         if self._ring.lost and self._is_fenced(sender):
             if any(type(message) is Ping for message in messages):
                 self._consensus.on_link(sender)  # One of the two has an outdated topology.

@@ -104,7 +104,7 @@ class NodeParts:
         self.addresses = AddressBook(config)
         self.quorum = quorum = QuorumDefaults(config.quorum, config.level)
         timing = config.timing
-        liveness = PeerLiveness(ring.name, ring.peers(), dead_after_ms=timing.link_dead_after_ms)
+        liveness = PeerLiveness(ring.name, ring.peers(), timing)
         self.slow_motion = pace = SlowMotion(ring.name, liveness, self._gossip_record)
         self.handoff = handoff = HintedHandoff(config, ring, storage, liveness, outbox, pace)
         self.replica = replica = _build_replica(config, identity, storage, ring, outbox)

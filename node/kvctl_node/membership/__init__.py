@@ -4,7 +4,8 @@
     disk_assessment        whether a starting node can trust its disk
       rebuild_reason       the reasons why a disk must be rebuilt
     service                gossip rounds and the five message handlers; ties the modules together
-      peer_health_check    direct health checks: which peers have responded to a probe
+      peer_health_check    direct health checks: which peers respond to probes, and how promptly
+        pace               prompt, late or too late, from the round trips of the probes
       gossip               all members' records, spread by pairwise digest exchange
         member             one record: generation, heartbeat, versioned state and suspicions
         digest             a summary of the known records, at 20 bytes per member

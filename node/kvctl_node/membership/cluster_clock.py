@@ -110,12 +110,16 @@ class ClusterClock:
         """The correction to report to peers, or None if this node has no agreed time."""
         return self.correction_ms if self._is_agreed else None
 
-    def on_ping_ack(self, peer: str, ack: PingAck, now: Instant) -> None:
-        """Update a peer's offset and the correction from the peer's ping response."""
+    def on_ping_ack(self, peer: str, ack: PingAck, now: Instant) -> float | None:
+        """Update a peer's offset and the correction from the peer's ping response.
+
+        Return the round trip in seconds, or None if the ping's send time is no longer known.
+        """
         sent_s = self._sent_s.pop(ack.sequence, None)
         if sent_s is None:
-            return
-        half_trip_ms = round((now.since_boot_s - sent_s) * 500)
+            return None
+        round_trip_s = now.since_boot_s - sent_s
+        half_trip_ms = round(round_trip_s * 500)
         offset_ms = ack.wall_ms - (self.wall_ms - half_trip_ms)
         expected_ms = self._offsets_ms.get(peer, self.correction_ms)
         self._offsets_ms[peer] = self._estimate(offset_ms, half_trip_ms, expected_ms)
@@ -124,6 +128,7 @@ class ClusterClock:
             agreed_ms = offset_ms + ack.agreed_correction_ms
             self._adjust_to(self._estimate(agreed_ms, half_trip_ms, self.correction_ms))
         self._update_correction()
+        return round_trip_s
 
     def on_peer_lost(self, peer: str) -> None:
         """Discard the offset of an unreachable peer, whose clock may change unobserved."""

@@ -1,8 +1,18 @@
-"""Direct health checks: a peer is reachable only after it has responded to a probe.
+"""Direct health checks: this node's account of whether, and how promptly, each peer responds.
 
-    disconnected ──connection opens──▶ unverified ──response──▶ reachable
-         ▲                                ▲                         │
-         └──── connection closes ─────────┴───── probe times out ───┘
+    STATE         BEGINS WHEN                     EFFECT
+    disconnected  its connection closes           It gets no requests. In sloppy mode, a fallback
+                                                  takes its place.
+    unverified    its connection opens, or a      The same.
+                  probe times out
+    prompt        it responds to a probe          It gets all requests.
+    late          its round trip reaches 40% of   It is the last choice as the target of a forward,
+                  the replica timeout (`pace`)    and does not replace a peer that is too late.
+    too late      its round trip reaches 95% of   In sloppy mode, a prompt fallback also takes its
+                  the replica timeout             place, if there is one (`replica_plan`).
+
+A peer is *reachable* in the last three states. Late is not unreachable: if no better node exists, a
+late peer gets the request, whose outcome may then be unknown.
 
 A link is dead when its connection closes, which happens immediately if the peer is killed. It is
 also dead when a probe gets no response for `link_dead_after_ms`, because a paused process keeps its
@@ -14,35 +24,84 @@ partition makes the link dead at both ends. A coordinator checks reachability *b
 anything. A write that cannot reach W replicas is thus rejected while it is still certain that
 nothing was stored.
 
+**Slow disks.** A node with a slow disk responds promptly once it gets no writes. Each response
+therefore reports how long the sender's latest commits took, which counts toward its pace. Only a
+fast commit ends the report.
+
+**Which end is slow.** A node whose own links are slow finds all its peers late, as it would in a
+cluster that is slow everywhere. Each response therefore also reports how many of its sender's peers
+are clearly fast. A peer is *better connected* than this node if it has more fast peers than this
+node has prompt ones. The margin keeps chance from deciding that in a borderline cluster.
+
 `membership.service` sends the probes, and this module tracks the results.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 
+from kvctl_node.config import TimingConfig
+from kvctl_node.membership.pace import COMMITS_PER_WRITE, FAST_SHARE, Pace, RoundTrips, next_pace
 from kvctl_node.ports import Instant
+from kvctl_node.protocol.peer_messages import PingAck
+
+
+@dataclass(slots=True)
+class PeerHealth:
+    """What this node has observed of one peer. Times are in monotonic seconds."""
+
+    received_s: float | None = None
+    """When a message last arrived from the peer. This does not prove reachability."""
+    probed_s: float | None = None
+    """When the peer was last probed."""
+    min_sequence: int | None = None
+    """The lowest probe sequence number whose response makes the peer reachable again."""
+    round_trips: RoundTrips = field(default_factory=RoundTrips)
+    commit_s: float = 0.0
+    """The duration of the peer's commits, as it last reported."""
+    fast_peers: int = 0
+    """The number of fast peers that the peer last reported."""
+    pace: Pace = Pace.PROMPT
+
+    @property
+    def response_s(self) -> float:
+        """The time that the peer may need to acknowledge a write, as far as is known."""
+        return max(self.round_trips.median_s or 0.0, COMMITS_PER_WRITE * self.commit_s)
+
+    @property
+    def round_trip_ms(self) -> int | None:
+        """The longer of the probes' round trip and the peer's commits, or None if it is unknown."""
+        median_s = self.round_trips.median_s
+        if median_s is None and self.pace is Pace.PROMPT:
+            return None
+        return round(max(median_s or 0.0, self.commit_s) * 1000)
 
 
 class PeerLiveness:
-    """The direct reachability of every peer. Times are in monotonic seconds."""
+    """The health of every peer, with an index of the peers in each state.
 
-    def __init__(self, own_name: str, peers: Iterable[str], *, dead_after_ms: int) -> None:
+    Times are in monotonic seconds.
+    """
+
+    def __init__(self, own_name: str, peers: Iterable[str], timing: TimingConfig) -> None:
         self._own_name = own_name
         self.peers: tuple[str, ...] = tuple(peers)
-        self._dead_after_s = dead_after_ms / 1000
-        self.last_received_s: dict[str, float] = {}
-        """When a message last arrived from each peer. This does not prove reachability."""
+        self._dead_after_s = timing.link_dead_after_ms / 1000
+        self._replica_timeout_s = timing.replica_timeout_ms / 1000
+        self.health: defaultdict[str, PeerHealth] = defaultdict(PeerHealth)
         self.connected: set[str] = set()
         """The peers to which this node has an open connection."""
         self.reachable: set[str] = set()
         """The peers currently considered reachable. Every request reads this set."""
+        self.late: frozenset[str] = frozenset()
+        """The nodes that are late or too late, including this one if its disk is."""
+        self.too_late: frozenset[str] = frozenset()
+        """The peers that are too late."""
+        self._disk_pace, self._disk_response_s = Pace.PROMPT, 0.0
         self.awaiting_since_s: dict[str, float] = {}
         """When the oldest outstanding probe was sent, for each connected peer that has one."""
-        self._probed_s: dict[str, float] = {}
-        """When each peer was last probed."""
-        self._min_sequence: dict[str, int] = {}
-        """The lowest probe sequence number whose response makes each peer reachable again."""
         self.grace_until_s: dict[str, float] = {}
         """When the grace period ends for each newly joined peer that has not responded yet."""
 
@@ -56,16 +115,10 @@ class PeerLiveness:
         self.reachable &= known
         for joined in known.difference(before):
             self.grace_until_s[joined] = now.monotonic_s + self._dead_after_s
-        for times in (
-            self.last_received_s,
-            self.awaiting_since_s,
-            self._probed_s,
-            self.grace_until_s,
-        ):
-            for departed in times.keys() - known:
-                del times[departed]
-        for departed in self._min_sequence.keys() - known:
-            del self._min_sequence[departed]
+        for by_peer in (self.health, self.awaiting_since_s, self.grace_until_s):
+            for departed in by_peer.keys() - known:
+                del by_peer[departed]
+        self._index_paces()
 
     # ------------------------------------------------------------ reachability
 
@@ -100,17 +153,19 @@ class PeerLiveness:
             self.connected.add(peer)
         else:
             self.connected.discard(peer)
+            self._forget_pace(peer)
         was_reachable = peer in self.reachable
         self.reachable.discard(peer)
         return was_reachable
 
     def on_probe(self, peer: str, sequence: int, now: Instant) -> None:
         """Record an outgoing probe. Sequence numbers must increase and are never reused."""
-        self._probed_s[peer] = now.monotonic_s
+        health = self.health[peer]
+        health.probed_s = now.monotonic_s
         if peer in self.connected:
             self.awaiting_since_s.setdefault(peer, now.monotonic_s)
-        if peer not in self.reachable:
-            self._min_sequence.setdefault(peer, sequence)
+        if peer not in self.reachable and health.min_sequence is None:
+            health.min_sequence = sequence
 
     def on_probe_response(self, peer: str, sequence: int, now: Instant) -> bool:
         """Record a probe response. Return True if it made the peer reachable again.
@@ -121,13 +176,86 @@ class PeerLiveness:
         if peer in self.reachable:
             self.awaiting_since_s.pop(peer, None)
             return False
-        if peer not in self.connected or sequence < self._min_sequence.get(peer, sequence + 1):
+        health = self.health[peer]
+        is_fresh = health.min_sequence is not None and sequence >= health.min_sequence
+        if peer not in self.connected or not is_fresh:
             return False
         self.awaiting_since_s.pop(peer, None)
-        self._min_sequence.pop(peer, None)
+        health.min_sequence = None
         self.grace_until_s.pop(peer, None)
         self.reachable.add(peer)
         return True
+
+    # ------------------------------------------------------------ paces
+
+    def on_round_trip(
+        self, peer: str, ack: PingAck, round_trip_s: float, now: Instant, multiplier: int = 1
+    ) -> bool:
+        """Update a peer's pace from a probe response, with `multiplier` times the usual thresholds.
+
+        Return True if this response alone would give another pace, so that more probes are needed.
+        """
+        health, timeout_s = self.health[peer], self._replica_timeout_s * multiplier
+        if not health.round_trips.add(ack.sequence, round_trip_s, now.monotonic_s):
+            return False
+        health.commit_s, health.fast_peers = ack.commit_ms / 1000, ack.fast_peers
+        pace = next_pace(health.pace, health.response_s, timeout_s)
+        if pace is not health.pace:
+            health.pace = pace
+            self._index_paces()
+        latest_s = max(round_trip_s, COMMITS_PER_WRITE * health.commit_s)
+        return next_pace(pace, latest_s, timeout_s) is not pace
+
+    def on_own_commits(self, commit_s: float, multiplier: int = 1) -> None:
+        """Update the pace of this node's disk from the duration of its latest commits."""
+        self._disk_response_s = response_s = COMMITS_PER_WRITE * commit_s
+        pace = next_pace(self._disk_pace, response_s, self._replica_timeout_s * multiplier)
+        if pace is not self._disk_pace:
+            self._disk_pace = pace
+            self._index_paces()
+
+    def is_slow_commit(self, commit_s: float) -> bool:
+        """Return whether a commit took long enough to keep a disk late."""
+        response_s = COMMITS_PER_WRITE * commit_s
+        return next_pace(Pace.LATE, response_s, self._replica_timeout_s) is not Pace.PROMPT
+
+    def may_answer_read(self, peer: str) -> bool:
+        """Return whether a peer could respond to a read in time, as one with a slow disk can."""
+        health = self.health[peer]
+        is_distant = (health.round_trips.median_s or 0.0) >= self._replica_timeout_s
+        return peer in self.reachable and (not is_distant or self.is_slow_commit(health.commit_s))
+
+    def _forget_pace(self, peer: str) -> None:
+        """Discard the measurements of a peer whose process may have ended."""
+        health = self.health[peer]
+        health.round_trips, health.commit_s, health.fast_peers = RoundTrips(), 0.0, 0
+        if health.pace is not Pace.PROMPT:
+            health.pace = Pace.PROMPT
+            self._index_paces()
+
+    def _index_paces(self) -> None:
+        paces = {peer: health.pace for peer, health in self.health.items()}
+        self.too_late = frozenset(peer for peer, pace in paces.items() if pace is Pace.TOO_LATE)
+        paces[self._own_name] = self._disk_pace
+        self.late = frozenset(node for node, pace in paces.items() if pace is not Pace.PROMPT)
+
+    @property
+    def prompt_peers(self) -> int:
+        """The number of peers that can acknowledge a write of this node promptly."""
+        return 0 if self._own_name in self.late else len(self.reachable - self.late)
+
+    @property
+    def fast_peers(self) -> int:
+        """The number of prompt peers that are far from being late."""
+        limit_s = FAST_SHARE * self._replica_timeout_s
+        if self._disk_response_s >= limit_s:
+            return 0
+        return sum(self.health[peer].response_s < limit_s for peer in self.reachable)
+
+    def has_better_connected(self, nodes: Iterable[str]) -> bool:
+        """Return whether a reachable peer among `nodes` is better connected than this node."""
+        own = self.prompt_peers
+        return any(node in self.reachable and self.health[node].fast_peers > own for node in nodes)
 
     # ------------------------------------------------------------ timeouts
 
@@ -164,12 +292,12 @@ class PeerLiveness:
         """Return whether the peer is connected and has not been probed in the last `pause_s`."""
         if peer not in self.connected:
             return False
-        probed_s = self._probed_s.get(peer)
+        probed_s = self.health[peer].probed_s
         return probed_s is None or now.monotonic_s - probed_s >= pause_s
 
     def ms_since_received(self, peer: str, now: Instant) -> int | None:
         """Return the milliseconds since the peer's last message, or None if there was none."""
-        received_s = self.last_received_s.get(peer)
+        received_s = self.health[peer].received_s
         return None if received_s is None else int((now.monotonic_s - received_s) * 1000)
 
     def ms_unanswered(self, peer: str, now: Instant) -> int | None:
@@ -181,6 +309,7 @@ class PeerLiveness:
         """Assert that reachability is consistent with the connection and probe state."""
         assert self.reachable <= self.connected & set(self.peers)
         assert set(self.awaiting_since_s) <= self.connected
-        assert self.reachable.isdisjoint(self._min_sequence), (
+        assert self.too_late <= self.late <= {self._own_name, *self.peers}
+        assert all(self.health[peer].min_sequence is None for peer in self.reachable), (
             "a reachable peer must have no pending proof"
         )

@@ -24,10 +24,16 @@ from kvctl_node.membership.digest import DigestEntry, decode_digest, encode_dige
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.membership.gossip import Gossip, is_newer
-from kvctl_node.membership.gossip_targets import SEEDS, ProbeOrder, choose_gossip_targets
+from kvctl_node.membership.gossip_targets import (
+    PROBES_PER_ROUND,
+    SEEDS,
+    ProbeOrder,
+    choose_gossip_targets,
+)
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.membership.local_health import LocalHealth
 from kvctl_node.membership.member import Member, StateKey, encode_suspicions, member_id
+from kvctl_node.membership.pace import Pace
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant, StorageEngine
 from kvctl_node.ports.outbox import Outbox
@@ -44,6 +50,8 @@ FULL_GREETING_PEERS_MAX = 10
 """With more peers than this, two nodes that meet exchange only their own records."""
 PING_PAUSE_S = 0.001
 """The minimum delay between return pings, which limits them to one per turn."""
+DISK_TEST_INTERVAL_S = 8.0
+"""The time between test commits on a slow disk. Each one stalls the node while the disk is slow."""
 
 
 class MembershipService:
@@ -54,6 +62,8 @@ class MembershipService:
     _published_suspicions = -1
     """The detector's `suspicions_version` when the suspicions were last published."""
     _ring_members: tuple[str, ...] = ()
+    _disk_test_s: float | None = None
+    """When the next test commit is due, or None if the disk needs no test."""
 
     def __init__(
         self,
@@ -146,6 +156,7 @@ class MembershipService:
             self._health.on_round(late_s, len(self._ring_members))
             self.detector.multiplier = self._health.multiplier
         lost = self.liveness.expire_overdue(now, self._health.multiplier)
+        self._update_disk_pace()
         if late_s >= 0:
             self._next_round_s = now.monotonic_s + self._interval_s
             self._run_round(now)
@@ -161,12 +172,37 @@ class MembershipService:
         self._publish()
         self._check_peer_records()
         self.gossip.own.beat(now.monotonic_s)
-        for peer in self._probes.take():
+        self._test_slow_disk(now)
+        # In a large cluster, a peer that has recovered would otherwise wait long for its turn.
+        for peer in (*self._probes.take(), *sorted(self.liveness.too_late)[:PROBES_PER_ROUND]):
             self._probe(peer, now, pause_s=self._check_interval_s)
         peers, live = self.liveness.peers, self._live_peers()
         unreachable = [peer for peer in peers if peer not in self.liveness.reachable]
         for target in choose_gossip_targets(live, unreachable, peers[:SEEDS], self._rng):
             self.send_digest(target)
+
+    @property
+    def commit_ms(self) -> int:
+        """The shorter of the last two commits, since one slow commit may be due to a pause."""
+        return round(min(self._storage.commit_durations_s) * 1000)
+
+    def _update_disk_pace(self) -> None:
+        self.liveness.on_own_commits(self.commit_ms / 1000, self._health.multiplier)
+
+    def _test_slow_disk(self, now: Instant) -> None:
+        """Force a commit now and then after a slow one, because a bypassed node may get no writes.
+
+        In a cluster without fallback nodes, no node is bypassed, so the next write is the test.
+        """
+        ring, storage = self._ring.map, self._storage
+        is_slow = self.liveness.is_slow_commit(storage.commit_durations_s[-1])
+        if not is_slow or len(ring.members) <= ring.n:
+            self._disk_test_s = None
+        elif self._disk_test_s is None:
+            self._disk_test_s = now.monotonic_s + DISK_TEST_INTERVAL_S
+        elif now.monotonic_s >= self._disk_test_s and storage.accepts_writes():
+            self._disk_test_s = None
+            storage.sync()
 
     def _live_peers(self, count_max: int | None = None) -> Sequence[str]:
         """Return the reachable peers, or a random sample of at most `count_max` of them."""
@@ -190,6 +226,7 @@ class MembershipService:
             is_clean &= (
                 is_same_epoch
                 and peer in self.liveness.reachable
+                and peer not in self.liveness.too_late
                 and member.get_int(StateKey.KEEPS_HINTS, default=1) == 0
             )
         self.is_cluster_clean = is_clean
@@ -309,6 +346,7 @@ class MembershipService:
         own = self.gossip.own
         own.beat(now.monotonic_s)
         uuid = self._identity.storage_uuid
+        self._update_disk_pace()
         ack = PingAck(
             message.sequence,
             own.generation,
@@ -319,6 +357,8 @@ class MembershipService:
             self.clock.agreed_correction_ms,
             self.data_types.report,
             self.clock_gc.report,
+            self.commit_ms,
+            self.liveness.fast_peers,
         )
         self._outbox.send(sender, ack)
         self._apply_heartbeat(sender, message, now)
@@ -340,21 +380,37 @@ class MembershipService:
         self.expiry.on_report(sender, message.expiry)
         self.data_types.on_report(sender, message.data_types)
         self.clock_gc.on_report(sender, message.clock_gc)
-        self.clock.on_ping_ack(sender, message, now)
+        round_trip_s = self.clock.on_ping_ack(sender, message, now)
         if self.clock.correction_ms != self._logged_correction_ms:
             self._logged_correction_ms = self.clock.correction_ms
             self._outbox.record("clock_corrected", by_ms=self.clock.correction_ms)
         self._apply_heartbeat(sender, message, now)
         if sender in self.detector.not_up:  # UP members are evaluated in `on_tick`
             self._evaluate([sender], now)
-        if self.detector.members[sender].stale:
-            # The response is late, or is from a new generation whose record was just requested.
-            return False
-        came_back = self.liveness.on_probe_response(sender, message.sequence, now)
+        # A stale member's response is old, or from a new generation whose record is not here yet.
+        is_stale = self.detector.members[sender].stale
+        came_back = not is_stale and self.liveness.on_probe_response(sender, message.sequence, now)
         if came_back:
             self._greet(sender)
             self._evaluate([sender], now)
+        if round_trip_s is not None:
+            self._update_pace(sender, message, round_trip_s, now)
         return came_back
+
+    def _update_pace(self, peer: str, ack: PingAck, round_trip_s: float, now: Instant) -> None:
+        """Record a round trip, log any change of pace, and probe again if the pace is in doubt."""
+        health = self.liveness.health[peer]
+        before = health.pace
+        if self.liveness.on_round_trip(peer, ack, round_trip_s, now, self._health.multiplier):
+            # One new probe is enough for a burst of responses.
+            self._probe(peer, now, pause_s=min(round_trip_s / 2, PING_PAUSE_S))
+        if health.pace is before:
+            return
+        fields = {"peer": peer, "round_trip_ms": health.round_trip_ms}
+        if health.pace is Pace.PROMPT:
+            self._outbox.record("peer_prompt", **fields)
+        else:
+            self._outbox.record("peer_late", **fields, pace=health.pace.label)
 
     def _apply_heartbeat(self, sender: str, message: Ping | PingAck, now: Instant) -> None:
         """Apply a heartbeat that came directly from its sender.

@@ -201,6 +201,10 @@ class StorageEngine(InspectableStore, Protocol):
     """
 
     @property
+    def commit_durations_s(self) -> tuple[float, float]:
+        """The durations of the last two commits that had something to write, the newer one last."""
+
+    @property
     def hints(self) -> HintQueues:
         """The queues of keys that await hinted handoff."""
 

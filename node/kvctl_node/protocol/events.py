@@ -117,6 +117,8 @@ EVENT_KINDS: Final = {
     "removed_member_refused": "rejected {peer}, which was removed from the cluster",
     "peer_reachable": "can reach {peer}",
     "peer_unreachable": "cannot reach {peer}: {reason}",
+    "peer_late": "measured a round trip of {round_trip_ms} ms to {peer}, which is {pace}",
+    "peer_prompt": "measured a round trip of {round_trip_ms} ms to {peer}, which is prompt again",
     "message_refused": "rejected a message from {peer}: {reason}",
     "was_stalled": "was stalled for {stalled_ms} ms",
     "clock_corrected": "adjusted its clock by {by_ms} ms",

@@ -316,6 +316,13 @@ class PingAck(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=76):
     """The sender's `FeatureSupport` for counters and sets. Nodes up to release 0.4.0 omit it."""
     clock_gc: int = 0
     """The sender's `FeatureSupport` for `PruneQuery`. Nodes up to release 0.5.0 omit it."""
+    commit_ms: int = 0
+    """The shorter of the sender's last two commits. Nodes up to release 0.17.0 omit it."""
+    fast_peers: int = 0
+    """The number of peers that respond quickly to the sender, or 0 if its own disk is slow.
+
+    Nodes up to release 0.17.0 omit it.
+    """
 
 
 StateValue = bytes | int

@@ -106,6 +106,12 @@ class PeerSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """Time since the last message from the peer, or None if none has been received."""
     unanswered_ms: int | None = None
     """Time since the oldest health check that the peer has not answered, or None."""
+    round_trip_ms: int | None = None
+    """The typical round trip of the latest health checks, or the duration of the peer's commits if
+    that is longer. None if it is unknown."""
+    pace: str = ""
+    """`prompt`, `late` (two round trips may exceed the replica timeout), `too late` (one may), or
+    "" if the peer is unreachable or the node's release does not measure it."""
 
 
 class MemberBelief(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
@@ -265,6 +271,8 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     This happens only until a majority has agreed on the time.
     """
     accepts_writes: bool = True
+    commit_ms: int | None = None
+    """The shorter of the node's last two commits, or None if its release does not measure them."""
     storage: StorageStats = StorageStats()
 
     rebuilding: str = ""

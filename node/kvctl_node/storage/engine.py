@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import os
 import sqlite3
+import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -77,6 +78,7 @@ class SqliteStorageEngine:
         self.commit_marker = marker
         """The commit marker, which also detects that the data directory was moved or deleted."""
         self.database = database
+        self.commit_durations_s = (0.0, 0.0)
         self.on_step = on_step
         """Optional hook that is called at each crash point (`crash_points`)."""
         self._failed = False
@@ -311,6 +313,7 @@ class SqliteStorageEngine:
             raise StorageError(
                 "the storage engine cannot accept writes because an earlier commit failed"
             )
+        began_s = time.monotonic()
         on_step = self.on_step  # Checked inline because the hook is almost always unset.
         if on_step is not None:
             on_step(CrashPoint.COMMIT_STARTED)
@@ -331,6 +334,7 @@ class SqliteStorageEngine:
             self.commit_marker.write(self._log.last_sequence)
         if on_step is not None:
             on_step(CrashPoint.COMMIT_NOTED)
+        self.commit_durations_s = self.commit_durations_s[1], time.monotonic() - began_s
         limit = self._config.memtable_bytes
         log_limit = SEGMENT_BYTES_FACTOR * limit
         if self._active.memory_bytes >= limit or self._log.segment_bytes >= log_limit:

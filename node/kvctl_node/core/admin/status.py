@@ -12,6 +12,7 @@ from collections import Counter
 
 from kvctl_node.membership.failure_detector import Liveness
 from kvctl_node.membership.member import Member, member_id
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.membership.service import MembershipService
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot, PeerSnapshot, QuorumSnapshot
@@ -80,14 +81,7 @@ def build_snapshot(
         replicas=dict(Counter(ring.dc_by_node[name] for name in ring.map.owners[0]))
         if ring.dc_by_node
         else {},
-        peers={
-            peer: PeerSnapshot(
-                reachable=peer in liveness.reachable,
-                heard_ms=liveness.ms_since_received(peer, now),
-                unanswered_ms=liveness.ms_unanswered(peer, now),
-            )
-            for peer in liveness.peers
-        },
+        peers={peer: _build_peer_snapshot(liveness, peer, now) for peer in liveness.peers},
         keys=replica.merkle.key_estimate(range(ring.map.partitions), stats.keys_estimate),
         tombstones=replica.merkle.count_tombstones(range(ring.map.partitions)),
         hints=handoff.count,
@@ -101,7 +95,19 @@ def build_snapshot(
         clock_disputed=membership.clock.is_disputed,
         range_lost_ms=replica.authority.losses.latest_ms,
         accepts_writes=storage.accepts_writes(),
+        commit_ms=membership.commit_ms,
         storage=stats,
+    )
+
+
+def _build_peer_snapshot(liveness: PeerLiveness, peer: str, now: Instant) -> PeerSnapshot:
+    health, is_reachable = liveness.health[peer], peer in liveness.reachable
+    return PeerSnapshot(
+        reachable=is_reachable,
+        heard_ms=liveness.ms_since_received(peer, now),
+        unanswered_ms=liveness.ms_unanswered(peer, now),
+        round_trip_ms=health.round_trip_ms if is_reachable else None,
+        pace=health.pace.label if is_reachable else "",
     )
 
 

@@ -99,10 +99,13 @@ class HostFaults:
         self._injected = injected
         faults = [*injected, self._transient]
         self._clock.ahead_ms = sum(active.fault.skew_ms or 0 for active in faults)
+        was_slow = bool(self._slow)
         self._slow = [active for active in faults if active.fault.disk_delay_ms]
         self._full = [active for active in faults if active.fault.disk_full]
         if self.storage is not None:
             self.storage.on_step = self.on_step if self._slow or self._dies_at else None
+            if was_slow and not self._slow and self.storage.accepts_writes():
+                self.storage.sync()  # Only a commit shows the node that its disk has recovered.
 
     def exempt_current_turn(self, fault_id: str) -> None:
         """Make a fault delay commits only from the next turn on.

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl_node.config import TimingConfig
+from kvctl_node.membership.pace import Pace
 from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant
+from kvctl_node.protocol.peer_messages import PingAck
+
+TIMING = TimingConfig(link_dead_after_ms=3000)
 
 
 def at(seconds: float) -> Instant:
@@ -17,7 +22,7 @@ def play(script: str) -> PeerLiveness:
 
     Each comma-separated event has a time in seconds, an action and an optional probe number.
     """
-    liveness = PeerLiveness("n1", ["n2", "n3"], dead_after_ms=3000)
+    liveness = PeerLiveness("n1", ["n2", "n3"], TIMING)
     for event in script.split(", "):
         seconds, action, *numbers = event.split()
         now, sequence = at(float(seconds)), int("".join(numbers) or 0)
@@ -29,7 +34,7 @@ def play(script: str) -> PeerLiveness:
             case "answers":
                 liveness.on_probe_response("n2", sequence, now)
             case "heard":
-                liveness.last_received_s["n2"] = now.monotonic_s
+                liveness.health["n2"].received_s = now.monotonic_s
             case "looks":
                 liveness.expire_overdue(now)
             case "distrusts":
@@ -85,7 +90,7 @@ def test_removed_peers_are_dropped() -> None:
 
 
 def test_new_peer_has_grace_period() -> None:
-    liveness = PeerLiveness("n1", ["n3"], dead_after_ms=3000)
+    liveness = PeerLiveness("n1", ["n3"], TIMING)
     liveness.set_peers(["n2", "n3", "n4"], at(10))
     assert liveness.grace_until_s.keys() == {"n2", "n4"}
     liveness.on_link("n2", True, at(10))
@@ -95,3 +100,66 @@ def test_new_peer_has_grace_period() -> None:
     assert liveness.grace_until_s.keys() == {"n4"}
     liveness.expire_overdue(at(13))
     assert not liveness.grace_until_s
+
+
+def respond(liveness, sequence, round_trip_s, at_s, commit_ms=0):
+    ack = PingAck(sequence, 1, 1, "", 0, commit_ms=commit_ms)
+    return liveness.on_round_trip("n2", ack, round_trip_s, at(at_s))
+
+
+@pytest.mark.parametrize(
+    ("round_trips_s", "pace"),
+    [
+        pytest.param([9], Pace.PROMPT, id="the first sample decides nothing"),
+        pytest.param([0, 0, 9, 0, 0, 9], Pace.PROMPT, id="outliers are ignored"),
+        pytest.param([0, 0, 0.7, 0.7, 0.7], Pace.PROMPT, id="not yet late"),
+        pytest.param([0, 0, 0.9, 0.9], Pace.LATE, id="late"),
+        pytest.param([0.9, 0.9, 0.7, 0.7, 0.7], Pace.LATE, id="still late"),
+        pytest.param([0.9, 0.9, 0.5, 0.5], Pace.PROMPT, id="prompt again"),
+        pytest.param([0, 0, 1.8, 1.8, 1.8], Pace.LATE, id="not yet too late"),
+        pytest.param([0, 0, 10, 10], Pace.TOO_LATE, id="too late"),
+        pytest.param([3, 3, 1.8, 1.8, 1.8], Pace.TOO_LATE, id="still too late"),
+        pytest.param([3, 3, 1.6, 1.6], Pace.LATE, id="only late again"),
+    ],
+)
+def test_pace_follows_round_trips(round_trips_s, pace):
+    liveness = play(ALIVE + "0 heard")
+    for number, round_trip_s in enumerate(round_trips_s, 2):
+        respond(liveness, number, round_trip_s, at_s=number)
+    assert liveness.health["n2"].pace is pace and liveness.can_reach("n2")
+    assert ("n2" in liveness.late, "n2" in liveness.too_late) == (pace > 0, pace > 1)
+
+
+def test_responses_that_queued_during_a_pause_are_one_sample():
+    liveness = play(ALIVE + "0 heard")
+    respond(liveness, 2, 0.001, at_s=1)
+    for sequence in range(3, 30):
+        respond(liveness, sequence, 31 - sequence, at_s=31 + sequence / 1000)
+        assert not liveness.late
+
+
+def test_delayed_responses_do_not_undo_a_recovery():
+    liveness = play(ALIVE + "0 heard")
+    respond(liveness, 2, 10, at_s=11)
+    respond(liveness, 3, 10, at_s=12)
+    assert respond(liveness, 20, 0.001, at_s=12.5), "a contradiction needs another probe"
+    assert not respond(liveness, 21, 0.001, at_s=12.501)
+    for sequence in range(4, 10):
+        respond(liveness, sequence, 10, at_s=9 + sequence)
+    assert not liveness.late
+
+
+def test_idle_peer_stays_late_until_it_reports_a_fast_commit():
+    liveness = play(ALIVE + "0 heard")
+    for number in range(2, 9):
+        assert not respond(liveness, number, 0.001, at_s=number, commit_ms=1200)
+        assert liveness.too_late == {"n2"}
+    respond(liveness, 9, 0.001, at_s=9, commit_ms=1)
+    assert not liveness.late
+
+
+def test_restarted_peer_starts_out_prompt():
+    liveness = play(ALIVE + "0 heard")
+    respond(liveness, 2, 3, at_s=4, commit_ms=3000)
+    liveness.on_link("n2", False, at(5))
+    assert not liveness.late and liveness.health["n2"].round_trip_ms is None
